@@ -310,6 +310,7 @@
                                                     to: {type: integer, description: Exclusive end in Unix milliseconds.}
                                               foreign_blocks: {type: integer, description: Number of read-only blocks of other writers.}
                                               awaiting_adoption: {type: integer, description: Number of read-only blocks that a delete or the retention would change.}
+                                              examined: {type: integer, description: Number of blocks that a running listing of the bucket has examined.}
                                               warnings: {type: array, items: {type: string}, description: Problems that need attention.}
                                               err: {type: string, description: Error of a failing task.}
                                           island:

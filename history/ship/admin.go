@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // ErrInvalid is wrapped by the errors of Admin that a retry cannot resolve.
@@ -125,17 +126,32 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	})
 }
 
-// leaderWait bounds how long a call waits for the leader to list the bucket.
+// leaderWait bounds how long a call waits for a leader that is not listing the bucket.
 const leaderWait = 30 * time.Second
 
-// await waits until ok returns true for the catalog. After leaderWait, it returns an error with the
-// text unmet.
+// await waits until ok returns true for the catalog. If the leader examines no further block for
+// leaderWait, it returns an error with the text unmet.
 func (a *Admin) await(ctx context.Context, unmet string, ok func(catalog.Catalog) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	ctx, cancel := progress.Watch(ctx, leaderWait)
 	defer cancel()
+	step := progress.Begin(ctx, "Waiting for the leader to examine the bucket", 0, "blocks")
+	defer step.End()
+	// Only a new maximum is progress, because a listing that fails starts again.
+	most, asked := int64(0), time.Now()
 	for reader := catalog.NewReader(a.opts.FSM); ctx.Err() == nil; cluster.Sleep(ctx, pollInterval/4) {
 		if c, err := reader.Get(); err != nil || ok(c) {
 			return err
+		}
+		if time.Since(asked) < accessInterval {
+			continue
+		}
+		asked = time.Now()
+		for _, node := range a.opts.Cluster.Nodes(ctx) {
+			examined := statusField.Get(node).Value.Examined
+			if examined > most {
+				step.Add(examined - most)
+				most = examined
+			}
 		}
 	}
 	return errors.New(unmet)

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -50,12 +51,18 @@ type builder struct {
 	reserve func(diskbudget.Kind, int64) (*diskbudget.Reservation, error)
 	// maxBytes is the size at which buildPrefix splits a range that is longer than a partition.
 	maxBytes int64
+	// maxTableBytes bounds the tables of the index. If it is 0, the size of the index does.
+	maxTableBytes int64
+}
+
+func (b builder) sizeOf(bytes, indexBytes int64) compaction.Size {
+	return compaction.Size{Bytes: bytes, IndexBytes: indexBytes, TableBytes: min(b.maxTableBytes, indexBytes)}
 }
 
 // uploadBuilder returns a builder for samples that are not in the bucket yet. It also gets space on
 // a disk that is low, because the samples cannot leave that disk before their upload.
 func uploadBuilder(dir string, disk *diskbudget.Budget, samples storage.Queryable) builder {
-	return builder{dir, samples, disk.ReserveToFree, disk.MaxBlockBytes()}
+	return builder{dir: dir, samples: samples, reserve: disk.ReserveToFree, maxBytes: disk.MaxBlockBytes()}
 }
 
 // builtBlock is a block on the local disk. The caller removes dir, which does not exist if the block
@@ -116,7 +123,7 @@ func (b builder) build(ctx context.Context, r catalog.Range, expected compaction
 	}
 	reservation.Track(out.dir)
 	admit := func(chunkBytes, indexBytes int64) (err error) {
-		size := compaction.Size{Bytes: chunkBytes + indexBytes, IndexBytes: indexBytes}
+		size := b.sizeOf(chunkBytes+indexBytes, indexBytes)
 		if !fits(size) {
 			return errTooLarge
 		}
@@ -151,6 +158,7 @@ func (b builder) skipEmpty(ctx context.Context, r catalog.Range, step int64) (_ 
 			start = min(start, floor(it.AtT(), step))
 		}
 		err = it.Err()
+		progress.Tick(ctx)
 	}
 	r.From = max(r.From, start)
 	return r, r.From < r.To, errors.Join(err, set.Err(), q.Close())

@@ -50,7 +50,8 @@ func retiresAsDeleted(c catalog.Catalog, b catalog.Block, scope catalog.Scope) b
 // postponed rewrite is an error, because it keeps deleted samples in the bucket. A merge can wait.
 func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool, err error) {
 	c.Expiry = c.Expiry.Removable()
-	p := planner{c, l.scope, UploadPosition(l.opts.FSM), l.disk().MaxBlockBytes()}
+	tableBytes := func(b catalog.Block) int64 { return l.tableBytes(term, b) }
+	p := planner{c, l.scope, UploadPosition(l.opts.FSM), l.disk().MaxBlockBytes(), tableBytes}
 	all := p.spans()
 	if !storesLineage(l.opts.FSM) {
 		all = slices.DeleteFunc(all, p.needsLineage)
@@ -91,4 +92,20 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 			l.postponed.block, l.postponedErr)
 	}
 	return false, nil
+}
+
+// tableBytes returns the size of the largest table in a block's index, or 0 if it cannot be read. One
+// unreadable block must not stop the compaction of the others.
+func (l *leader) tableBytes(term context.Context, b catalog.Block) int64 {
+	key := blockTask{"measure", b.ULID}
+	if !l.due(key) {
+		return 0
+	}
+	bytes, err := l.opts.Samples.Store.TableBytes(term, b)
+	if err != nil && term.Err() == nil {
+		l.delay(key, retryDelay(err))
+		l.metrics.failures.Inc()
+		l.opts.Logger.Warn("Cannot read the index of a block in object storage, will retry", "block", b.ULID, "err", err)
+	}
+	return bytes
 }

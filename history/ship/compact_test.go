@@ -5,6 +5,7 @@ package ship
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -72,7 +73,7 @@ func TestCompactions(t *testing.T) {
 	} {
 		c := catalog.Catalog{Blocks: x.blocks, State: catalog.State{Dirty: x.dirty}}
 		var have []string
-		for _, s := range (planner{c, scope, x.until * hour, 10 << 30}).spans() {
+		for _, s := range (planner{c, scope, x.until * hour, 10 << 30, func(catalog.Block) int64 { return 0 }}).spans() {
 			have = append(have, fmt.Sprintf("%d-%d:%d", s.from/hour, s.to/hour, len(s.blocks)))
 		}
 		require.Equal(t, x.want, strings.Join(have, " "), name)
@@ -89,4 +90,44 @@ func TestSourcesIncludeAResumedUpload(t *testing.T) {
 	metas, err := l.loadMetas(t.Context(), []catalog.Block{{ULID: id}})
 	require.NoError(t, err)
 	require.Len(t, metas, 1)
+}
+
+// With ten million series, each two-hour index has over a gigabyte, but its tables are small.
+func TestLargeIndexesMergeInFewRounds(t *testing.T) {
+	const seriesBytes, refBytes, chunkBytes = 1000 << 20, 100 << 20, 5600 << 20
+	uploadsPerSample := func(tableBytes int64) (_ float64, lookups int) {
+		var written, hours int64
+		block := func(from, to int64) catalog.Block {
+			n := (to - from) / (2 * hour)
+			written, hours = written+1, hours+2*n
+			return catalog.Block{
+				ULID: ulid.ULID{byte(written)}, MinTime: from, MaxTime: to, Owner: catalog.Own, Written: from + 1,
+				Sizes: []int64{seriesBytes + n*refBytes, n * chunkBytes},
+			}
+		}
+		p := planner{until: compactionWindow, maxBytes: 200 << 30, tableBytes: func(catalog.Block) int64 { lookups++; return tableBytes }}
+		for from := int64(0); from < compactionWindow; from += 2 * hour {
+			p.catalog.Blocks = append(p.catalog.Blocks, block(from, from+2*hour))
+		}
+		for spans := p.spans(); len(spans) > 0; spans = p.spans() {
+			x := spans[0]
+			rest := slices.DeleteFunc(p.catalog.Blocks, func(b catalog.Block) bool { return b.Overlaps(x.from, x.to-1) })
+			p.catalog.Blocks, lookups = append(rest, block(x.from, x.to)), 0
+		}
+		return float64(hours) / 48, lookups
+	}
+	unknown, _ := uploadsPerSample(0)
+	known, lookupsWhenSettled := uploadsPerSample(50 << 20)
+	t.Logf("uploads per sample: %.1f without the table sizes, %.1f with them", unknown, known)
+	require.Greater(t, unknown, 4.0)
+	require.LessOrEqual(t, known, 3.0)
+	require.Zero(t, lookupsWhenSettled)
+}
+
+func TestLargeIndexIsRewrittenInOnePiece(t *testing.T) {
+	b := catalog.Block{MaxTime: compactionWindow, Sizes: []int64{4 << 30, 100 << 30}}
+	r, _ := builder{maxTableBytes: 50 << 20}.fittingPrefix(b, window, 1<<40)
+	require.Equal(t, window, r)
+	r, _ = builder{}.fittingPrefix(b, window, 1<<40)
+	require.Less(t, r.To, window.To)
 }

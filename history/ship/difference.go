@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -40,13 +41,15 @@ func (q differenceQuerier) Close() error { return errors.Join(q.Querier.Close(),
 
 func (q differenceQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	known := q.known.Select(ctx, true, h, ms...)
-	return view.NonEmpty(&differenceSet{q.Querier.Select(ctx, true, h, ms...), known, known.Next()}, 0)
+	return view.NonEmpty(&differenceSet{q.Querier.Select(ctx, true, h, ms...), known, known.Next(), progress.From(ctx)}, 0)
 }
 
 type differenceSet struct {
 	storage.SeriesSet
 	known    storage.SeriesSet
 	hasKnown bool // Whether known is positioned at a series.
+	// tracker sees the series that known has completely, which never reach the writer.
+	tracker *progress.Tracker
 }
 
 func (s *differenceSet) Err() error { return errors.Join(s.SeriesSet.Err(), s.known.Err()) }
@@ -55,6 +58,7 @@ func (s *differenceSet) Next() bool {
 	if !s.SeriesSet.Next() {
 		return false
 	}
+	s.tracker.Tick()
 	for s.hasKnown && labels.Compare(s.known.At().Labels(), s.SeriesSet.At().Labels()) < 0 {
 		s.hasKnown = s.known.Next()
 	}

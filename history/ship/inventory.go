@@ -65,7 +65,7 @@ func (a *Admin) survey(ctx context.Context, wanted func(*bucket.Meta) bool) (*su
 	}
 	slices.SortFunc(s.ids, ulid.ULID.Compare)
 	s.ids = slices.Compact(s.ids)
-	s.seen = prober{store, c, func(m *bucket.Meta) bool {
+	s.seen = prober{store: store, catalog: c, wanted: func(m *bucket.Meta) bool {
 		_, readable := s.identity.classify(m)
 		return readable || wanted(m)
 	}}.probeAll(ctx, s.ids)

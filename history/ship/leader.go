@@ -71,15 +71,22 @@ func (s *shipper) lead(term context.Context) {
 		{"verify blocks", l.verifySuspect},
 		{matchTask, l.matchDeletes},
 		{"match expired series", l.matchExpired},
-		{compactTask, l.compact},
+		// The remaining tasks need a recent owner record, and the earlier ones may have taken hours.
+		{recordTask, l.syncRecord},
 		{"delete blocks", l.sweep},
+		{compactTask, l.compact},
 	}
 	for term.Err() == nil {
-		busy := false
+		busy, backlog := false, false
 		for _, t := range tasks {
-			if term.Err() == nil && l.due(t.name) && !l.rests(t.name) {
-				busy = l.run(term, t) || busy
+			// One step of a compaction can take hours. If the other tasks got only one step in between,
+			// uploads and deletions would fall behind for as long as there are blocks to rewrite.
+			yields := t.name == compactTask && backlog
+			if term.Err() != nil || yields || !l.due(t.name) || l.rests(t.name) {
+				continue
 			}
+			more, failed := l.run(term, t)
+			busy, backlog = busy || more, backlog || more && !failed
 		}
 		if !busy {
 			cluster.Sleep(term, pollInterval)
@@ -88,7 +95,7 @@ func (s *shipper) lead(term context.Context) {
 }
 
 // run calls a task once, and records its error. It reports whether the task has more work.
-func (l *leader) run(term context.Context, t task) (more bool) {
+func (l *leader) run(term context.Context, t task) (more, failed bool) {
 	l.current = l.version()
 	c, ready, err := l.prepare(term)
 	if ready {
@@ -103,7 +110,7 @@ func (l *leader) run(term context.Context, t task) (more bool) {
 			l.delay(t.name, retryInterval)
 		}
 	}
-	return more
+	return more, err != nil
 }
 
 func (l *leader) logFailure(t task, err error) {

@@ -39,7 +39,7 @@ func (x span) size() (total compaction.Size) {
 }
 
 // sizeOf returns the size of a block. The catalog does not know the size of its index tables, so
-// the whole index counts toward compaction.MaxTableBytes.
+// the whole index counts toward compaction.MaxTableBytes; see planner.measure.
 func sizeOf(b catalog.Block) compaction.Size {
 	if len(b.Sizes) == 0 {
 		return compaction.Size{}
@@ -56,12 +56,14 @@ func rewritable(b catalog.Block, scope catalog.Scope) bool {
 	return mayReplace && (b.Health == catalog.Healthy || ownWithoutMeta)
 }
 
-// planner chooses the blocks to rewrite. It does no I/O.
+// planner chooses the blocks to rewrite. It does no I/O of its own.
 type planner struct {
 	catalog  catalog.Catalog
 	scope    catalog.Scope
 	until    int64 // The upload position.
 	maxBytes int64 // The maximum size of a merged block.
+	// tableBytes returns compaction.Size.TableBytes, or 0 if that is unknown. It may cost a request.
+	tableBytes func(catalog.Block) int64
 }
 
 // group identifies blocks that may be merged.
@@ -137,7 +139,7 @@ func (p planner) spans() []span {
 
 // choose returns the candidates to merge, or nil. Both lists are sorted by precedence.
 func (p planner) choose(candidates []catalog.Block) []catalog.Block {
-	inputs := compaction.Select(candidates, sizeOf, p.maxBytes)
+	inputs := p.selectFitting(candidates)
 	if inputs == nil {
 		return nil
 	}
@@ -151,6 +153,32 @@ func (p planner) choose(candidates []catalog.Block) []catalog.Block {
 		return inputs
 	}
 	return p.choose(candidates[i:])
+}
+
+// selectFitting is compaction.Select. It asks for the sizes of the tables only if they decide the
+// merge, so settled windows and small blocks cost no request.
+func (p planner) selectFitting(candidates []catalog.Block) []catalog.Block {
+	withoutTables := func(b catalog.Block) compaction.Size {
+		size := sizeOf(b)
+		size.TableBytes = 1
+		return size
+	}
+	inputs := compaction.Select(candidates, withoutTables, p.maxBytes)
+	if inputs == nil || spanOf(inputs...).size().Fits(p.maxBytes) {
+		return inputs
+	}
+	sizes := map[ulid.ULID]compaction.Size{}
+	for _, b := range candidates {
+		sizes[b.ULID] = p.measure(b)
+	}
+	return compaction.Select(candidates, func(b catalog.Block) compaction.Size { return sizes[b.ULID] }, p.maxBytes)
+}
+
+// measure is sizeOf with the size of the tables.
+func (p planner) measure(b catalog.Block) compaction.Size {
+	size := sizeOf(b)
+	size.TableBytes = p.tableBytes(b)
+	return size
 }
 
 // overtaker returns the first input that loses against another block, but could win against it as a

@@ -6,6 +6,8 @@ package ship
 import (
 	"context"
 	"errors"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -14,13 +16,14 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // probeConcurrency limits the number of blocks that are examined concurrently.
 const probeConcurrency = 32
 
-// observation is the state of one block in the bucket. It is based on requests for individual
-// objects, because a listing may be stale.
+// observation is the state of one block in the bucket. A change is always confirmed by requests for
+// individual objects, because a listing may be stale.
 type observation struct {
 	at time.Time
 	// err is set if a request failed. The other fields are then incomplete.
@@ -38,6 +41,7 @@ type observation struct {
 	noCompact bool
 	sizes     []int64
 	broken    error // Set if the index or the chunks are incomplete.
+	metaBytes int64 // The size of meta.json in the listing, or 0.
 	gone      bool  // Neither meta.json nor the index exists.
 }
 
@@ -80,9 +84,20 @@ type prober struct {
 	// wanted reports whether a block that is not in the catalog must be examined beyond its
 	// meta.json.
 	wanted func(*bucket.Meta) bool
+	// previous holds earlier observations, which are reused for unchanged blocks. It may be nil.
+	previous map[ulid.ULID]*observation
 }
 
+const examineStep = "Examining the bucket"
+
+// probeAll examines the blocks as a step of its own.
 func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*observation {
+	step := progress.Begin(ctx, examineStep, int64(len(ids)), "blocks")
+	defer step.End()
+	return p.probeInStep(ctx, step, ids)
+}
+
+func (p prober) probeInStep(ctx context.Context, step *progress.Step, ids []ulid.ULID) map[ulid.ULID]*observation {
 	found := make(map[ulid.ULID]*observation, len(ids))
 	var work errgroup.Group
 	work.SetLimit(probeConcurrency)
@@ -92,6 +107,7 @@ func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*ob
 		work.Go(func() error {
 			o.err = p.probe(ctx, id, o)
 			o.denied = o.err != nil && p.store.IsAccessDeniedErr(o.err)
+			step.Add(1)
 			return nil
 		})
 	}
@@ -99,7 +115,49 @@ func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*ob
 	return found
 }
 
-func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) (err error) {
+// probe starts with the names and sizes of the objects, which suffice for an unchanged block.
+func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) error {
+	known, listed := p.catalog.Find(id)
+	if !listed {
+		return p.examine(ctx, id, false, o)
+	}
+	objects, err := bucket.ListSizes(ctx, p.store, id.String())
+	if err != nil {
+		return err
+	}
+	sizeOf := func(file string) int64 { return objects[id.String()+"/"+file] }
+	complete := len(known.Sizes) >= 2 && sizeOf(bucket.IndexFile) == known.Sizes[0]
+	for n := 1; n < len(known.Sizes); n++ {
+		complete = complete && sizeOf(bucket.SegmentFile(n)) == known.Sizes[n]
+	}
+	complete = complete && !slices.Contains(known.Sizes, 0)
+	_, marked := objects[id.String()+"/deletion-mark.json"]
+	_, noCompact := objects[id.String()+"/no-compact-mark.json"]
+	o.metaBytes = sizeOf("meta.json")
+
+	last := p.previous[id]
+	wasIntact := last.conclusive() && last.health() == catalog.Healthy && last.mark == nil && last.metaBytes > 0
+	unchanged := wasIntact && complete && !marked && last.metaBytes == o.metaBytes && last.noCompact == noCompact
+	if unchanged && p.readable(ctx, id) {
+		o.meta, o.noCompact, o.sizes = last.meta, noCompact, known.Sizes
+		return nil
+	}
+	return p.examine(ctx, id, complete, o)
+}
+
+// readable reads one byte of a block, because a listing also shows archived and forbidden objects.
+func (p prober) readable(ctx context.Context, id ulid.ULID) bool {
+	r, err := p.store.GetRange(ctx, id.String()+"/meta.json", 0, 1)
+	if err != nil {
+		return false
+	}
+	_, err = io.Copy(io.Discard, r)
+	return errors.Join(err, r.Close()) == nil
+}
+
+// examine reads the meta.json and the marks of a block. It also checks the sizes of the objects, unless
+// they are known to be complete.
+func (p prober) examine(ctx context.Context, id ulid.ULID, complete bool, o *observation) (err error) {
 	known, listed := p.catalog.Find(id)
 	if o.meta, err = bucket.LoadMeta(ctx, p.store, id); errors.Is(err, bucket.ErrBadMeta) {
 		o.badMeta = err
@@ -123,6 +181,9 @@ func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) (err er
 		if o.sizes, err = o.meta.Sizes(ctx, p.store); err != nil && !p.store.IsObjNotFoundErr(err) {
 			return err
 		}
+	}
+	if complete {
+		return nil
 	}
 	if err = bucket.CheckSizes(ctx, p.store, id, o.sizes); !errors.Is(err, bucket.ErrCorrupt) {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -130,9 +131,14 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 
 // observe refreshes the observations that are due.
 func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) error {
-	p := prober{l.store, c, func(m *bucket.Meta) bool { _, readable := id.classify(m); return readable }}
+	ctx, tracker := progress.Track(ctx)
+	l.observing.Store(tracker)
+	defer l.observing.Store(nil)
+	step := progress.Begin(ctx, examineStep, 0, "blocks")
+	defer step.End()
 	seen := l.listing.seen
 	previous := maps.Clone(seen)
+	p := prober{l.store, c, func(m *bucket.Meta) bool { _, readable := id.classify(m); return readable }, previous}
 	present := map[ulid.ULID]bool{}
 	probe := func(ids []ulid.ULID) {
 		var due []ulid.ULID
@@ -142,7 +148,7 @@ func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) er
 			}
 			present[id] = true
 		}
-		maps.Copy(seen, p.probeAll(ctx, due))
+		maps.Copy(seen, p.probeInStep(ctx, step, due))
 	}
 	// Examine the known blocks before listing the bucket. A compactor uploads its result before it
 	// marks the inputs, so whenever a mark is seen, the listing includes the replacement.

@@ -44,9 +44,12 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	}
 	w.catalog.Expiry = w.catalog.Expiry.Removable()
 	store, disk := l.opts.Samples.Store, l.disk()
-	b := builder{store.Dir, store.Inputs(w.catalog, x.blocks), disk.Reserve, diskbudget.Unlimited}
+	b := builder{dir: store.Dir, samples: store.Inputs(w.catalog, x.blocks), reserve: disk.Reserve, maxBytes: diskbudget.Unlimited}
 	maySplit := len(x.blocks) == 1 && storesLineage(l.opts.FSM)
 	if maySplit {
+		if !x.size().Fits(diskbudget.Unlimited) {
+			b.maxTableBytes = l.tableBytes(term, x.blocks[0])
+		}
 		err = w.buildPart(term, b, disk.Available())
 	} else {
 		planned := func(compaction.Size) bool { return true }
@@ -97,7 +100,7 @@ func (w *rewriting) buildPart(ctx context.Context, b builder, available int64) (
 // next sample on.
 func (w *rewriting) buildFirst(ctx context.Context, b builder, remaining catalog.Ranges, available int64) (_ catalog.Ranges, err error) {
 	for len(remaining) > 0 && w.out.empty() {
-		r, expected := fittingPrefix(w.blocks[0], remaining[0], available)
+		r, expected := b.fittingPrefix(w.blocks[0], remaining[0], available)
 		if w.out, err = b.buildPrefix(ctx, r, expected); err != nil {
 			return nil, err
 		}
@@ -114,12 +117,12 @@ func (w *rewriting) buildFirst(ctx context.Context, b builder, remaining catalog
 	return remaining, nil
 }
 
-// fittingPrefix halves r until that range of b is expected to fit on the disk and into an index.
-func fittingPrefix(b catalog.Block, r catalog.Range, available int64) (catalog.Range, compaction.Size) {
-	whole := sizeOf(b)
+// fittingPrefix halves r until that range of a block is expected to fit on the disk and into an index.
+func (b builder) fittingPrefix(of catalog.Block, r catalog.Range, available int64) (catalog.Range, compaction.Size) {
+	whole := sizeOf(of)
 	for {
-		share := float64(r.To-r.From) / float64(b.MaxTime-b.MinTime)
-		size := compaction.Size{Bytes: int64(share * float64(whole.Bytes)), IndexBytes: int64(share * float64(whole.IndexBytes))}
+		share := float64(r.To-r.From) / float64(of.MaxTime-of.MinTime)
+		size := b.sizeOf(int64(share*float64(whole.Bytes)), int64(share*float64(whole.IndexBytes)))
 		half, divisible := firstHalf(r)
 		if !divisible || scratchBytes(size) <= available && size.Fits(available) {
 			return r, size

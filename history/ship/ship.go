@@ -49,6 +49,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -101,6 +102,8 @@ type shipper struct {
 	access  accessState
 	// unreadable counts the otherwise healthy blocks whose requests fail, while this node leads.
 	unreadable atomic.Int64
+	// observing has the progress of the listing under way, or is nil.
+	observing atomic.Pointer[progress.Tracker]
 
 	mu        sync.Mutex      // Guards the fields below.
 	bucket    objstore.Bucket // Nil until the bucket has been opened.

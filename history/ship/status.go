@@ -47,6 +47,9 @@ type Status struct {
 	// AwaitingAdoption counts the read-only blocks that a delete or the retention would change.
 	AwaitingAdoption int      `json:"awaiting_adoption,omitempty"`
 	Warnings         []string `json:"warnings,omitempty"`
+	// Examined counts the blocks that the leader's listing of the bucket has examined so far. It is 0
+	// between listings.
+	Examined int64 `json:"examined,omitempty"`
 	// Err is the error of a task that is failing. Only the leader sets it.
 	Err string `json:"err,omitempty"`
 }
@@ -181,7 +184,7 @@ func (s *shipper) status() Status {
 		return Status{Err: err.Error()}
 	}
 	st := summary(c, catalog.ScopeOf(s.opts.Labels()), UploadPosition(s.opts.FSM))
-	st.Local = localRanges(s.opts.FSM)
+	st.Local, st.Examined = localRanges(s.opts.FSM), s.observing.Load().Status().Done
 	if s.lastRecordCheck() == (recordCheck{Token: c.RecordToken}) && c.Record != "" {
 		st.Warnings = append(st.Warnings, wrongBucketMessage)
 	}

@@ -44,7 +44,7 @@ func (l *leader) uploader() uploader { return uploader{l.store, l.opts.writer(),
 // catalog entry. It first commits the intent to upload, because a partial upload may only be
 // deleted later if it was recorded.
 func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *bucket.Meta, replaces []*bucket.Meta) (*catalog.Block, error) {
-	if err := m.Describe(dir); err != nil {
+	if err := m.DescribeContext(ctx, dir); err != nil {
 		return nil, err
 	}
 	o := m.Origin()

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // requestVerification returns the changes that ask the leader to verify the given blocks.
@@ -138,6 +139,7 @@ func readAllSamples(ctx context.Context, dir string) (err error) {
 		if err := errors.Join(it.Err(), ctx.Err()); err != nil {
 			return err
 		}
+		progress.Tick(ctx)
 	}
 	return set.Err()
 }
