@@ -7,17 +7,20 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/server/internal/retentionpreview"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -28,9 +31,10 @@ const (
 	// duration if that is longer, because it may read the indexes of years of blocks.
 	minRecount    = 15 * time.Second
 	recountFactor = 100
-	// A count that fails or exceeds countTimeout is repeated within failedRecount.
-	countTimeout  = 30 * time.Minute
+	// A count that fails is continued within failedRecount.
 	failedRecount = 10 * time.Minute
+
+	stillCounting = "the node is still counting them"
 )
 
 // hiddenCount is a result of countHidden.
@@ -47,6 +51,18 @@ type countInputs struct {
 	times           expiry.Times
 	bucketRetention time.Duration
 }
+
+// partKey identifies the count of a part of a block in the bucket, for the same countInputs.
+type partKey struct {
+	block ulid.ULID
+	part  string // See HiddenCounter.Key.
+	// These change with the deletes that hide samples of the block.
+	pending, inherited int
+}
+
+// partCounts keeps the counts of the blocks in the bucket. Blocks are immutable, so a later count
+// reads only those that are new, have failed, or contain a cutoff.
+type partCounts map[partKey]retentionpreview.Count
 
 func (l *LongTerm) countInputs(s expiry.State) (in countInputs) {
 	if previous := s.Previous(); len(previous) > 0 {
@@ -66,7 +82,7 @@ func (l *LongTerm) HiddenSamples() *expiry.Hidden {
 		return count.Hidden
 	}
 	h := l.newHiddenCounter(s).Result()
-	h.Incomplete = "the node is still counting them"
+	h.Incomplete = stillCounting
 	return h
 }
 
@@ -81,14 +97,27 @@ func (l *LongTerm) watchHiddenSamples(env Env) {
 	env.Shutdown.Go(func(ctx context.Context) {
 		var due time.Time
 		var logged countInputs
+		var kept partCounts
 		for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(time.Second)) {
 			s, last := l.repl.FSM.RetentionState(), l.hidden.Load()
 			inputs := l.countInputs(s)
+			if s.Grace == nil {
+				clear(kept)
+			}
 			if s.Grace == nil || last != nil && last.of == inputs && time.Now().Before(due) {
 				continue
 			}
 			start, counter := time.Now(), l.newHiddenCounter(s)
-			err := l.countHidden(ctx, s, counter)
+			advanced := func() {}
+			if last == nil || last.of != inputs {
+				kept = partCounts{}
+				advanced = func() { // The alert must not wait for years of blocks.
+					h := counter.Result()
+					h.Incomplete = stillCounting
+					l.hidden.Store(&hiddenCount{h, inputs})
+				}
+			}
+			err := l.countHidden(ctx, s, counter, kept, advanced)
 			h, pause := counter.Result(), max(minRecount, recountFactor*time.Since(start))
 			if err != nil && ctx.Err() == nil {
 				failures.Inc()
@@ -138,9 +167,10 @@ func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures pr
 	})
 }
 
-// countHidden adds the samples that s hides, on this node and in object storage, to counter.
-func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *retentionpreview.HiddenCounter) error {
-	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+// countHidden adds the samples that s hides, on this node and in object storage, to counter. It calls
+// advanced before it reads a block in the bucket. A block that fails does not stop the others.
+func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *retentionpreview.HiddenCounter, kept partCounts, advanced func()) error {
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	f, inputs := l.repl.FSM, l.countInputs(s)
 	err := f.Storage().VisitRetainedSources(s.Hiding().HighestCutoff(), func(x *view.Source, cutoff int64) error {
@@ -154,33 +184,51 @@ func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *ret
 		return err
 	}
 	c.Expiry = c.Expiry.Removable()
-	older := func(b catalog.Block, retention time.Duration) bool {
-		return b.MaxTime <= time.Now().Add(-retention).UnixMilli()
-	}
-	served := cmp.Or(s.Policy.Extend(inputs.bucketRetention), expiry.Forever)
+	var failed error
+	current := map[partKey]bool{}
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
-		if l.countInputs(f.RetentionState()) != inputs {
-			return nil // The count is obsolete.
+		if ctx.Err() != nil || l.countInputs(f.RetentionState()) != inputs {
+			return ctx.Err() // Without an error, the count is obsolete.
 		}
-		if !b.Readable() || b.Proof != 0 && b.Proof != catalog.Expired || older(b, max(served, s.KeptInBucket())) {
-			continue
-		}
-		local := b.MaxTime
-		if b.Mirrored() {
-			local = min(max(c.Kept, b.MinTime), b.MaxTime)
-		}
-		whole := older(b, served)
-		for _, p := range []retentionpreview.Part{
-			{From: b.MinTime, To: local, Where: retentionpreview.Bucket, Whole: whole},
-			{From: local, To: b.MaxTime, Where: retentionpreview.Bucket, Copy: true},
-		} {
+		for _, p := range hiddenParts(s, inputs.bucketRetention, b, c.Kept) {
 			if !counter.Affects(p) {
 				continue
 			}
-			if err := l.repl.bucketCache.VisitSource(ctx, c, b, func(x *view.Source) error { return counter.Add(ctx, x, p) }); err != nil {
-				return fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
+			key := partKey{b.ULID, counter.Key(p), len(c.Pending(b)), len(c.Inherited(b))}
+			n, counted := kept[key]
+			if !counted {
+				advanced()
+				err := l.repl.bucketCache.VisitSource(ctx, c, b, func(x *view.Source) (err error) {
+					n, err = counter.Measure(ctx, x, p)
+					return err
+				})
+				if err != nil {
+					failed = cmp.Or(failed, fmt.Errorf("read block %s in object storage: %w", b.ULID, err))
+					continue
+				}
 			}
+			kept[key], current[key] = n, true
+			counter.Merge(n)
 		}
 	}
-	return nil
+	maps.DeleteFunc(kept, func(key partKey, _ retentionpreview.Count) bool { return !current[key] })
+	return failed
+}
+
+// hiddenParts returns the parts of a block in the bucket that a revert of s could serve. Local storage
+// has the samples from localFrom on.
+func hiddenParts(s expiry.State, bucketRetention time.Duration, b catalog.Block, localFrom int64) []retentionpreview.Part {
+	older := func(retention time.Duration) bool { return b.MaxTime <= time.Now().Add(-retention).UnixMilli() }
+	served := cmp.Or(s.Policy.Extend(bucketRetention), expiry.Forever)
+	if !b.Readable() || b.Proof != 0 && b.Proof != catalog.Expired || older(max(served, s.KeptInBucket())) {
+		return nil
+	}
+	local := b.MaxTime
+	if b.Mirrored() {
+		local = min(max(localFrom, b.MinTime), b.MaxTime)
+	}
+	return []retentionpreview.Part{
+		{From: b.MinTime, To: local, Where: retentionpreview.Bucket, Whole: older(served)},
+		{From: local, To: b.MaxTime, Where: retentionpreview.Bucket, Copy: true},
+	}
 }

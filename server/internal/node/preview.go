@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/server/internal/retentionpreview"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -23,9 +25,12 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 	f := l.repl.FSM
 	p = p.At(min(f.MaxTime(), time.Now().UnixMilli()))
 	e, before := retentionpreview.New(p), p.HighestCutoff()
+	step := progress.Begin(ctx, "Reading the local indexes", 0, "blocks")
 	err := f.Storage().VisitSources(math.MaxInt64, func(s *view.Source, cutoff int64) error {
+		defer step.Add(1)
 		return errors.Join(e.Match(ctx, s), e.Add(ctx, s, cutoff, retentionpreview.Local))
 	})
+	step.End()
 	if err != nil || !f.Settings().Bucket {
 		return e.Result(), err
 	}
@@ -34,24 +39,28 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 		return nil, err
 	}
 	scope := catalog.ScopeOf(l.externalLabels())
-	for _, b := range c.Blocks {
-		whole := bucketRetention > 0 && b.MaxTime <= time.Now().Add(-bucketRetention).UnixMilli()
-		if b.MinTime >= before && !whole || !b.Readable() {
-			continue
-		}
+	whole := func(b catalog.Block) bool {
+		return bucketRetention > 0 && b.MaxTime <= time.Now().Add(-bucketRetention).UnixMilli()
+	}
+	affected := func(b catalog.Block) bool { return b.MinTime < before || whole(b) }
+	err = eachBlock(ctx, "Measuring the expired series in the bucket", c.Blocks, affected, func(b catalog.Block) error {
 		where := retentionpreview.ReadOnly
 		if b.Writable(scope) && !b.NoCompact {
 			where = retentionpreview.Bucket
 		}
 		err := l.repl.bucketCache.VisitSource(ctx, c, b, func(s *view.Source) error {
-			if whole {
+			if whole(b) {
 				return e.AddWhole(ctx, s, where)
 			}
 			return e.Add(ctx, s, storage.NoTime, where)
 		})
 		if err != nil {
-			return nil, fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
+			return fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	err = l.matchInBucket(ctx, e, c)
 	result := e.Result()
@@ -63,13 +72,22 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 
 // matchInBucket matches the series of the blocks that are not copies of local samples.
 func (l *LongTerm) matchInBucket(ctx context.Context, e *retentionpreview.Estimator, c catalog.Catalog) error {
-	for _, b := range c.Blocks {
-		if !b.Readable() || b.Mirrored() && b.MinTime >= c.Kept {
-			continue
-		}
-		if err := l.repl.bucketCache.VisitSource(ctx, catalog.Catalog{}, b, func(s *view.Source) error { return e.Match(ctx, s) }); err != nil {
+	notLocal := func(b catalog.Block) bool { return !b.Mirrored() || b.MinTime < c.Kept }
+	return eachBlock(ctx, "Matching the series in the bucket", c.Blocks, notLocal, func(b catalog.Block) error {
+		return l.repl.bucketCache.VisitSource(ctx, catalog.Catalog{}, b, func(s *view.Source) error { return e.Match(ctx, s) })
+	})
+}
+
+// eachBlock calls visit for the readable blocks that are wanted, as a step with the given name.
+func eachBlock(ctx context.Context, name string, all []catalog.Block, wanted func(catalog.Block) bool, visit func(catalog.Block) error) error {
+	blocks := slices.DeleteFunc(slices.Clone(all), func(b catalog.Block) bool { return !b.Readable() || !wanted(b) })
+	step := progress.Begin(ctx, name, int64(len(blocks)), "blocks")
+	defer step.End()
+	for _, b := range blocks {
+		if err := visit(b); err != nil {
 			return err
 		}
+		step.Add(1)
 	}
 	return nil
 }

@@ -26,8 +26,22 @@ func (d *distinct) add(hash uint64) {
 		d.sample = map[uint64]struct{}{}
 	}
 	if d.sample[hash] = struct{}{}; len(d.sample) > maxHashes {
-		d.level++
-		maps.DeleteFunc(d.sample, func(h uint64, _ struct{}) bool { return bits.TrailingZeros64(h) < d.level })
+		d.raise(d.level + 1)
+	}
+}
+
+func (d *distinct) raise(level int) {
+	d.level = level
+	maps.DeleteFunc(d.sample, func(h uint64, _ struct{}) bool { return bits.TrailingZeros64(h) < d.level })
+}
+
+// merge adds the hashes of other.
+func (d *distinct) merge(other distinct) {
+	if other.level > d.level {
+		d.raise(other.level)
+	}
+	for hash := range other.sample {
+		d.add(hash)
 	}
 }
 

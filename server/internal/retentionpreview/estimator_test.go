@@ -33,6 +33,10 @@ func source(t *testing.T) *view.Source {
 		}
 		all = append(all, promstorage.NewListSeries(labels.FromStrings("__name__", "m", "job", job), samples))
 	}
+	return sourceOf(t, all)
+}
+
+func sourceOf(t *testing.T, all []promstorage.Series) *view.Source {
 	dir, err := tsdb.CreateBlock(all, t.TempDir(), 24*hour, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
@@ -108,4 +112,45 @@ func TestRemovedBucketIsReported(t *testing.T) {
 	h := NewHiddenCounter(expiry.NewState(nil, times, old.ReplacedBy(nil, times, hour), 0), 0).Result()
 	require.Equal(t, []string{"removed objstore.config-file"}, h.Changes)
 	require.Contains(t, h.Warning(), "may hide samples")
+}
+
+type countingIndex struct {
+	tsdb.IndexReader
+	entries int
+}
+
+func (x *countingIndex) Series(ref promstorage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
+	x.entries++
+	return x.IndexReader.Series(ref, b, metas)
+}
+
+func TestBucketIsSampled(t *testing.T) {
+	const web = 10 * seriesPerClass
+	all := []promstorage.Series{promstorage.NewListSeries(labels.FromStrings("__name__", "m", "job", "billing"), chunks.GenerateSamples(0, 10))}
+	for i := range web {
+		all = append(all, promstorage.NewListSeries(labels.FromStrings("__name__", "m", "job", "web", "n", fmt.Sprint(i)), chunks.GenerateSamples(0, 10)))
+	}
+	s := sourceOf(t, all)
+	index := &countingIndex{IndexReader: s.Index}
+	s.Index = index
+	part := Part{To: hour, Where: Bucket}
+	counter := func(old expiry.Policy, now int64) *HiddenCounter {
+		previous := []expiry.Previous{{Policy: old, Longest: 24 * time.Hour, Until: 82 * hour}}
+		return NewHiddenCounter(expiry.NewState(expiry.Policy{{Retention: 2 * time.Hour}}, expiry.Times{Local: 2 * time.Hour}, previous, now), now)
+	}
+	for want, old := range map[int64]expiry.Policy{
+		web + 1: {{Retention: 24 * time.Hour}},
+		1:       policy(t, `{job="billing"}`, "24h").WithDefault(2 * time.Hour),
+	} {
+		c := counter(old, 10*hour)
+		index.entries = 0
+		require.NoError(t, c.Add(t.Context(), s, part))
+		require.Less(t, index.entries, 3*seriesPerClass)
+		got := c.Result().Rules[0]
+		require.Equal(t, want, got.Series)
+		require.InEpsilon(t, 10*want, got.Samples, 0.02)
+
+		require.Equal(t, c.Key(part), counter(old, 11*hour).Key(part), "no cutoff has reached the block")
+		require.NotEqual(t, c.Key(part), counter(old, 24*hour+1).Key(part))
+	}
 }

@@ -4,7 +4,9 @@
 package retentionpreview
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 
@@ -26,8 +28,7 @@ type HiddenCounter struct {
 	previous []expiry.Previous
 	// removable are the cutoffs below which the rules of policy have no hidden samples.
 	removable expiry.Policy
-	rules     []expiry.HiddenByRule
-	series    []distinct
+	total     Count
 	state     expiry.State
 }
 
@@ -48,7 +49,7 @@ func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
 		old.Policy = append(slices.Clip(old.Policy), other)
 		c.previous = append(c.previous, old)
 	}
-	c.rules, c.series = make([]expiry.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))
+	c.total = c.newCount()
 	return c
 }
 
@@ -61,8 +62,10 @@ func (c *HiddenCounter) Result() *expiry.Hidden {
 	for _, old := range c.previous {
 		h.Until = max(h.Until, old.Until)
 	}
-	for i, r := range c.rules {
-		if r.Match, r.Series = c.policy[i].Selector(), c.series[i].count(); r.Series > 0 {
+	for i, r := range c.total.rules {
+		// The hashes of a sample lack most series, but any one part lacks the churn.
+		r.Match, r.Series = c.policy[i].Selector(), max(r.Series, c.total.series[i].count())
+		if r.Series > 0 {
 			h.Rules = append(h.Rules, r)
 		}
 	}
@@ -102,8 +105,77 @@ func (c *HiddenCounter) candidates(p Part) []storage.Deletion {
 
 // Add counts the hidden samples in a part of a source, which must not hide them itself.
 func (c *HiddenCounter) Add(ctx context.Context, s *view.Source, p Part) error {
+	n, err := c.Measure(ctx, s, p)
+	if err == nil {
+		c.Merge(n)
+	}
+	return err
+}
+
+// Count holds the hidden samples of each rule. The zero value is empty.
+type Count struct {
+	// Each Series is the highest number in any one part.
+	rules  []expiry.HiddenByRule
+	series []distinct
+}
+
+func (c *HiddenCounter) newCount() Count {
+	return Count{make([]expiry.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))}
+}
+
+// Merge adds a result of Measure to the totals.
+func (c *HiddenCounter) Merge(n Count) {
+	for i, r := range n.rules {
+		if r.Series > 0 {
+			addHidden(&c.total.rules[i], r)
+			c.total.series[i].merge(n.series[i])
+		}
+	}
+}
+
+func addHidden(r *expiry.HiddenByRule, more expiry.HiddenByRule) {
+	if r.Series == 0 {
+		*r = more
+		return
+	}
+	r.RemovedFrom, r.MinTime, r.MaxTime = min(r.RemovedFrom, more.RemovedFrom), min(r.MinTime, more.MinTime), max(r.MaxTime, more.MaxTime)
+	r.Samples, r.Series = r.Samples+more.Samples, max(r.Series, more.Series)
+	r.LocalBytes, r.BucketBytes = r.LocalBytes+more.LocalBytes, r.BucketBytes+more.BucketBytes
+}
+
+// Key identifies the result of Measure for a part of an unchanged source, among counters for the
+// same settings. The cutoffs advance with time, but matter only while they are within the part.
+func (c *HiddenCounter) Key(p Part) string {
+	var cutoffs []int64
+	for _, r := range slices.Concat(append(c.policies(), c.removable)...) {
+		cutoffs = append(cutoffs, min(max(r.Cutoff, p.From), p.To))
+	}
+	return fmt.Sprint(p, cutoffs)
+}
+
+// policies returns the policy in effect and the previous ones.
+func (c *HiddenCounter) policies() []expiry.Policy {
+	all := []expiry.Policy{c.policy}
+	for _, old := range c.previous {
+		all = append(all, old.Policy)
+	}
+	return all
+}
+
+// Measure is like Add, but returns the count instead of adding it. In the bucket, it extrapolates from
+// a sample of the series, because years of indexes can have terabytes.
+func (c *HiddenCounter) Measure(ctx context.Context, s *view.Source, p Part) (_ Count, err error) {
+	selected := postingsOf(ctx, s, c.candidates(p)...)
+	var weights sample
+	if p.Where != Local {
+		if weights, err = drawSample(ctx, s, selected, c.policies()); err != nil {
+			return Count{}, err
+		}
+		selected = weights.postings()
+	}
 	z := &sizer{source: s, toDecode: decodedChunks[p.Where]}
-	return eachSeries(ctx, s, c.candidates(p), func(x series) error {
+	n, numSeries := c.newCount(), make([]float64, len(c.policy))
+	err = visitSeries(ctx, s, selected, func(x series) error {
 		i, from, to := c.policy.Find(x.labels), p.To, p.To
 		if !p.Whole {
 			to = min(to, c.policy[i].Cutoff)
@@ -115,22 +187,24 @@ func (c *HiddenCounter) Add(ctx context.Context, s *view.Source, p Part) error {
 		if !hidden.found {
 			return err
 		}
-		c.series[i].add(x.labels.Hash())
-		r, until := &c.rules[i], c.keptUntil(x.labels, hidden.oldest)
-		if r.RemovedFrom == 0 {
-			r.RemovedFrom, r.MinTime, r.MaxTime = until, hidden.oldest, hidden.newest
+		weight := cmp.Or(weights[x.ref], 1)
+		numSeries[i] += weight
+		n.series[i].add(x.labels.Hash())
+		r := expiry.HiddenByRule{
+			Series: int64(math.Round(numSeries[i])), MinTime: hidden.oldest, MaxTime: hidden.newest, RemovedFrom: c.keptUntil(x.labels, hidden.oldest),
 		}
-		r.RemovedFrom, r.MinTime, r.MaxTime = min(r.RemovedFrom, until), min(r.MinTime, hidden.oldest), max(r.MaxTime, hidden.newest)
 		if !p.Copy {
-			r.Samples += int64(math.Ceil(hidden.samples))
+			r.Samples = int64(math.Ceil(weight * hidden.samples))
 		}
 		if p.Where == Local {
-			r.LocalBytes += hidden.bytes
+			r.LocalBytes = hidden.bytes
 		} else {
-			r.BucketBytes += hidden.bytes
+			r.BucketBytes = int64(weight * float64(hidden.bytes))
 		}
+		addHidden(&n.rules[i], r)
 		return err
 	})
+	return n, err
 }
 
 // keptUntil returns the end of the undo window of the sample of a series at time t.

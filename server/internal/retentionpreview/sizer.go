@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -27,11 +28,20 @@ func eachSeries(ctx context.Context, s *view.Source, dels []storage.Deletion, vi
 	if len(dels) == 0 {
 		return nil
 	}
+	return visitSeries(ctx, s, postingsOf(ctx, s, dels...), visit)
+}
+
+func postingsOf(ctx context.Context, s *view.Source, dels ...storage.Deletion) index.Postings {
 	var matching []index.Postings
 	for _, d := range dels {
 		matching = append(matching, d.Postings(ctx, s.Index))
 	}
-	p := index.Merge(ctx, matching...)
+	return index.Merge(ctx, matching...)
+}
+
+// visitSeries calls visit for the given series of a source.
+func visitSeries(ctx context.Context, s *view.Source, p index.Postings, visit func(series) error) error {
+	tracker := progress.From(ctx)
 	if s.Ahead != nil {
 		p = s.Ahead(p, false)
 	}
@@ -44,6 +54,7 @@ func eachSeries(ctx context.Context, s *view.Source, dels []storage.Deletion, vi
 		if err := visit(series{p.At(), b.Labels(), metas}); err != nil {
 			return err
 		}
+		tracker.Tick()
 	}
 	return p.Err()
 }

@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // maxHang is how long a request hangs before its connection breaks.
@@ -37,6 +40,8 @@ type flakyBucket struct {
 	// archived has the ULIDs, as strings, of the blocks whose objects cannot be downloaded.
 	archived                sync.Map
 	archivedReads, listings atomic.Int64
+	// indexUploadMinutes is how long the upload of an index takes, which advances every minute.
+	indexUploadMinutes atomic.Int64
 
 	mu      sync.Mutex // protects the fields below
 	rng     *rand.Rand
@@ -215,6 +220,10 @@ func (a bucketClient) Upload(ctx context.Context, name string, r io.Reader, o ..
 	text, err := io.ReadAll(r)
 	if err != nil {
 		return err
+	}
+	for i := a.indexUploadMinutes.Load(); i > 0 && ctx.Err() == nil && strings.HasSuffix(name, "/index"); i-- {
+		cluster.Sleep(ctx, time.Minute)
+		progress.Tick(ctx)
 	}
 	if suffix := a.rejectSuffix.Load(); suffix != nil && strings.HasSuffix(name, *suffix) {
 		return errBucket
