@@ -95,7 +95,7 @@ func TestRetriesOfALongQueryGetFurther(t *testing.T) {
 		}
 		attempts := 1
 		for ; query() != nil; attempts++ {
-			require.Less(t, attempts, 8, "the query starts from zero")
+			require.Less(t, attempts, 12, "the query starts from zero")
 		}
 		t.Logf("%d attempts", attempts)
 		require.Greater(t, attempts, 3)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -115,49 +116,67 @@ func (p prober) probeInStep(ctx context.Context, step *progress.Step, ids []ulid
 	return found
 }
 
-// probe starts with the names and sizes of the objects, which suffice for an unchanged block.
-func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) error {
-	known, listed := p.catalog.Find(id)
-	if !listed {
-		return p.examine(ctx, id, false, o)
+// unchanged reports whether a block that was intact and unmarked still has the same names and sizes.
+func (p prober) unchanged(ctx context.Context, id ulid.ULID, last *observation) (bool, error) {
+	wasIntact := last.conclusive() && last.health() == catalog.Healthy && last.metaBytes > 0
+	if !wasIntact || last.mark != nil {
+		return false, nil
 	}
-	objects, err := bucket.ListSizes(ctx, p.store, id.String())
-	if err != nil {
-		return err
+	files, err := p.list(ctx, id)
+	_, marked := files["deletion-mark.json"]
+	_, noCompact := files["no-compact-mark.json"]
+	sameMarks := !marked && noCompact == last.noCompact
+	if err != nil || !sameMarks || files["meta.json"] != last.metaBytes || !files.match(last.sizes) {
+		return false, err
 	}
-	sizeOf := func(file string) int64 { return objects[id.String()+"/"+file] }
-	complete := len(known.Sizes) >= 2 && sizeOf(bucket.IndexFile) == known.Sizes[0]
-	for n := 1; n < len(known.Sizes); n++ {
-		complete = complete && sizeOf(bucket.SegmentFile(n)) == known.Sizes[n]
-	}
-	complete = complete && !slices.Contains(known.Sizes, 0)
-	_, marked := objects[id.String()+"/deletion-mark.json"]
-	_, noCompact := objects[id.String()+"/no-compact-mark.json"]
-	o.metaBytes = sizeOf("meta.json")
-
-	last := p.previous[id]
-	wasIntact := last.conclusive() && last.health() == catalog.Healthy && last.mark == nil && last.metaBytes > 0
-	unchanged := wasIntact && complete && !marked && last.metaBytes == o.metaBytes && last.noCompact == noCompact
-	if unchanged && p.readable(ctx, id) {
-		o.meta, o.noCompact, o.sizes = last.meta, noCompact, known.Sizes
-		return nil
-	}
-	return p.examine(ctx, id, complete, o)
-}
-
-// readable reads one byte of a block, because a listing also shows archived and forbidden objects.
-func (p prober) readable(ctx context.Context, id ulid.ULID) bool {
+	// Read one byte, because a listing also shows archived and forbidden objects.
 	r, err := p.store.GetRange(ctx, id.String()+"/meta.json", 0, 1)
+	if err != nil && p.store.IsObjNotFoundErr(err) { // The listing is stale.
+		return false, nil
+	}
 	if err != nil {
-		return false
+		return false, err
 	}
 	_, err = io.Copy(io.Discard, r)
-	return errors.Join(err, r.Close()) == nil
+	return true, errors.Join(err, r.Close())
 }
 
-// examine reads the meta.json and the marks of a block. It also checks the sizes of the objects, unless
-// they are known to be complete.
-func (p prober) examine(ctx context.Context, id ulid.ULID, complete bool, o *observation) (err error) {
+// fileSizes holds the sizes of a block's objects, by their path in the block.
+type fileSizes map[string]int64
+
+func (p prober) list(ctx context.Context, id ulid.ULID) (fileSizes, error) {
+	objects, err := bucket.ListSizes(ctx, p.store, id.String())
+	files := fileSizes{}
+	for name, size := range objects {
+		files[strings.TrimPrefix(name, id.String()+"/")] = size
+	}
+	return files, err
+}
+
+// match reports whether the index and the chunks are complete. For sizes, see catalog.Block.Sizes.
+func (f fileSizes) match(sizes []int64) bool {
+	listed := []int64{f[bucket.IndexFile]}
+	for n := 1; n < len(sizes); n++ {
+		listed = append(listed, f[bucket.SegmentFile(n)])
+	}
+	return len(sizes) >= 2 && !slices.Contains(sizes, 0) && slices.Equal(listed, sizes)
+}
+
+func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) error {
+	last := p.previous[id]
+	unchanged, err := p.unchanged(ctx, id, last)
+	switch {
+	case err != nil:
+		return err
+	case unchanged:
+		o.meta, o.metaBytes, o.noCompact, o.sizes = last.meta, last.metaBytes, last.noCompact, last.sizes
+		return nil
+	}
+	return p.examine(ctx, id, o)
+}
+
+// examine reads the meta.json and the marks of a block, and checks the sizes of its objects.
+func (p prober) examine(ctx context.Context, id ulid.ULID, o *observation) (err error) {
 	known, listed := p.catalog.Find(id)
 	if o.meta, err = bucket.LoadMeta(ctx, p.store, id); errors.Is(err, bucket.ErrBadMeta) {
 		o.badMeta = err
@@ -182,8 +201,10 @@ func (p prober) examine(ctx context.Context, id ulid.ULID, complete bool, o *obs
 			return err
 		}
 	}
-	if complete {
-		return nil
+	files, err := p.list(ctx, id)
+	o.metaBytes = files["meta.json"]
+	if err != nil || files.match(o.sizes) {
+		return err
 	}
 	if err = bucket.CheckSizes(ctx, p.store, id, o.sizes); !errors.Is(err, bucket.ErrCorrupt) {
 		return err
