@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 func bucketListCommand(stdout, stderr io.Writer) job {
@@ -98,8 +99,11 @@ func bucketVerifyCommand(stdout, stderr io.Writer) job {
 func verifyBlocks(ctx context.Context, node *url.URL, ids []string, w io.Writer) ([]blockCheckJSON, error) {
 	checks, failed := []blockCheckJSON{}, 0
 	var cause error // the last failed request, for which the caller may know a remedy
+	step := progress.Begin(ctx, "Verifying", int64(len(ids)), "blocks")
+	defer step.End()
 	for _, id := range ids {
 		v, err := client.PostForm[ship.VerifyResult](ctx, node, "api/v1/admin/bucket/verify", url.Values{"block": {id}})
+		step.Add(1)
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
