@@ -31,8 +31,8 @@ import (
 // expiryMargin excludes the samples that may expire during the comparison.
 const expiryMargin = 5 * time.Minute
 
-// maxComparedBlocks limits the time ranges of one request for digests.
-const maxComparedBlocks = 256
+// maxComparedBlocks is the number of time ranges that the nodes of every release hash in one request.
+const maxComparedBlocks = 16
 
 // The pauses while a node is busy with another digest.
 const (

@@ -223,6 +223,7 @@ func (c *fakeCluster) unpack(body io.Reader) {
 
 func (c *fakeCluster) digest(r *http.Request) *report.Report {
 	assert.NoError(c.t, r.ParseForm())
+	assert.LessOrEqual(c.t, len(r.Form["start"]), 16, "a node refuses more ranges")
 	result := &fsm.DigestResult{}
 	for i, start := range r.Form["start"] {
 		d, err := digestOf(r.Context(), c.imported, entry.TimeRange{Mint: millis(start), Maxt: millis(r.Form["end"][i])})

@@ -85,6 +85,12 @@ func TestWorkOfABackupGrowsLinearly(t *testing.T) {
 	require.LessOrEqual(t, leaseBytes, int64(5*blocks*bytesPerID), "this allows for periodic renewals")
 }
 
+func TestRestoreAsksForFewDigestsAtOnce(t *testing.T) {
+	b := objstore.NewInMemBucket()
+	clusterOf(t, 17).backUp(b)
+	require.NoError(t, newCluster(t, "new", "eu").restore(b, Restore{}))
+}
+
 func TestBackupStaysWithOneCluster(t *testing.T) {
 	c := newCluster(t, "a", "eu", "m0", "m1")
 	c.beforeExport = func(int) { c.ClusterID = "b" }
