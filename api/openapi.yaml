@@ -149,6 +149,7 @@
                                               samples: {type: integer, description: Samples imported so far.}
                                               newest: {type: boolean, description: Whether the most recent hours have been imported. They are imported first.}
                                               standby: {type: boolean, description: 'Whether the directory is from the second server of an HA pair, and only fills gaps.'}
+                                              ticks: {type: integer, description: Changes whenever the migration makes progress.}
                                           alert_relabeling_hash: {type: string, description: Hash of the alert_relabel_configs of the node. Absent if it has no Alertmanagers.}
                                           alertmanagers: {type: array, items: {type: string}, description: URLs of the Alertmanagers that the node has discovered.}
                                           blocks_bytes: {type: integer, description: Size of the local blocks.}
@@ -193,6 +194,17 @@
                                               kept_bytes: {type: integer, description: Bytes reused from local blocks.}
                                               started: {type: string, description: Start time in RFC 3339 format.}
                                               err: {type: string, description: Error of the last attempt.}
+                                              step:
+                                                type: object
+                                                description: What the catch-up is doing.
+                                                required: [ticks]
+                                                properties:
+                                                  step: {type: string, description: Name of the step.}
+                                                  done: {type: integer, description: Finished units.}
+                                                  total: {type: integer, description: 'All units of the step, if known.'}
+                                                  unit: {type: string, description: What the step counts.}
+                                                  left_ns: {type: integer, description: 'Estimated nanoseconds to the end of the step, if known.'}
+                                                  ticks: {type: integer, description: Changes whenever the catch-up makes progress.}
                                           config_hash: {type: string, description: Hash of the configuration file and the files that it includes. It should be the same on all nodes.}
                                           configuration:
                                             type: object

@@ -100,3 +100,6 @@ func (c *Config) ScaleDownTrailingLog() { c.TrailingLogBytes, c.defaultTrailingL
 
 // ScaleDownUnshippedLog makes any backlog exceed the default of UnshippedLogBytes.
 func (c *Config) ScaleDownUnshippedLog() { c.defaultUnshippedLogBytes = 1 }
+
+// SnapshotContext returns the context with which Raft's snapshots are written.
+func (n *Node) SnapshotContext() context.Context { return n.machine.Persisting }

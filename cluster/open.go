@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Open opens the Raft state in the data directory and starts to listen. The node does not take part
@@ -108,7 +109,8 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	n.identity = raftnode.NewIdentity(f, n.raftDir())
 
 	s.Attach(id, f.StopOnWriteError)
-	persisting, cancel := context.WithCancel(context.Background())
+	persisting, _ := progress.Track(context.Background()) // For those who wait for a snapshot.
+	persisting, cancel := context.WithCancel(persisting)
 	n.cancelPersist = cancel
 	n.machine = &machine.Machine{
 		FSM:           f,

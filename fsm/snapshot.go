@@ -177,16 +177,19 @@ func (s *Snapshot) writeLabels(ctx context.Context, state *snapshot.State, dir, 
 }
 
 // Restore replaces the whole state with the snapshot in dir and publishes its index. It hard-links
-// the snapshot's files and does not modify dir. The caller must have verified their checksums with
-// snapshot.Verify. If Restore fails, the state is unchanged. It must be called from the apply
+// the snapshot's files and does not modify dir. The caller must have verified them; see
+// snapshot.Suspects. If Restore fails, the state is unchanged. It must be called from the apply
 // goroutine.
-func (f *FSM) Restore(dir string) error {
+func (f *FSM) Restore(dir string) error { return f.RestoreContext(context.Background(), dir) }
+
+// RestoreContext is like Restore, and reports its progress to ctx. It cannot be canceled.
+func (f *FSM) RestoreContext(ctx context.Context, dir string) error {
 	m, err := snapshot.ReadManifest(dir)
 	if err != nil {
 		return err
 	}
 	streamed := newStreamedTables()
-	t, st, samples, err := f.readSnapshot(dir, m, streamed)
+	t, st, samples, err := f.readSnapshot(ctx, dir, m, streamed)
 	if err == nil { // The level of a corrupt snapshot is meaningless.
 		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
 			f.health.stop(err)

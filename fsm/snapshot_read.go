@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -18,8 +19,12 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
+
+// seriesPerTick keeps the progress reports from slowing down the loading of series.
+const seriesPerTick = 1000
 
 // readSnapshot loads the snapshot in dir without changing the state. The caller must close samples
 // if they are not nil, even after an error.
@@ -28,22 +33,22 @@ import (
 // label segments, however, both files contain the labels and take about equally long to load, so
 // they are loaded in parallel if there is memory for a second copy of the labels.
 func (f *FSM) readSnapshot(
-	dir string, m snapshot.Manifest, streamed *streamedTables,
+	ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables,
 ) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
 	if isStart := f.SeriesCount() == 0; isStart && len(m.Labels) > 0 {
 		defer memory.BeginLoad()()
 	}
 	blocks := filepath.Join(dir, snapshot.BlocksName)
 	if len(m.Labels) > 0 || m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
-		if t, st, err = f.readState(dir, m, streamed); err == nil {
-			samples, err = f.store.LoadWithIDs(blocks, m.Blocks, labelInterner(t), labelsByID(t))
+		if t, st, err = f.readState(ctx, dir, m, streamed); err == nil {
+			samples, err = f.store.LoadContext(ctx, blocks, m.Blocks, labelInterner(t), labelsByID(t))
 		}
 		return t, st, samples, err
 	}
 	var loadErr error
 	var loading sync.WaitGroup
-	loading.Go(func() { samples, loadErr = f.store.Load(blocks, m.Blocks) })
-	t, st, err = f.readState(dir, m, streamed)
+	loading.Go(func() { samples, loadErr = f.store.LoadContext(ctx, blocks, m.Blocks, nil, nil) })
+	t, st, err = f.readState(ctx, dir, m, streamed)
 	loading.Wait()
 	return t, st, samples, cmp.Or(loadErr, err)
 }
@@ -72,13 +77,16 @@ func labelsByID(t *table.Table) func(uint64) (labels.Labels, error) {
 }
 
 // readState reads everything from a snapshot except the samples.
-func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTables) (*table.Table, *snapshot.State, error) {
+func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables) (*table.Table, *snapshot.State, error) {
 	t := table.New(f.sums, f.opts.hashClasses)
 	var series int
 	for _, x := range m.Labels {
 		series += x.Series
 	}
 	t.Reserve(series)
+	step := progress.Begin(ctx, "Loading series", int64(series), "series")
+	defer step.End()
+	var loaded int64
 	// During a catch-up the old table stays in memory until the new one is complete. Most series
 	// are in both, so they share their labels.
 	internOld, internNew := labelInterner(f.table.Load()), labelInterner(t)
@@ -86,6 +94,10 @@ func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTable
 		Series: func(s snapshot.Series) {
 			s.Labels = internOld(s.Labels)
 			t.Restore(s)
+			loaded++
+			if loaded%seriesPerTick == 0 {
+				step.Add(seriesPerTick)
+			}
 		},
 		Exemplar: func(x snapshot.Exemplar) {
 			x.Series = internNew(x.Series)

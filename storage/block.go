@@ -19,8 +19,10 @@ type block struct {
 	*blocks.Block
 	deleteState            // Guarded by storeState.mu.
 	resolveMu   sync.Mutex // Held while new tombstones are computed.
-	// cancelScrub ends the scrub of this block, if there has been one. Guarded by storeState.mu.
-	cancelScrub context.CancelFunc
+	// cancelScrubs cancels uninstalled, which ends the scrubs of this block. Both are nil until the
+	// first scrub. Guarded by storeState.mu.
+	uninstalled  context.Context
+	cancelScrubs context.CancelFunc
 	// purged identifies rules of the retention policy that apply to no series of the block. See
 	// Expiry.Due.
 	purged atomic.Uint64

@@ -5,6 +5,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
@@ -44,7 +46,17 @@ func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(l
 // mem.ReadOptions.LabelsOf.
 func (s *storeState) LoadWithIDs(
 	dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels, labelsOf func(uint64) (labels.Labels, error),
+) (*Content, error) {
+	return s.LoadContext(context.Background(), dir, from, intern, labelsOf)
+}
+
+// LoadContext is like LoadWithIDs, and reports its progress to ctx. It cannot be canceled.
+func (s *storeState) LoadContext(
+	ctx context.Context, dir string, from []blocks.Files,
+	intern func(labels.Labels) labels.Labels, labelsOf func(uint64) (labels.Labels, error),
 ) (_ *Content, err error) {
+	step := progress.Begin(ctx, "Opening blocks", int64(len(from)), "blocks")
+	defer step.End()
 	c := &Content{}
 	defer func() {
 		if err != nil {
@@ -58,11 +70,13 @@ func (s *storeState) LoadWithIDs(
 				return nil, err
 			}
 			c.blocks = append(c.blocks, b)
+			step.Add(1)
 			continue
 		}
 		if err := s.loadMemFile(c, dir, f, mem.ReadOptions{Intern: intern, LabelsOf: labelsOf}); err != nil {
 			return nil, err
 		}
+		step.Add(1)
 	}
 	if len(c.mems) == 0 {
 		c.mems = append(c.mems, s.newMemtable())

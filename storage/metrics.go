@@ -96,7 +96,7 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		compactionFailures: counter("merge_failures_total", "Failed block compactions."),
 		resolveFailures: counter("settle_failures_total",
 			"Failures to resolve deletes or import duplicates into tombstones."),
-		scrubFailures:     counter("scrub_failures_total", "Scrubs that could not read all block files."),
+		scrubFailures:     counter("scrub_failures_total", "Scrubs that could not read all block files, or record their position."),
 		flushSeconds:      seconds("flush_seconds", "Duration of memtable flushes in seconds."),
 		compactionSeconds: seconds("merge_seconds", "Duration of block compactions in seconds."),
 		stallSeconds: counter("freeze_stall_seconds_total",

@@ -5,6 +5,7 @@ package storage
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -14,71 +15,180 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const (
-	// scrubDelay is the delay before the first scrub. Startup does not verify chunk segments, so
-	// they should not have to wait for a full scrub interval.
+	// scrubDelay is the least time between the start of the process and a periodic scrub, and the
+	// pause before a failed one is retried.
 	scrubDelay = time.Minute
 	scrubRate  = 32 << 20 // Bytes per second, far below the throughput of a disk.
+	// scrubFile holds the scrubPosition. It is beside Options.Dir, which a start empties.
+	scrubFile = "scrub-position"
 )
 
+// scrubPosition lets the periodic scrub continue after a restart. If it started over, each start would
+// read all blocks, and a node that restarts often would never reach the last ones.
+type scrubPosition struct {
+	// After is the last verified block of an unfinished scrub, which goes by ULID.
+	After ulid.ULID `json:"after,omitzero"`
+	// Ended is the end of the last scrub. It is zero while one is unfinished.
+	Ended time.Time `json:"ended,omitzero"`
+}
+
+func (s *storeState) scrubPath() string { return filepath.Join(filepath.Dir(s.opts.Dir), scrubFile) }
+
+// loadScrubPosition returns the zero value, which starts a new scrub, if the file is unusable.
+func (s *storeState) loadScrubPosition() (p scrubPosition) {
+	line, err := durable.ReadLine(s.scrubPath())
+	if err != nil || json.Unmarshal(line, &p) != nil {
+		return scrubPosition{}
+	}
+	return p
+}
+
+func (s *storeState) saveScrubPosition(p scrubPosition) {
+	line, err := json.Marshal(p)
+	if err == nil {
+		err = durable.ReplaceLine(s.scrubPath(), line)
+	}
+	if err != nil && !durable.IsNoSpace(err) { // The node reports its full disk anyway.
+		s.metrics.scrubFailures.Inc()
+		s.opts.Logger.Warn("Failed to record the position of the scrub; the next start verifies some blocks again", "err", err)
+	}
+}
+
 // scrubLoop verifies the checksums of all blocks every Options.ScrubInterval, unless that is 0.
-// When woken by Scrub, it verifies them immediately and without a rate limit.
 func (s *storeState) scrubLoop() {
-	wait := min(scrubDelay, s.opts.ScrubInterval)
+	interval := s.opts.ScrubInterval
+	if interval <= 0 {
+		return
+	}
+	position := s.loadScrubPosition()
+	wait := min(max(time.Until(position.Ended.Add(interval)), scrubDelay), interval)
 	for {
-		var due <-chan time.Time
-		if wait > 0 {
-			due = time.After(wait)
-		}
-		limit := rate.Limit(scrubRate)
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-s.kickScrub:
-			limit = rate.Inf
-		case <-due:
+		case <-time.After(wait):
 		}
 		start := time.Now()
-		err := s.scrub(rate.NewLimiter(limit, blocks.ReadSize))
+		verified, err := s.scrubAfter(position.After)
 		if s.ctx.Err() != nil {
 			return
 		}
-		wait = s.opts.ScrubInterval
-		s.metrics.scrubs.Inc()
-		s.metrics.scrubSeconds.Set(time.Since(start).Seconds())
-		switch {
-		case err == nil:
-			s.metrics.corrupt.Set(0) // Retention may have dropped the corrupt block.
-		case errors.Is(err, durable.ErrCorrupt):
-			_ = s.reportCorruption(err)
-		default:
-			s.metrics.scrubFailures.Inc()
-			s.opts.Logger.Error("Failed to read all blocks for checksum verification, will retry", "in", scrubDelay,
-				"err", err, "advice", durable.Advice(err, filepath.Dir(s.opts.Dir)))
-			wait = scrubDelay
+		s.recordScrub(start, err)
+		position, wait = scrubPosition{}, interval
+		if isUnreadable(err) {
+			position, wait = scrubPosition{After: verified}, scrubDelay
 		}
 	}
 }
 
-// scrub verifies the blocks that are installed when it starts, unless they are replaced meanwhile.
-// The error lists every file that is corrupt or unreadable. It is a durable.ErrCorrupt if at least
-// one file is corrupt.
-//
-// A scrub can take hours, and must not keep replaced blocks on the disk for that long. So it pins
-// one block at a time, and abandons that block when it is uninstalled.
-func (s *storeState) scrub(l *rate.Limiter) error {
-	var ids []ulid.ULID
+// scrubAfter continues the periodic scrub, and reports corruption at once. It returns the last block
+// before the first failure. The position on disk stays there too, so that a restart hides nothing.
+func (s *storeState) scrubAfter(after ulid.ULID) (verified ulid.ULID, failures error) {
+	limiter := rate.NewLimiter(scrubRate, blocks.ReadSize)
+	verified = after
+	for _, id := range s.blockIDs() {
+		if id.Compare(after) <= 0 {
+			continue
+		}
+		err := s.scrubBlocks([]ulid.ULID{id}, limiter)
+		if s.ctx.Err() != nil {
+			return verified, s.ctx.Err()
+		}
+		failures = errors.Join(failures, s.reportCorruption(err))
+		if failures == nil {
+			verified = id
+			s.saveScrubPosition(scrubPosition{After: id})
+		}
+	}
+	if failures == nil {
+		s.saveScrubPosition(scrubPosition{Ended: time.Now()})
+	}
+	return verified, failures
+}
+
+// scrubOnDemandLoop looks for corruption without a rate limit whenever Scrub is called. It reads all
+// blocks only if none of the suspects is corrupt.
+func (s *storeState) scrubOnDemandLoop() {
+	unlimited := rate.NewLimiter(rate.Inf, blocks.ReadSize)
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.kickScrub:
+		case <-retry:
+		}
+		start := time.Now()
+		err := s.scrubBlocks(s.SuspectBlocks(), unlimited)
+		if err == nil {
+			err = s.scrub(unlimited)
+		}
+		if s.ctx.Err() != nil {
+			return
+		}
+		s.recordScrub(start, s.reportCorruption(err))
+		retry = nil
+		if isUnreadable(err) {
+			retry = time.After(scrubDelay)
+		}
+	}
+}
+
+func isUnreadable(err error) bool { return err != nil && !errors.Is(err, durable.ErrCorrupt) }
+
+// recordScrub updates the metrics after a scrub, and logs the files that it could not read.
+func (s *storeState) recordScrub(start time.Time, err error) {
+	s.metrics.scrubs.Inc()
+	s.metrics.scrubSeconds.Set(time.Since(start).Seconds())
+	switch {
+	case err == nil && len(s.SuspectBlocks()) == 0:
+		s.metrics.corrupt.Set(0) // Retention may have dropped the corrupt block.
+	case isUnreadable(err):
+		s.metrics.scrubFailures.Inc()
+		s.opts.Logger.Error("Failed to read all blocks for checksum verification, will retry", "in", scrubDelay,
+			"err", err, "advice", durable.Advice(err, filepath.Dir(s.opts.Dir)))
+	}
+}
+
+// blockIDs returns the ULIDs of the installed blocks in ascending order.
+func (s *storeState) blockIDs() (ids []ulid.ULID) {
 	s.mu.RLock()
+	defer s.mu.RUnlock()
 	for _, b := range s.blocks {
 		ids = append(ids, b.Files.ULID)
 	}
-	s.mu.RUnlock()
+	slices.SortFunc(ids, ulid.ULID.Compare)
+	return ids
+}
+
+// SuspectBlocks returns the installed blocks in which a read or a scrub has met corruption.
+func (s *storeState) SuspectBlocks() []ulid.ULID {
+	return slices.DeleteFunc(s.blockIDs(), func(id ulid.ULID) bool {
+		_, ok := s.suspects.Load(id)
+		return !ok
+	})
+}
+
+// scrub is scrubBlocks for all blocks that are installed when it starts.
+func (s *storeState) scrub(l *rate.Limiter) error { return s.scrubBlocks(s.blockIDs(), l) }
+
+// scrubBlocks verifies blocks, unless they are replaced meanwhile. The error lists every file that is
+// corrupt or unreadable. It is a durable.ErrCorrupt if at least one file is corrupt.
+//
+// A scrub can take hours, and must not keep replaced blocks on the disk for that long. So it pins
+// one block at a time, and abandons that block when it is uninstalled.
+func (s *storeState) scrubBlocks(ids []ulid.ULID, l *rate.Limiter) error {
 	var errs []error
 	for len(ids) > 0 && s.ctx.Err() == nil {
 		err := s.scrubBlock(ids[0], l)
+		if err == nil {
+			s.suspects.Delete(ids[0])
+		}
 		abandoned := errors.Is(err, context.Canceled) && !errors.Is(err, durable.ErrCorrupt)
 		if !abandoned { // Otherwise look for the block again, because ResetAt may have reinstalled it.
 			ids, errs = ids[1:], append(errs, err)
@@ -89,7 +199,8 @@ func (s *storeState) scrub(l *rate.Limiter) error {
 
 // scrubBlock verifies a block, if it is installed.
 func (s *storeState) scrubBlock(id ulid.ULID, l *rate.Limiter) error {
-	ctx, cancel := context.WithCancel(s.ctx)
+	// Nobody waits for a scrub, so its ticks could only hide the stall of other work.
+	ctx, cancel := context.WithCancel(progress.With(s.ctx, nil))
 	defer cancel()
 	s.mu.Lock()
 	i := slices.IndexFunc(s.blocks, func(b *block) bool { return b.Files.ULID == id })
@@ -98,15 +209,18 @@ func (s *storeState) scrubBlock(id ulid.ULID, l *rate.Limiter) error {
 		return nil
 	}
 	b := s.blocks[i]
-	b.cancelScrub = cancel
+	if b.cancelScrubs == nil {
+		b.uninstalled, b.cancelScrubs = context.WithCancel(context.Background())
+	}
+	stop := context.AfterFunc(b.uninstalled, cancel)
 	b.Pin()
 	s.mu.Unlock()
+	defer stop()
 	defer b.Unpin()
 	s.opts.onDisk()
 	return b.Files.Scrub(ctx, b.Dir(), l)
 }
 
-// Scrub starts verifying the checksums of all blocks in the background, without waiting for the
-// next scrub interval. Corruption is reported to Options.OnDamage. Scrub does nothing if
-// Options.Manual is set.
+// Scrub starts looking for corrupt blocks in the background, without waiting for the next scrub
+// interval. Corruption is reported to Options.OnDamage. Scrub does nothing if Options.Manual is set.
 func (s *storeState) Scrub() { kick(s.kickScrub) }

@@ -49,6 +49,8 @@ type storeState struct {
 
 	changes journal.Journal // See Changes.
 
+	suspects sync.Map // A set of ULIDs. See SuspectBlocks.
+
 	ledger   ledger
 	pressure pressure
 
@@ -132,8 +134,8 @@ func (s *storeState) replaceLocked(old, fresh []*block) {
 		return cmp.Or(cmp.Compare(a.MinTime(), b.MinTime()), a.Files.ULID.Compare(b.Files.ULID))
 	})
 	for _, b := range old {
-		if b.cancelScrub != nil {
-			b.cancelScrub()
+		if b.cancelScrubs != nil {
+			b.cancelScrubs()
 		}
 	}
 	unpin(old...)

@@ -96,6 +96,7 @@ func Open(o Options) (*Store, error) {
 			s.runWorker("Failed to deduplicate an imported block", s.DeduplicateOne, s.kickDedup, s.metrics.resolveFailures, retryMax)
 		})
 		s.wg.Go(s.scrubLoop)
+		s.wg.Go(s.scrubOnDemandLoop)
 		s.wg.Go(s.prepareLoop)
 	}
 	return s, nil

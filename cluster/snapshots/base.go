@@ -6,6 +6,7 @@ package snapshots
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,10 +14,43 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-// baseSnapshotTimeout is the time limit for the local snapshot that refreshBase takes.
-const baseSnapshotTimeout = time.Minute
+// baseSnapshotStall is how long refreshBase waits for a snapshot that makes no progress.
+const baseSnapshotStall = time.Minute
+
+// maxNewerOffers limits the requests for a newer offer, because the source keeps offering a snapshot
+// that a third node is fetching.
+const maxNewerOffers = 3
+
+// errOfferTooOld means that the source has taken a newer snapshot, for which less must be fetched.
+var errOfferTooOld = errors.New("the offer is older than the local snapshots")
+
+// snapshotRequester is a Node that can make another node take a snapshot.
+type snapshotRequester interface {
+	// RequestSnapshot returns nil once the node has a snapshot at index or later.
+	RequestSnapshot(ctx context.Context, node string, index uint64) error
+}
+
+// checkOfferAge returns errOfferTooOld if a newer offer lets a repair keep its intact blocks. A base
+// must not be newer than the offer, and each node takes its snapshots at its own times.
+func (f *fetch) checkOfferAge(ctx context.Context) error {
+	requester, ok := f.node.(snapshotRequester)
+	index := f.store.CorruptIndex()
+	if !ok || index <= f.offer.Index || f.newerOffers >= maxNewerOffers || len(f.candidates()) > 0 {
+		return nil
+	}
+	f.newerOffers++
+	defer progress.Begin(ctx, "Waiting for a newer snapshot", 0, progress.Percent).End()
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
+	defer cancel()
+	if err := requester.RequestSnapshot(ctx, f.offer.Node, index); err != nil {
+		f.logger.Warn("Failed to get a newer snapshot for a repair; all blocks will be fetched", "peer", f.offer.Node, "err", err)
+		return nil
+	}
+	return errOfferTooOld
+}
 
 // refreshBase takes a local snapshot if entries were applied since the last one, so that their
 // blocks can be reused instead of fetched. A node that has just started has no such entries, but
@@ -26,7 +60,8 @@ func (f *fetch) refreshBase(ctx context.Context) {
 	if applied, _ := f.node.Applied(); applied <= index {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, baseSnapshotTimeout)
+	defer progress.Begin(ctx, "Saving the local state", 0, progress.Percent).End()
+	ctx, cancel := progress.Watch(ctx, baseSnapshotStall)
 	defer cancel()
 	if err := f.node.Snapshot(ctx); err != nil {
 		f.logger.Warn("Failed to take a local snapshot before catch-up; more data will be fetched", "err", err)
@@ -49,8 +84,11 @@ func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 			}
 		}
 		open := snapshot.OpenBase
-		if quarantined || f.suspectsBase {
+		switch {
+		case f.suspectsBase:
 			open = snapshot.OpenCorruptBase
+		case quarantined:
+			open = readSuspects(filepath.Join(filepath.Dir(dir), suspectsName)).OpenCorruptBase
 		}
 		start := time.Now()
 		base, err := open(ctx, dir)

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -38,6 +39,9 @@ type fetch struct {
 // a corrupt file, or sends nothing for stallTimeout.
 func (f *fetch) run(ctx context.Context) error {
 	defer func() { f.space.Release() }()
+	if err := f.checkOfferAge(ctx); err != nil {
+		return err
+	}
 	if err := f.prepareStageDir(); err != nil {
 		return err
 	}
@@ -51,13 +55,31 @@ func (f *fetch) run(ctx context.Context) error {
 	missing := f.withoutDownloaded(plan.Fetch)
 	before := f.offer.manifest.TableBytes() + plan.FetchBytes() - blocks.TotalBytes(missing)
 	f.received(0, before)
-	err = f.source().FetchBlocks(ctx, blocksName, missing, f.blocksDir(),
-		func(n int, have int64) { f.received(n, before+have) })
-	if err != nil {
+	if err := f.fetchBlocks(ctx, missing, before); err != nil {
 		return err
 	}
 	fault.Point(fault.CatchUpFetched)
 	return f.assemble(ctx, plan)
+}
+
+// fetchBlocks downloads the missing blocks. before is the size of the files that are complete.
+func (f *fetch) fetchBlocks(ctx context.Context, missing []blocks.Files, before int64) error {
+	step := progress.Begin(ctx, "Downloading blocks", before+blocks.TotalBytes(missing), progress.Bytes)
+	defer step.End()
+	step.Skip(before)
+	var counted int64 // A file that is downloaded again counts once.
+	return f.source().FetchBlocks(ctx, blocksName, missing, f.blocksDir(), func(n int, have int64) {
+		f.received(n, before+have)
+		switch {
+		case have <= counted:
+			return
+		case n == 0:
+			step.Skip(have - counted)
+		default:
+			step.Add(have - counted)
+		}
+		counted = have
+	})
 }
 
 // withoutDownloaded returns the blocks without the indexes and chunk segments that an earlier attempt
@@ -80,10 +102,11 @@ func (f *fetch) fetchTables(ctx context.Context) error {
 	if err := f.reserve(m.TableBytes(), dir); err != nil {
 		return err
 	}
+	defer progress.Begin(ctx, "Downloading series", 0, progress.Bytes).End()
 	var before int64 // Total size of the completed files.
 	for _, x := range m.TableFiles() {
-		progress := func(n int, have int64) { f.received(n, before+have) }
-		if err := f.source().Fetch(ctx, x.Path, x, filepath.Join(dir, x.Path), progress); err != nil {
+		report := func(n int, have int64) { f.received(n, before+have) }
+		if err := f.source().Fetch(ctx, x.Path, x, filepath.Join(dir, x.Path), report); err != nil {
 			return err
 		}
 		before += x.Size
@@ -200,6 +223,7 @@ func (f *fetch) removeUnneeded(plan *snapshot.CatchUp) error {
 
 // assemble builds the snapshot from fetched and reused blocks. The final rename marks it complete.
 func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
+	defer progress.Begin(ctx, "Assembling the snapshot", 0, progress.Percent).End()
 	dir := f.dataDir(f.offer)
 	tmp := dir + durable.TmpSuffix
 	if err := os.RemoveAll(tmp); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // A follower that is too far behind to replicate from the log downloads only the blocks that it
@@ -74,6 +75,7 @@ type Fetcher struct {
 	tooLarge *offer        // Last offer that did not fit on disk. Used only by Run.
 	// suspectsBase is set after an assembly has failed on the content of a file. Used only by Run.
 	suspectsBase bool
+	newerOffers  int                   // See maxNewerOffers. Used only by Run.
 	leased       atomic.Pointer[offer] // The offer of the latest fetch, unless that has failed.
 
 	mu       sync.Mutex              // Protects the fields below.
@@ -81,6 +83,7 @@ type Fetcher struct {
 	newest   *offer                  // Latest offer, or nil if there is nothing to fetch.
 	ready    *offer                  // Fetched offer that is waiting for the leader to retry.
 	progress *Progress               // Progress of the running or ready fetch.
+	tracker  *progress.Tracker       // Tracks the latest fetch.
 }
 
 // NewFetcher returns a Fetcher and registers it to receive the offers sent to s. It must be called
@@ -177,7 +180,8 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 	}
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	f := c.newFetch(o, cancel)
+	running, tracker := progress.Track(running)
+	f := c.newFetch(o, cancel, tracker)
 	c.leased.Store(o)
 	err := f.run(running)
 	if err != nil && ctx.Err() == nil {
@@ -195,6 +199,9 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 		c.metrics.duration.Observe(time.Since(f.start).Seconds())
 		c.finish(o)
 	case ctx.Err() != nil:
+	case errors.Is(err, errOfferTooOld):
+		c.logger.Info("Waiting for the leader's next offer, with which the intact local blocks can be kept", f.logAttrs()...)
+		c.abandon(o)
 	case files.IsFull(err):
 		c.metrics.failures.Inc()
 		c.metrics.completed.WithLabelValues("disk_full").Inc()
@@ -205,16 +212,20 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 		c.metrics.failures.Inc()
 		c.metrics.completed.WithLabelValues("dropped").Inc()
 		c.logger.Warn("Snapshot download abandoned; waiting for the leader's next offer", append(f.logAttrs(), "err", err)...)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.progress = nil
-		if o.same(c.newest) {
-			c.newest = nil // The leader will offer it again if it still has it.
-		}
+		c.abandon(o)
 	}
 }
 
-func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc) *fetch {
+func (c *Fetcher) abandon(o *offer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progress = nil
+	if o.same(c.newest) {
+		c.newest = nil // The leader will offer it again if it still has it.
+	}
+}
+
+func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc, tracker *progress.Tracker) *fetch {
 	now := time.Now()
 	f := &fetch{
 		Fetcher: c, offer: o, start: now, logged: now, unpin: func() error { return nil },
@@ -222,7 +233,7 @@ func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc) *fetch {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.progress, c.cancel = f.status, cancel
+	c.progress, c.cancel, c.tracker = f.status, cancel, tracker
 	return f
 }
 

@@ -4,23 +4,53 @@
 package snapshots
 
 import (
+	"encoding/json"
 	"errors"
 	"math"
 	"os"
 	"path/filepath"
 	"strconv"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// verifyAllName is a marker file in the data directory that makes the next Open verify every byte.
+// verifyAllName is a marker file in the data directory that makes the next Open verify every byte of
+// the suspects that it lists. Versions up to 0.7.0 ignore its content, and verify all blocks.
 const verifyAllName = "verify-all"
 
 // VerifyAll makes the next Open of the data directory dir verify every byte of every snapshot.
 func VerifyAll(dir string) error {
 	return durable.ReplaceFile(filepath.Join(dir, verifyAllName), nil)
+}
+
+// VerifyBlocks is like VerifyAll, but only for the given blocks, if there are any.
+func VerifyBlocks(dir string, ids []ulid.ULID) error {
+	return writeSuspects(filepath.Join(dir, verifyAllName), snapshot.Suspects{All: len(ids) == 0, Blocks: ids})
+}
+
+// suspectsName is a file in a quarantined snapshot. It has the suspects of the start that has
+// quarantined the snapshot, so that the catch-up need not search for the corrupt blocks.
+const suspectsName = "suspects"
+
+func writeSuspects(name string, s snapshot.Suspects) error {
+	line, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return durable.ReplaceLine(name, line)
+}
+
+// readSuspects suspects all blocks if the file is missing, empty or corrupt.
+func readSuspects(name string) (s snapshot.Suspects) {
+	line, err := durable.ReadLine(name)
+	if err != nil || json.Unmarshal(line, &s) != nil {
+		return snapshot.Suspects{All: true}
+	}
+	return s
 }
 
 // differsName is a marker file in the data directory. See QuarantineUnchecked.

@@ -5,6 +5,8 @@ package snapshots
 
 import (
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // progressLogInterval is how often a running fetch logs its progress.
@@ -22,6 +24,8 @@ type Progress struct {
 	KeptBytes    int64  `json:"kept_bytes"`    // Reused from local blocks.
 	Started      string `json:"started"`       // Start time in RFC 3339 format.
 	Err          string `json:"err,omitempty"` // Error of the last attempt.
+	// Step is the current step, with the time left. Its Ticks change while the catch-up makes progress.
+	Step progress.Status `json:"step,omitzero"`
 }
 
 // Progress returns the state of the current catch-up, or nil if there is none.
@@ -32,6 +36,7 @@ func (c *Fetcher) Progress() *Progress {
 		return nil
 	}
 	p := *c.progress
+	p.Step = c.tracker.Status()
 	return &p
 }
 

@@ -14,6 +14,7 @@ package snapshots
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,7 +58,8 @@ type Store struct {
 	onError func(error) // Called when a snapshot cannot be completed. May be nil.
 	onOffer receiveFunc // Handles offers from the leader.
 
-	dropAfter uint64 // See DropAfter.
+	dropAfter uint64            // See DropAfter.
+	suspects  snapshot.Suspects // See VerifyBlocks.
 
 	mu           sync.Mutex        // Protects the fields below and the entries of dir.
 	corruptIndex uint64            // See CorruptIndex.
@@ -92,25 +94,35 @@ func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = n
 // Open opens or creates the store in <dir>/snapshots-raft, where dir is the data directory. As the
 // first step of a startup, it also deletes the state of a node that has exited for a rebuild.
 //
-// A snapshot with a corrupt meta.json, or one that fails snapshot.Verifier, is logged and renamed
+// A snapshot with a corrupt meta.json, or one that fails verification, is logged and renamed
 // to *.damaged, and the previous snapshot is used. Package raftlog then checks that the log reaches
 // back to that snapshot. A snapshot that cannot be read because of an OS error makes Open fail and
 // is left in place.
 //
-// Chunk segments are checked only by size, unless <dir>/verify-all exists. In that case every byte
-// is verified and the marker is removed. See QuarantineUnchecked for the other marker.
-func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
+// Indexes and chunk segments are checked only by size, unless <dir>/verify-all asks for more. That
+// marker is then removed. See QuarantineUnchecked for the other marker.
+func Open(dir string, logger *slog.Logger) (*Store, error) {
+	return OpenContext(context.Background(), dir, logger)
+}
+
+// OpenContext is like Open, and reports its progress to ctx. It cannot be canceled.
+func OpenContext(ctx context.Context, dir string, logger *slog.Logger) (_ *Store, err error) {
+	ctx = context.WithoutCancel(ctx) // An interrupted verification would look like corruption.
 	defer func() { err = durable.WithAdvice(err, dir) }()
 	if err := rebuild.Run(dir, logger); err != nil {
 		return nil, err
 	}
-	full, differs := hasMarker(dir, verifyAllName), hasMarker(dir, differsName)
-	verify := snapshot.Verifier(full)
+	marked, differs := hasMarker(dir, verifyAllName), hasMarker(dir, differsName)
+	var suspects snapshot.Suspects
+	if marked {
+		suspects = readSuspects(filepath.Join(dir, verifyAllName))
+	}
+	verify := suspects.Verifier(ctx)
 	if differs {
 		verify = rejectingUnchecked(verify)
 	}
-	s, err := open(dir, logger, verify)
-	if err == nil && full {
+	s, err := open(dir, logger, suspects, verify)
+	if err == nil && marked {
 		err = durable.Remove(filepath.Join(dir, verifyAllName))
 	}
 	if err == nil && differs {
@@ -119,8 +131,8 @@ func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
 	return s, err
 }
 
-func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Store, error) {
-	s := &Store{dir: filepath.Join(dir, "snapshots-raft"), logger: logger}
+func open(dir string, logger *slog.Logger, suspects snapshot.Suspects, verify func(dir string) error) (*Store, error) {
+	s := &Store{dir: filepath.Join(dir, "snapshots-raft"), logger: logger, suspects: suspects}
 	// Snapshots hold the secrets of a pushed configuration.
 	if err := durable.MkdirPrivate(s.dir); err != nil {
 		return nil, err
@@ -200,6 +212,9 @@ func (s *Store) quarantine(name string, why error) error {
 	s.corruptIndex = max(s.corruptIndex, indexOf(name))
 	s.logger.Error("Quarantined corrupt Raft snapshot; the node starts from its other snapshot, if it has one",
 		"snapshot", dir+durable.CorruptSuffix, "err", why)
+	if err := writeSuspects(filepath.Join(dir, suspectsName), s.suspects); err != nil {
+		s.logger.Warn("Failed to record the suspect blocks of a corrupt Raft snapshot; the repair reads all blocks", "err", err)
+	}
 	return durable.Rename(dir, dir+durable.CorruptSuffix)
 }
 
@@ -207,12 +222,15 @@ func (s *Store) quarantine(name string, why error) error {
 // restore despite valid checksums is quarantined, and the previous one is tried. If none is left, f
 // stays empty. Restore returns only errors that do not indicate corruption. It must be called
 // before Raft starts.
-func (s *Store) Restore(f *fsm.FSM) error {
+func (s *Store) Restore(f *fsm.FSM) error { return s.RestoreContext(context.Background(), f) }
+
+// RestoreContext is like Restore, and reports its progress to ctx. It cannot be canceled.
+func (s *Store) RestoreContext(ctx context.Context, f *fsm.FSM) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ; len(s.retained) > 0; s.retained = s.retained[1:] {
 		id := s.retained[0].Raft.ID
-		err := f.Restore(s.dataDir(id))
+		err := f.RestoreContext(ctx, s.dataDir(id))
 		if err == nil {
 			return nil
 		}

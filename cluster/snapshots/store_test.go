@@ -32,7 +32,7 @@ var discard = slog.New(slog.DiscardHandler)
 func verifyQuick(dir string) error { return snapshot.Verifier(false)(dir) }
 
 func testStore(t *testing.T, dir string) *Store {
-	s, err := open(dir, discard, verifyQuick)
+	s, err := open(dir, discard, snapshot.Suspects{}, verifyQuick)
 	require.NoError(t, err)
 	s.Attach("a", nil)
 	return s
@@ -239,7 +239,7 @@ func TestCorruptSnapshotIsQuarantined(t *testing.T) {
 			s := testStore(t, dir)
 			good, bad := takeSnapshot(t, s, 5), takeSnapshot(t, s, 6)
 			corrupt(t, filepath.Join(s.dir, bad))
-			s, err := open(dir, discard, func(d string) error {
+			s, err := open(dir, discard, snapshot.Suspects{}, func(d string) error {
 				if name == "fsm" && strings.Contains(d, bad) {
 					return errors.New("a block is short")
 				}
@@ -290,8 +290,8 @@ func TestUnreadableFilesAreNotDamaged(t *testing.T) {
 	files := filetest.ListFiles(t, dir)
 	require.NotEmpty(t, files)
 	for _, name := range files {
-		if filepath.Base(filepath.Dir(name)) == "chunks" {
-			continue // Chunk segments are checked only by size.
+		if filepath.Base(filepath.Dir(name)) == "chunks" || filepath.Base(name) == "index" {
+			continue // Chunk segments and indexes are checked only by size.
 		}
 		var err error
 		filetest.AsUnprivilegedUser(t, dir, name, func() { _, err = Open(dir, discard) })

@@ -203,6 +203,9 @@ func catchUpNote(p snapshots.Progress) string {
 	if p.FetchBytes > 0 {
 		note += fmt.Sprintf(", %s of %s (%d%%)", formatBytes(p.FetchedBytes), formatBytes(p.FetchBytes), 100*p.FetchedBytes/p.FetchBytes)
 	}
+	if p.Step.Step != "" {
+		note += " (" + p.Step.String() + ")"
+	}
 	if p.Err != "" {
 		note += "; the last attempt failed: " + p.Err
 	}

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/prometheus/prometheus/tsdb"
+
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -25,16 +27,26 @@ type Base struct {
 }
 
 // OpenBase opens the snapshot in dir. It checks only the sizes of indexes and chunk segments, because
-// the start, the download and the scrub verify their checksums. Corrupt blocks are excluded, so their
+// the download, the reads and the scrub verify their checksums. Corrupt blocks are excluded, so their
 // samples are fetched from the other node. It returns an error if the manifest or the state file is
 // unusable.
-func OpenBase(ctx context.Context, dir string) (*Base, error) { return openBase(ctx, dir, false) }
+func OpenBase(ctx context.Context, dir string) (*Base, error) {
+	return openBase(ctx, dir, Suspects{}, false)
+}
 
 // OpenCorruptBase is like OpenBase for a snapshot that is known to be corrupt. It verifies every
 // byte, and also excludes the unchecked time range, which may be what is wrong with the snapshot.
-func OpenCorruptBase(ctx context.Context, dir string) (*Base, error) { return openBase(ctx, dir, true) }
+func OpenCorruptBase(ctx context.Context, dir string) (*Base, error) {
+	return Suspects{All: true}.OpenCorruptBase(ctx, dir)
+}
 
-func openBase(ctx context.Context, dir string, corrupt bool) (*Base, error) {
+// OpenCorruptBase is like the function of that name, but reads only the suspects completely. It opens
+// the other blocks, because a block that fails to open would fail the installation.
+func (s Suspects) OpenCorruptBase(ctx context.Context, dir string) (*Base, error) {
+	return openBase(ctx, dir, s, true)
+}
+
+func openBase(ctx context.Context, dir string, suspects Suspects, corrupt bool) (*Base, error) {
 	m, err := ReadManifest(dir)
 	if err != nil {
 		return nil, err
@@ -53,11 +65,9 @@ func openBase(ctx context.Context, dir string, corrupt bool) (*Base, error) {
 	if b.header, err = readHeader(filepath.Join(dir, StateName)); err != nil {
 		return nil, err
 	}
-	check := blocks.Files.CheckSizes
+	step := suspects.begin(ctx, m)
+	defer step.End()
 	var distrusted *blocks.Files
-	if corrupt {
-		check = func(f blocks.Files, dir string) error { return f.Check(dir, true, nil) }
-	}
 	unchecked := m.CatchUpState().Unchecked
 	if corrupt && unchecked != nil {
 		distrusted = &blocks.Files{MinTime: unchecked.Mint, MaxTime: unchecked.Maxt + 1}
@@ -71,9 +81,13 @@ func openBase(ctx context.Context, dir string, corrupt bool) (*Base, error) {
 			b.lost = append(b.lost, f)
 			continue
 		}
-		err := check(f, filepath.Join(dir, BlocksName))
-		if err == nil && f.IsMemtable() {
+		err := suspects.check(ctx, step, dir, f, nil)
+		switch {
+		case err != nil:
+		case f.IsMemtable():
 			err = labelsErr
+		case corrupt && !suspects.has(f):
+			err = tryOpen(f.Dir(filepath.Join(dir, BlocksName)))
 		}
 		if err != nil {
 			b.lost, b.errs = append(b.lost, f), append(b.errs, err)
@@ -81,7 +95,18 @@ func openBase(ctx context.Context, dir string, corrupt bool) (*Base, error) {
 		}
 		b.intact = append(b.intact, f)
 	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	return b, nil
+}
+
+func tryOpen(dir string) error {
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return fmt.Errorf("open block %s: %w", dir, err)
+	}
+	return b.Close()
 }
 
 // Index returns the log index of the snapshot.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -180,7 +181,7 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 	m.CatchUp = new(c.state())
 	link := func(fs []blocks.Files, one func(blocks.Files) (blocks.Files, error)) error {
 		for _, f := range fs {
-			if err := ctx.Err(); err != nil {
+			if err := progress.Advance(ctx); err != nil {
 				return err
 			}
 			made, err := one(f)

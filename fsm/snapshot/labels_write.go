@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -106,7 +107,7 @@ func (s *State) planSegments(ctx context.Context, previous Previous) (plan []par
 	}
 	var next uint64 // The first ID that is not in the plan.
 	for _, x := range old.Labels {
-		if ctx.Err() != nil {
+		if progress.Advance(ctx) != nil {
 			break
 		}
 		isOwn := slices.Contains(previous.Own, x)
@@ -161,7 +162,7 @@ func (s *State) lastRemoval() uint64 {
 // writeSegments writes the series of p to segments of about equal size.
 func (s *State) writeSegments(ctx context.Context, dir string, p part) (all []Segment, _ error) {
 	for left := (p.series + segmentSeries - 1) / segmentSeries; left > 0; left-- {
-		if err := ctx.Err(); err != nil {
+		if err := progress.Advance(ctx); err != nil {
 			return nil, err
 		}
 		series := p.series / left

@@ -141,17 +141,26 @@ func unusable(err error) error {
 // segments it only checks the size, unless full is set (see blocks.Files.Check). If sums is not nil,
 // it caches checksums across calls. The error names the offending file.
 func Verify(dir string, full bool, sums blocks.Sums) (Manifest, error) {
+	m, err := verifyTables(dir)
+	if err != nil {
+		return Manifest{}, err
+	}
+	for _, f := range m.Blocks {
+		if err := f.Check(filepath.Join(dir, BlocksName), full, sums); err != nil {
+			return Manifest{}, unusable(err)
+		}
+	}
+	return m, nil
+}
+
+// verifyTables verifies everything in a snapshot except the blocks, and returns its manifest.
+func verifyTables(dir string) (Manifest, error) {
 	m, err := ReadManifest(dir)
 	if err != nil {
 		return Manifest{}, err
 	}
 	for _, x := range m.TableFiles() {
 		if err := x.CheckFile(dir); err != nil {
-			return Manifest{}, unusable(err)
-		}
-	}
-	for _, f := range m.Blocks {
-		if err := f.Check(filepath.Join(dir, BlocksName), full, sums); err != nil {
 			return Manifest{}, unusable(err)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -89,7 +90,7 @@ type cancelableWriter struct {
 }
 
 func (c cancelableWriter) Write(b []byte) (int, error) {
-	if err := c.ctx.Err(); err != nil {
+	if err := progress.Advance(c.ctx); err != nil {
 		return 0, err
 	}
 	return c.w.Write(b)

@@ -33,7 +33,11 @@ func (x *indexReader) Postings(ctx context.Context, name string, values ...strin
 	if all, _ := index.AllPostingsKey(); name == all {
 		x.scan.begun.Store(true)
 	}
-	return x.IndexReader.Postings(ctx, name, values...)
+	p, err := x.IndexReader.Postings(ctx, name, values...)
+	if err != nil && ctx.Err() == nil {
+		return nil, x.block.readError(err)
+	}
+	return p, err
 }
 
 // countRead records that a series with that many chunks was read.

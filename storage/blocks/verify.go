@@ -4,6 +4,7 @@
 package blocks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,9 +51,7 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 
 // Check verifies the block, whose parent directory is dir, against f. It checks the size and
 // checksum of every file, but skips the checksums of chunk segments unless full is set, because
-// that would read nearly all data on the disk. Skipping them is safe because TSDB verifies the CRC
-// of each chunk on read, so a corrupt chunk causes an error and never a wrong result. Most of the
-// index has no such protection.
+// that would read nearly all data on the disk.
 //
 // The error is a durable.ErrCorrupt if a file is corrupt or missing. Any other error means that a
 // file could not be read.
@@ -68,11 +67,26 @@ func (f Files) Check(dir string, full bool, sums Sums) error {
 }
 
 // CheckSizes is like Check, but skips the checksum of the index too, so its cost does not depend on
-// the size of the block. It is for blocks that this node has already verified.
+// the size of the block. It is for blocks that this node has verified when they arrived.
+//
+// Later corruption causes an error and never a wrong result, because each part has a CRC of its own.
+// Opening a block verifies the table of contents, the symbols and the postings table. A read verifies
+// each postings list, series and chunk that it uses. Test: TestCorruptIndexGivesNoWrongAnswer.
 func (f Files) CheckSizes(dir string) error {
 	for _, x := range f.Files {
 		if err := x.check(f.Dir(dir), !x.IsData(), Sums(nil).sum); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// CheckAll is like Check with full, but ticks ctx and stops when it is done.
+func (f Files) CheckAll(ctx context.Context, dir string, sums Sums) error {
+	sum := func(name string, fi os.FileInfo) (uint32, error) { return sums.sumContext(ctx, name, fi) }
+	for _, x := range f.Files {
+		if err := x.check(f.Dir(dir), true, sum); err != nil {
+			return cmp.Or(ctx.Err(), err)
 		}
 	}
 	return nil
@@ -97,15 +111,19 @@ type inode struct{ dev, ino uint64 }
 
 // sum returns the checksum of a file, from the cache if possible.
 func (s Sums) sum(name string, fi os.FileInfo) (uint32, error) {
+	return s.sumContext(context.Background(), name, fi)
+}
+
+func (s Sums) sumContext(ctx context.Context, name string, fi os.FileInfo) (uint32, error) {
 	st, ok := fi.Sys().(*syscall.Stat_t)
 	if s == nil || !ok {
-		return sumFile(context.Background(), name, nil)
+		return sumFile(ctx, name, nil)
 	}
 	id := inode{uint64(st.Dev), st.Ino}
 	if crc, ok := s[id]; ok {
 		return crc, nil
 	}
-	crc, err := sumFile(context.Background(), name, nil)
+	crc, err := sumFile(ctx, name, nil)
 	if err == nil {
 		s[id] = crc
 	}

@@ -114,9 +114,8 @@ func (x *indexReader) firstPostings(name string) func(value string) (storage.Ser
 			entryName, entryValue, offset := r.postingsEntry()
 			more = string(entryName) == name && !r.failed()
 			if more && string(entryValue) == value {
-				// The list's checksum would mean reading all of it. A corrupt ref is unlikely
-				// to pass the checksum of a series entry.
-				list := encoding.NewDecbufAt(&x.data, int(offset), nil)
+				// A corrupt ref can be that of another series. A wrong checksum yields zeros.
+				list := encoding.NewDecbufAt(&x.data, int(offset), durable.Castagnoli)
 				numSeries := list.Be32int()
 				return storage.SeriesRef(list.Be32()), numSeries
 			}

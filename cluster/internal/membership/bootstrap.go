@@ -254,6 +254,9 @@ func describeCatchUp(p *snapshots.Progress) string {
 	if p.FetchBytes > 0 {
 		text += fmt.Sprintf(", %.1f of %.1f MiB done", float64(p.FetchedBytes)/(1<<20), float64(p.FetchBytes)/(1<<20))
 	}
+	if p.Step.Step != "" {
+		text += " (" + p.Step.String() + ")"
+	}
 	if p.Err != "" {
 		text += "; the last attempt failed: " + p.Err
 	}

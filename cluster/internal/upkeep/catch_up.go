@@ -6,20 +6,26 @@ package upkeep
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
+
+const callSnapshotAfter = "snapshot-after"
 
 // catchUpTarget gives snapshots.Fetcher access to the node for which it fetches a snapshot.
 type catchUpTarget struct {
 	fsm         *fsm.FSM
 	snapshotter *snapshotter
 	disk        *diskspace.Disk
+	network     *raftnode.Network
 	shortages   chan<- rebuild.Shortage
 }
 
@@ -40,6 +46,22 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// RequestSnapshot returns nil once another node has a snapshot at index or later. Versions up to 0.7.0
+// lack the call.
+func (t *catchUpTarget) RequestSnapshot(ctx context.Context, node string, index uint64) error {
+	_, err := wire.LongPoll[struct{}](ctx, t.network.Calls(), t.network.Alive, node, callSnapshotAfter, index)
+	return err
+}
+
+// handleSnapshotAfter serves RequestSnapshot.
+func (t *catchUpTarget) handleSnapshotAfter(ctx context.Context, index uint64) (struct{}, error) {
+	applied, _ := t.fsm.Applied()
+	if applied < index {
+		return struct{}{}, fmt.Errorf("entry %d has not been applied", index)
+	}
+	return struct{}{}, t.snapshotter.awaitSnapshot(ctx, index)
 }
 
 // Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or

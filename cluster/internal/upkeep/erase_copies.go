@@ -15,11 +15,13 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-// eraseReaderTimeout limits the wait for the readers of replaced files. It covers the default
-// timeout of a query, and the lease on a snapshot that another node has fetched.
-const eraseReaderTimeout = 2 * time.Minute
+// eraseReaderStall is how long an attempt waits for the next copy to be deleted. It covers the default
+// timeout of a query, and the lease on a snapshot that another node has fetched. The attempt then
+// reports the user of a copy, and the next one continues to wait.
+const eraseReaderStall = 2 * time.Minute
 
 // heldCopy is a directory that may have erased series, and that its user deletes when it is done.
 type heldCopy struct {
@@ -67,19 +69,25 @@ func (e *eraser) listCopies() ([]heldCopy, error) {
 // awaitCopies waits until all of e.copies have been deleted. Later copies do not count, because they
 // were made from the rewritten blocks.
 func (e *eraser) awaitCopies(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, eraseReaderTimeout)
+	ctx, cancel := progress.Watch(ctx, eraseReaderStall)
 	defer cancel()
-	for {
+	step := progress.Begin(ctx, "Waiting for the readers of replaced files", int64(len(e.copies)), "directories")
+	defer step.End()
+	for left := len(e.copies); ; {
 		current, err := e.listCopies()
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(current, func(c heldCopy) bool { return slices.ContainsFunc(e.copies, c.is) })
-		if i < 0 {
+		held := slices.DeleteFunc(current, func(c heldCopy) bool { return !slices.ContainsFunc(e.copies, c.is) })
+		if len(held) == 0 {
 			return nil
 		}
+		if len(held) < left {
+			step.Add(int64(left - len(held)))
+			left = len(held)
+		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("%s is still in use by %s, or could not be deleted", current[i].dir, current[i].user)
+			return fmt.Errorf("%s is still in use by %s, or could not be deleted", held[0].dir, held[0].user)
 		}
 		raftnode.Sleep(ctx, erasePollInterval)
 	}

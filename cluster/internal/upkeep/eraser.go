@@ -22,12 +22,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
 	erasePollInterval  = 100 * time.Millisecond
 	eraseRetryInterval = 30 * time.Second
-	// eraseWaitTimeout limits each wait for the log, for the other members and for remote write.
+	// eraseWaitTimeout limits each wait for the log, for the other members and for remote write. The
+	// attempt then reports the obstacle, and the next one continues at the same step.
 	eraseWaitTimeout = 30 * time.Second
 )
 
@@ -50,7 +52,8 @@ type eraser struct {
 	caughtUp  func() bool
 	logger    *slog.Logger
 	failures  prometheus.Counter
-	retryNow  chan struct{} // Has a capacity of one.
+	retryNow  chan struct{}    // Has a capacity of one.
+	tracker   progress.Tracker // Tracks all attempts.
 
 	mu        sync.Mutex // Protects the fields below.
 	attempted uint64     // The kv.LastErasure of the latest attempt.
@@ -99,6 +102,7 @@ func (e *eraser) retryIfFailed() {
 }
 
 func (e *eraser) run(ctx context.Context) {
+	ctx = progress.With(ctx, &e.tracker)
 	line, _ := durable.ReadLine(e.file) // Without the file, the erasure is only repeated.
 	finished, _ := strconv.ParseUint(string(line), 10, 64)
 	e.setOutcome(finished, false, nil)
@@ -133,8 +137,9 @@ func (e *eraser) run(ctx context.Context) {
 }
 
 // await waits until this node has applied index and has no unfinished erasure, or until an attempt
-// has failed.
+// has failed. The progress of the erasure counts for ctx.
 func (e *eraser) await(ctx context.Context, index uint64) error {
+	defer progress.Follow(ctx, &e.tracker)()
 	if err := e.fsm.Wait(ctx, index); err != nil {
 		return err
 	}
@@ -187,8 +192,10 @@ func (e *eraser) prepare(ctx context.Context) (keepFrom uint64, err error) {
 	if keepFrom, err = e.startSegment(ctx); err != nil {
 		return 0, fmt.Errorf("start a new log segment: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, reclaim.Snapshots*reclaimTimeout)
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
+	step := progress.Begin(ctx, "Replacing the Raft snapshots", reclaim.Snapshots, "snapshots")
+	defer step.End()
 	snapshotter := e.reclaimer.snapshotter
 	for range reclaim.Snapshots {
 		err := snapshotter.checkSpace()
@@ -198,6 +205,7 @@ func (e *eraser) prepare(ctx context.Context) (keepFrom uint64, err error) {
 		if err != nil {
 			return 0, fmt.Errorf("replace the Raft snapshots: %w", err)
 		}
+		step.Add(1)
 	}
 	return keepFrom, nil
 }

@@ -115,7 +115,7 @@ func New(c Config) *Manager {
 		retryNow: make(chan struct{}, 1),
 	}
 	calls, shortages := c.Network.Calls(), make(chan rebuild.Shortage)
-	target := &catchUpTarget{fsm: c.FSM, snapshotter: m.snapshotter, disk: c.Disk, shortages: shortages}
+	target := &catchUpTarget{fsm: c.FSM, snapshotter: m.snapshotter, disk: c.Disk, network: c.Network, shortages: shortages}
 	m.fetcher = snapshots.NewFetcher(c.Snapshots, target, calls, c.Registerer)
 	m.repairer = &repairer{
 		id: c.ID, dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, status: c.Reporter, logger: c.Logger, shortages: shortages,
@@ -129,6 +129,7 @@ func New(c Config) *Manager {
 
 	wire.HandleLongPoll(calls, callHoldsDeletes, m.handleHoldsDeletes)
 	wire.HandleLongPoll(calls, callAwaitErasure, m.handleAwaitErasure)
+	wire.HandleLongPoll(calls, callSnapshotAfter, target.handleSnapshotAfter)
 	calls.HandleHTTP(files.Path, m.files)
 	m.publishAttributes(c)
 	return m

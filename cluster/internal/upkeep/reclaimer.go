@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -33,8 +34,9 @@ const (
 	// Urgent releases do not wait for it.
 	reclaimPause       = 15 * time.Second
 	reclaimPauseFactor = 20
-	// reclaimTimeout limits the wait for a release.
-	reclaimTimeout = 2 * time.Minute
+	// reclaimStall ends the wait for a release that makes no progress. It is short, because the disk
+	// may be filling up.
+	reclaimStall = 2 * time.Minute
 	// maxReclaimWait is how long retention waits for a node with a low disk to free space by itself.
 	maxReclaimWait = 10 * time.Minute
 	// maxImportWait is how long a node with a low disk keeps a replaced import for a live member. That
@@ -109,8 +111,10 @@ func (r *reclaimer) releaseIfUrgent(ctx context.Context) {
 	if !started || r.urgency() != reclaim.Now {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
+	// The caller may be a rewrite of the storage, which a snapshot follows in turn.
+	ctx, cancel := progress.Watch(progress.With(ctx, nil), reclaimStall)
 	defer cancel()
+	defer r.snapshotter.follow(ctx)()
 	defer context.AfterFunc(r.life.Context(), cancel)()
 	done := make(chan struct{})
 	select {
@@ -214,7 +218,7 @@ func (r *reclaimer) lowLongerThan(d time.Duration) bool {
 // replaceSnapshots takes snapshots until the retained ones pin nothing. The node thus keeps a
 // fallback for a corrupt snapshot, which it only gives up if it is short of space and cannot take one.
 func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
+	ctx, cancel := progress.Watch(ctx, reclaimStall)
 	defer cancel()
 	// The download keeps the snapshot on disk anyway.
 	fetched := r.snapshotter.beingFetched(r.store.NewestID())

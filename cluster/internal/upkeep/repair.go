@@ -79,8 +79,11 @@ func (r *repairer) run(ctx context.Context) {
 
 func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
-	mark := snapshots.VerifyAll
-	if errors.Is(err, fsm.ErrDiffers) {
+	mark := func(dir string) error { return snapshots.VerifyBlocks(dir, r.fsm.Storage().SuspectBlocks()) }
+	switch {
+	case errors.Is(err, fsm.ErrDiverged):
+		mark = func(string) error { return nil } // The blocks are intact. See snapshots.DropAfter.
+	case errors.Is(err, fsm.ErrDiffers):
 		mark = snapshots.QuarantineUnchecked
 		// No checksum reveals the difference, so after any earlier restart the node would serve again.
 		r.requestRepair(mark)

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -26,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -88,6 +90,8 @@ type snapshotter struct {
 
 	// turn serializes snapshots. Unlike with a mutex, the wait for a stalled snapshot can time out.
 	turn *semaphore.Weighted
+	// wanted is an index that the next snapshot must reach. See awaitSnapshot.
+	wanted atomic.Uint64
 }
 
 func newSnapshotter(c Config, served *files.Server) *snapshotter {
@@ -109,7 +113,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	start := time.Now()
 	// The counters at the last snapshot. Entries that were replayed at startup count as written
 	// since.
-	var last progress
+	var last counters
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
@@ -125,8 +129,8 @@ func (s *snapshotter) run(ctx context.Context) {
 		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.IsStopped() {
 			continue
 		}
-		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
-		if !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
+		now := counters{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
+		if index >= s.wanted.Load() && !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
 			continue
 		}
 		began := time.Now()
@@ -144,8 +148,8 @@ func (s *snapshotter) run(ctx context.Context) {
 	}
 }
 
-// progress holds the counters whose growth makes a snapshot due.
-type progress struct {
+// counters holds the values whose growth makes a snapshot due.
+type counters struct {
 	logBytes  int64
 	deletes   uint64
 	applyTime time.Duration
@@ -153,7 +157,7 @@ type progress struct {
 
 // isDue reports whether the progress, entries or time since the last snapshot have reached a
 // threshold, multiplied by scale.
-func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duration, scale float64) bool {
+func (s *snapshotter) isDue(last, now counters, entries uint64, age time.Duration, scale float64) bool {
 	limits := s.limits
 	series, deduplicated := s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount()
 	if s.fsm.Settings().MinVersion >= entry.LevelLabelSegments {
@@ -166,7 +170,7 @@ func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duratio
 }
 
 // reached is isDue for fixed limits.
-func (l snapshotLimits) reached(last, now progress, entries uint64, age time.Duration, scale float64) bool {
+func (l snapshotLimits) reached(last, now counters, entries uint64, age time.Duration, scale float64) bool {
 	return float64(now.logBytes-last.logBytes) >= scale*float64(l.logBytes) ||
 		float64(entries) >= scale*float64(l.entries) ||
 		float64(now.deletes-last.deletes) >= scale*deletesPerSnapshot ||
@@ -186,6 +190,28 @@ func logBytesThreshold(configured, series, deduplicated int64) int64 {
 // do not take snapshots at the same time.
 func snapshotJitter() float64 { return 0.75 + rand.Float64()/2 }
 
+// follow makes the progress of the snapshot that Raft is writing count for ctx, until end is called.
+func (s *snapshotter) follow(ctx context.Context) (end func()) {
+	return progress.Follow(ctx, progress.From(s.machine.Persisting))
+}
+
+// awaitSnapshot makes run take a snapshot unless the newest one has reached the applied entry index,
+// and waits for it. Unlike with snapshot, a caller that gives up and tries again causes no second one.
+func (s *snapshotter) awaitSnapshot(ctx context.Context, index uint64) error {
+	defer s.follow(ctx)()
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, snapshotCheckInterval) {
+		newest, _ := s.store.Newest()
+		if newest >= index {
+			return nil
+		}
+		if err := s.checkSpace(); err != nil {
+			return err
+		}
+		s.wanted.Store(index)
+	}
+	return ctx.Err()
+}
+
 // snapshotWithRetry is like snapshot, but retries after errPostponed until ctx is done.
 func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 	for {
@@ -203,6 +229,7 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 // snapshot takes a Raft snapshot. It fails if nothing was applied since startup, or with
 // errPostponed. Canceling ctx stops the wait, but not the snapshot.
 func (s *snapshotter) snapshot(ctx context.Context) error {
+	defer s.follow(ctx)()
 	if err := s.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}

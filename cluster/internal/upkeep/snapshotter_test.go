@@ -13,9 +13,9 @@ import (
 // Late samples take long to apply and little space in the log, so only the time bounds their replay.
 func TestSlowEntriesMakeASnapshotDue(t *testing.T) {
 	limits := snapshotLimits{logBytes: 16 << 20, entries: 1 << 20, age: 30 * time.Minute}
-	last := progress{logBytes: 1 << 30, applyTime: time.Hour}
+	last := counters{logBytes: 1 << 30, applyTime: time.Hour}
 	due := func(applying time.Duration, scale float64) bool {
-		now := progress{logBytes: last.logBytes + 1<<20, applyTime: last.applyTime + applying}
+		now := counters{logBytes: last.logBytes + 1<<20, applyTime: last.applyTime + applying}
 		return limits.reached(last, now, 500, time.Minute, scale)
 	}
 	require.False(t, due(10*time.Second, 1))

@@ -53,7 +53,7 @@ var corruptions = []struct {
 	{"snapshot, metadata", "snapshots-raft/*/meta.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"snapshot, manifest", "snapshots-raft/*/data/manifest.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"block, chunks", "snapshots-raft/*/data/*/0*/chunks/000001", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
-	{"block, index", "snapshots-raft/*/data/*/0*/index", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"block, index", "snapshots-raft/*/data/*/0*/index", inFirstSeries, msgSnapshotQuarantined, "", snapshots},
 	{"snapshot, tables", "snapshots-raft/*/data/state", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"snapshot, labels", "snapshots-raft/*/data/labels/*[0-9]", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"block, metadata", "snapshots-raft/*/data/*/0*/meta.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},

@@ -141,3 +141,11 @@ func pages(t *testing.T, b []byte, kind string) (out [][2]int) {
 	}))
 	return out
 }
+
+// inFirstSeries locates the first series of an index, which follows the symbols at a multiple of 16
+// bytes. Only the scrub finds corruption in a part that no query reads.
+func inFirstSeries(_ *testing.T, _ *local.Server, b []byte) int {
+	const header, length, checksum = 5, 4, 4
+	symbolsEnd := header + length + int(binary.BigEndian.Uint32(b[header:])) + checksum
+	return (symbolsEnd+15)/16*16 + 2
+}
