@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // backupPrefix is the name prefix of the directory to which the old Raft state is moved.
@@ -66,6 +67,7 @@ func (d *DataDir) recoverFrom(ctx context.Context, predecessor string) (backupDi
 
 // writeSnapshot writes the snapshot from which the node will start into the scratch directory.
 func (d *DataDir) writeSnapshot(ctx context.Context, index, term uint64) (dir string, _ error) {
+	defer progress.Begin(ctx, "Writing the snapshot", 0, progress.Percent).End()
 	// The address is a placeholder, because a node never dials itself.
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.NodeID), Address: raft.ServerAddress(d.NodeID)}}}
 	store, err := snapshots.Open(filepath.Join(d.scratch, "result"), d.logger) // Apart from the live blocks.

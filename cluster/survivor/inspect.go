@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"github.com/oklog/ulid/v2"
@@ -19,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
@@ -83,11 +85,15 @@ func (d *DataDir) inspect(ctx context.Context, found snapshots.Found, sums block
 	for _, x := range m.Labels {
 		s.badLabels = !passed(x.CheckFile(s.Dir)) || s.badLabels
 	}
+	step := progress.Begin(ctx, "Verifying the snapshot at index "+strconv.FormatUint(s.Index, 10), blocks.TotalBytes(m.Blocks), progress.Bytes)
+	defer step.End()
 	for _, f := range m.Blocks {
-		if err := ctx.Err(); err != nil {
-			return nil, err
+		err := f.CheckAll(ctx, s.blocksDir(), sums)
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
 		}
-		if passed(f.Check(s.blocksDir(), true, sums)) {
+		step.Add(f.Bytes())
+		if passed(err) {
 			s.intact = append(s.intact, block{f, f.Dir(s.blocksDir())})
 			continue
 		}
@@ -193,6 +199,8 @@ func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lo
 	}
 	var isolated tombstones.Intervals
 	r.lostChunks, r.mostlyKept = 0, nil
+	step := progress.Begin(ctx, "Salvaging corrupt blocks", int64(len(s.suspect)), "blocks")
+	defer step.End()
 	for _, f := range s.suspect {
 		b := block{f, f.Dir(s.blocksDir())}
 		var loss chunkLoss
@@ -216,6 +224,7 @@ func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lo
 		default:
 			all, r.used[f.ULID] = append(all, b), true
 		}
+		step.Add(1)
 		r.lostChunks += loss.chunks
 		if loss.isIsolated() {
 			isolated = union(isolated, loss.span)

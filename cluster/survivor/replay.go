@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -66,6 +67,7 @@ func (d *DataDir) Replay(ctx context.Context) (err error) {
 	if d.Index == 0 {
 		r.salvager.Lost, r.stateLostFrom = tombstones.Intervals{allTime}, 1
 	}
+	defer progress.Begin(ctx, "Looking for blocks that no snapshot lists", 0, progress.Percent).End()
 	if err := r.addUnlisted(ctx); err != nil {
 		return err
 	}
@@ -104,7 +106,7 @@ func (r *replay) restoreIntact(ctx context.Context) (corrupt []*source, _ error)
 		}
 		r.inspected = append(r.inspected, s)
 		if s.isIntact() {
-			if err = r.fsm.Restore(s.Dir); !isLoss(err) {
+			if err = r.fsm.RestoreContext(ctx, s.Dir); !isLoss(err) {
 				r.base = s
 				r.markUsed(s.manifest.Blocks)
 				return corrupt, err
@@ -150,11 +152,14 @@ func (r *replay) suspectUnloadable(s *source) error {
 // nil.
 func (r *replay) applyLog(ctx context.Context, to uint64, next *snapshot.State) error {
 	applied, _ := r.fsm.Applied()
+	step := progress.Begin(ctx, "Replaying the log", int64(to-min(applied, to)), "entries")
+	defer step.End()
 	return r.log.each(applied+1, to, func(e *raft.Log) (err error) {
 		if e.Type == raft.LogCommand {
 			err = r.salvager.Apply(e.Index, e.Term, e.Data)
 		}
 		r.fsm.Publish(e.Index, e.Term)
+		step.Add(1)
 		return cmp.Or(err, ctx.Err())
 	}, func(first, last uint64) error {
 		lost := allTime // The entries may have imported blocks of any age.
