@@ -44,6 +44,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -61,12 +62,13 @@ const (
 
 var progressAttr = attribute.NewKey[Progress](Attribute)
 
-// Options configures an Migrator. All fields except Appendable are required.
+// Options configures an Migrator. All fields except Head and Appendable are required.
 type Options struct {
 	Dir     string // The node's data directory.
 	Cluster *cluster.Node
 	FSM     *fsm.FSM
 	Imports *imports.Importer
+	Head    *Head // The result of ReplayEarly.
 	// Appendable, if it is not nil, commits the migration state instead of Cluster.
 	//
 	// Deprecated: Leave it nil.
@@ -94,6 +96,8 @@ type Progress struct {
 	// Standby reports that the cluster has the samples of another HA replica, so that this directory
 	// only fills their gaps.
 	Standby bool `json:"standby,omitempty"`
+	// Ticks changes while the migration makes progress, because one block can take hours.
+	Ticks uint64 `json:"ticks,omitempty"`
 }
 
 // Migrator migrates the Prometheus data in the data directory of a node.
@@ -119,6 +123,7 @@ type runState struct {
 	reported     *outcome
 	unsaved      bool // Whether state has changed since it was saved.
 
+	earlyHead      *Head // Options.Head, until it is used.
 	warner         *Warner
 	watcher        *watcher
 	arrived        []string // Sources that have settled and await acceptArrivals.
@@ -134,7 +139,7 @@ func Start(o Options) *Migrator {
 	a := &Migrator{
 		opts: o, logger: o.Logger, known: make(chan struct{}),
 		runState: &runState{
-			failed: map[string]bool{}, skipped: map[string]skip{},
+			failed: map[string]bool{}, skipped: map[string]skip{}, earlyHead: o.Head,
 			warner: NewWarner(o.Cluster, o.FSM), watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
 		},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
@@ -148,11 +153,15 @@ func Start(o Options) *Migrator {
 	for _, reason := range reasons {
 		a.incomplete.WithLabelValues(reason).Set(0)
 	}
+	_, tracker := progress.Track(context.Background())
 	progressAttr.PublishOptional(o.Cluster, func() (Progress, bool) {
-		if p := a.progress.Load(); p != nil {
-			return *p, true
+		running := a.progress.Load()
+		if running == nil {
+			return Progress{}, false
 		}
-		return Progress{}, false
+		p := *running
+		p.Ticks = tracker.Status().Ticks
+		return p, true
 	})
 	d := a.watcher.directory()
 	a.holdDeletes(!d.empty())
@@ -162,7 +171,7 @@ func Start(o Options) *Migrator {
 	} else if !hasState {
 		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See Warner.Warnings.
 	}
-	o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
+	o.Cluster.Go(func(ctx context.Context) { a.run(progress.With(ctx, tracker), d) })
 	o.Cluster.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
 	return a
 }
@@ -192,10 +201,13 @@ func (mg *Migrator) AwaitNewest(ctx context.Context) {
 // any, until ctx is canceled.
 func (mg *Migrator) run(ctx context.Context, d Directory) {
 	// Remove files left by a crash. If the directory is unusable, migrate reports it.
-	_ = os.RemoveAll(mg.workDir())
+	if mg.earlyHead == nil {
+		_ = os.RemoveAll(mg.workDir())
+	}
 	active := !d.empty() // Whether the state follows the retention.
 	if active {
 		mg.begin(ctx, d)
+		mg.discardEarlyHead(d)
 		mg.announce(d)
 		close(mg.known)
 	}

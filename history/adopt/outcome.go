@@ -34,6 +34,8 @@ func (mg *Migrator) reportFailure(err error) {
 	switch {
 	case errors.Is(err, errPostponed):
 		remedy = "remove the cause; the node continues with the other blocks, and tries again in " + model.Duration(postponeFor).String()
+	case errors.Is(err, errNoMemory):
+		remedy = mg.memoryRemedy()
 	case errors.Is(err, imports.ErrNoBucket):
 		remedy = "restart this node with the --objstore.config-file of the other nodes"
 	case errors.Is(err, fs.ErrPermission):

@@ -41,14 +41,15 @@ type source struct {
 func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
 	defer os.RemoveAll(mg.workDir())
 	s := source{name: name, dirs: []string{filepath.Join(mg.opts.Dir, name)}}
-	if name == walName {
+	early := mg.earlyHead
+	mg.earlyHead = nil // Its files are in the work directory.
+	if name == walName && early != nil {
+		s.dirs, s.corruption = early.Blocks, early.Corruption
+	} else if name == walName {
 		err = mg.retrySource(ctx, name, func() error {
 			return mg.opts.Cluster.DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
-				h, err := ReplayHead(ctx, mg.opts.Dir, filepath.Join(mg.workDir(), "head"))
+				h, err := replayGuarded(ctx, mg.opts.Dir, false)
 				s.dirs, s.corruption = h.Blocks, h.Corruption
-				if err != nil {
-					_ = os.RemoveAll(mg.workDir()) // Free the space until the next attempt.
-				}
 				return err
 			})
 		})
@@ -84,6 +85,7 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	mg.state.Sources[name] = &r
 	if name == walName {
 		mg.state.Head = head
+		_ = forgetReplay(mg.opts.Dir) // At worst, the next start replays the log for nothing.
 	} else if !slices.Contains(mg.state.Blocks, name) {
 		mg.state.Blocks = append(mg.state.Blocks, name)
 	}

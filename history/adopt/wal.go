@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -27,6 +28,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -56,7 +59,7 @@ func ReadHead(dir, work string) (blocks []string, err error) {
 // and needs about as much time and memory as Prometheus needed to start. Errors that a retry cannot
 // resolve wrap imports.ErrRejected.
 func ReplayHead(ctx context.Context, dir, work string) (Head, error) {
-	head, err := replayHead(ctx, dir, work)
+	head, err := replayHead(ctx, dir, work, memory.Unlimited)
 	return head, markPermanent(err)
 }
 
@@ -72,7 +75,8 @@ func markPermanent(err error) error {
 	return fmt.Errorf("%w: %w", imports.ErrRejected, err)
 }
 
-func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
+// replayHead fails with errNoMemory if the series bring the heap close to limit.
+func replayHead(ctx context.Context, dir, work string, limit int64) (head Head, err error) {
 	if err := os.RemoveAll(work); err != nil {
 		return Head{}, err
 	}
@@ -92,10 +96,12 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 			return Head{}, err
 		}
 	}
-	db, losses, err := openRepaired(work)
+	guard := &replayGuard{ctx: ctx, limit: limit}
+	db, losses, err := openRepaired(ctx, work, guard)
 	if err != nil {
-		return Head{}, fmt.Errorf("replay the write-ahead log: %w", err)
+		return Head{}, guard.cause(fmt.Errorf("replay the write-ahead log: %w", err))
 	}
+	defer progress.Begin(ctx, "Writing the samples of the write-ahead log", 0, progress.Percent).End()
 	if len(losses) > 0 {
 		head.Corruption = fmt.Errorf("%w: %s", ErrCorruptWAL, strings.Join(losses, "; "))
 	}
@@ -117,8 +123,12 @@ const chunkSegmentBytes = 8 << 20
 
 // openRepaired opens the TSDB in dir, and returns a description of the samples that it could not
 // replay.
-func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
+func openRepaired(ctx context.Context, dir string, guard *replayGuard) (db *tsdb.DB, losses []string, err error) {
+	segments, _ := fs.Glob(os.DirFS(dir), "w[ab]l/[0-9]*") // Only fails for a malformed pattern.
+	step := progress.Begin(ctx, "Replaying the write-ahead log of Prometheus", int64(len(segments)), "segments")
+	defer step.End()
 	o := tsdb.DefaultOptions()
+	o.SeriesLifecycleCallback = guard
 	o.RetentionDuration, o.NoLockfile = 0, true
 	o.MaxBlockChunkSegmentSize = chunkSegmentBytes
 	// Keep everything that the log may hold: start timestamps and out-of-order samples.
@@ -128,6 +138,9 @@ func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	// warning.
 	position := "at an unknown position"
 	logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey && strings.HasSuffix(a.Value.String(), " segment loaded") {
+			step.Add(1)
+		}
 		if err, ok := a.Value.Any().(error); ok {
 			if c, ok := errors.AsType[*wlog.CorruptionErr](err); ok {
 				position = fmt.Sprintf("at byte %d of %s (%v)", c.Offset, wlog.SegmentName(filepath.Base(c.Dir), c.Segment), c.Err)
