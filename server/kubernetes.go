@@ -85,17 +85,41 @@ func syncClusterKey(env node.Env, key *keysecret.Key, failures prometheus.Counte
 	return nil
 }
 
-// probeOverride returns the function for api.StatusOptions.PassProbe, which lets a Kubernetes probe
-// succeed although the node is not ready. That is needed in two cases:
+// slowStart is the age from which a node that has not caught up passes a startup probe of /-/ready.
+// The Prometheus Operator has such a probe, and gives it at least a minute.
+const slowStart = 30 * time.Second
+
+// probes lets Kubernetes probes succeed although the node is not ready.
+type probes struct {
+	*statefulset.Probes
+	began time.Time
+}
+
+// newProbes returns nil if pods is nil.
+func newProbes(pods *statefulset.Set, httpAddr, clusterAddr string) *probes {
+	if pods == nil {
+		return nil
+	}
+	_, httpPort, _ := net.SplitHostPort(httpAddr)
+	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
+	return &probes{Probes: pods.Probes(httpPort, clusterPort), began: time.Now()}
+}
+
+// passSlowStart keeps the startup probe from killing a node that is loading or fetching its data. The
+// liveness probe then takes over.
+func (p *probes) passSlowStart(ctx context.Context) bool {
+	return time.Since(p.began) >= slowStart && p.StartAwaited(ctx)
+}
+
+// override returns the function for api.StatusOptions.PassProbe. It covers three cases:
+//   - A catch-up can take longer than any startup probe allows.
 //   - A node in island mode cannot become ready while the other nodes are down. A failing startup
 //     probe would restart it repeatedly, which only causes gaps in the data.
 //   - A node without quorum may need a rolling update to proceed, while the update waits for this
 //     node to become ready.
-func probeOverride(pods *statefulset.Set, c *cluster.Node, httpAddr, clusterAddr string) func(ctx context.Context, island bool) bool {
-	_, httpPort, _ := net.SplitHostPort(httpAddr)
-	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
-	probes := pods.Probes(httpPort, clusterPort)
+func (p *probes) override(c *cluster.Node) func(ctx context.Context, island bool) bool {
 	return func(ctx context.Context, island bool) bool {
-		return island && probes.StartAwaited(ctx) || !c.HasQuorum() && probes.UpdateAwaited(ctx)
+		isStartupProbe := island && p.StartAwaited(ctx) || !island && !c.HasCaughtUp() && p.passSlowStart(ctx)
+		return isStartupProbe || !c.HasQuorum() && p.UpdateAwaited(ctx)
 	}
 }

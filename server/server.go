@@ -68,6 +68,7 @@ type Server struct {
 	// The components, in the order in which start creates them.
 	activity    *node.Activity
 	web         *webServer
+	probes      *probes // nil unless the nodes are discovered through Kubernetes
 	restartGate *restart.Gate
 	replication *node.Replication
 	quarantine  *suspects.Quarantine
@@ -125,9 +126,10 @@ func (s *Server) RuntimeConfig() config.RuntimeConfig {
 	return s.reloader.config().runtime()
 }
 
-// Start starts all components and returns once HTTP is being served. The node may still be catching
-// up with the cluster then, which /-/ready reports. If Start fails, it stops the components that it
-// has started, and Stop must not be called.
+// Start starts all components and returns once the API is being served. Until then, /-/healthy
+// succeeds and the other routes report the progress. The node may still be catching up with the
+// cluster afterwards, which /-/ready reports. If Start fails, it stops the components that it has
+// started, and Stop must not be called.
 func (s *Server) Start() error {
 	s.notifications.AddNotification(startingNotification)
 	if err := s.start(); err != nil {

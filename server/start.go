@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -25,6 +26,8 @@ func (s *Server) start() (err error) {
 		s.shutdown.Defer(deriveMemoryLimit(availableMemory, s.logger))
 	}
 	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
+	starting, tracker := progress.Track(context.Background())
+	env.Progress = tracker
 	env.Shutdown.Defer(env.Memory.Close)
 	env.Memory.Register(env.Registerer)
 
@@ -38,6 +41,13 @@ func (s *Server) start() (err error) {
 	if err != nil {
 		return err
 	}
+	// HTTP comes before all work that grows with the data, so that probes and users see the progress.
+	// And a wrong flag must not make the node join the cluster and leave again.
+	if s.web, err = listen(env, cfg.Web); err != nil {
+		return err
+	}
+	s.probes = newProbes(pods, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
+	front := s.serveStartup(env)
 	if err := s.checkRebuild(env); err != nil {
 		return err
 	}
@@ -49,13 +59,8 @@ func (s *Server) start() (err error) {
 	// shutdown waits for a reload after stopping those components, and before closing the state.
 	env.Shutdown.DeferTimeout(node.ReloadTimeout, s.reloader.wait)
 
-	// Bind the HTTP ports before joining, so that a wrong flag does not make the node join the
-	// cluster and leave again.
-	if s.web, err = listen(env, cfg.Web); err != nil {
-		return err
-	}
-
 	// Replication.
+	defer progress.Begin(starting, "Opening the Raft log and joining the cluster", 0, progress.Percent).End()
 	if s.replication, err = node.StartReplication(env, state, s.replicationOptions(state.FSM)); err != nil {
 		return err
 	}
@@ -120,7 +125,8 @@ func (s *Server) start() (err error) {
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	env.Shutdown.DeferFunc(s.pushed.startFollowing())
-	s.web.Serve(handler, cfg.Web.ReadTimeout, s.serveErr)
+	front.finish(handler)
+	s.logger.Info("Serving the HTTP API")
 	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	s.restartGate.Started()
 	env.Shutdown.Go(func(ctx context.Context) {

@@ -103,7 +103,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.LastPod = watchLastPod(env, pods, repl,
 		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
 	if pods != nil {
-		c.Status.PassProbe = probeOverride(pods, repl.Cluster, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
+		c.Status.PassProbe = s.probes.override(repl.Cluster)
 	}
 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine
@@ -120,12 +120,18 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.RuleGroups.Store.Logger = s.logger
 	c.RuleGroups.Evaluated = s.monitoring.ruler.StoredGroups
 	c.RuleGroups.Files = s.monitoring.ruler.FileGroups
-	if s.roles.path != "" {
-		c.Access.Policy = s.roles.policy.Load
-	}
+	c.Access = s.accessOptions()
 	c.Lifecycle.Reload = s.reloader.reload
 	c.Lifecycle.Quit = func() { close(s.quit) }
 	return api.New(c)
+}
+
+func (s *Server) accessOptions() api.AccessOptions {
+	o := s.cfg.Web.API.Access
+	if s.roles.path != "" {
+		o.Policy = s.roles.policy.Load
+	}
+	return o
 }
 
 // computeExternalURL returns the URL under which clients reach the node. Its path is empty or

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -54,7 +55,7 @@ func (p *Probes) StartAwaited(ctx context.Context) bool {
 		return false // The next probe retries.
 	}
 	for _, x := range pods {
-		if x.Name == p.set.pod && starting(&x) {
+		if x.Name == p.set.pod && starting(&x) && !startsOnHealth(&x) {
 			p.started = time.Now()
 			return true
 		}
@@ -104,6 +105,15 @@ func starting(p *corev1.Pod) bool {
 		}
 	}
 	return false
+}
+
+// startsOnHealth reports whether the startup probe requests /-/healthy. Each probe of /-/ready is then
+// a readiness probe, even if the pod's status does not reflect the startup yet.
+func startsOnHealth(p *corev1.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool {
+		probe := c.StartupProbe
+		return probe != nil && probe.HTTPGet != nil && strings.HasSuffix(probe.HTTPGet.Path, "/-/healthy")
+	})
 }
 
 func ready(p *corev1.Pod) bool {

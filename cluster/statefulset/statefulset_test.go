@@ -119,6 +119,10 @@ func TestStartup(t *testing.T) {
 	probes := s.Probes("9090", "9190")
 	require.True(t, probes.StartAwaited(t.Context()))
 	require.False(t, probes.StartAwaited(t.Context()), "the next probe may be a readiness probe")
+	healthy := corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/p/-/healthy"}}
+	pods[0].Spec.Containers = []corev1.Container{{StartupProbe: &corev1.Probe{ProbeHandler: healthy}}}
+	require.False(t, s.Probes("9090", "9190").StartAwaited(t.Context()), "only the readiness probe requests /-/ready")
+	pods[0].Spec.Containers = nil
 	own.Status.ContainerStatuses[1].Started = &yes
 	require.False(t, s.Probes("9090", "9190").StartAwaited(t.Context()))
 }

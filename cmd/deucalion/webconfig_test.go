@@ -65,14 +65,21 @@ func webFile(t *testing.T, dir, text string) string {
 	return path
 }
 
+// awaitListening returns the address of a node once it serves the API.
 func awaitListening(t *testing.T, p *process) (address string) {
+	t.Helper()
+	return awaitAddress(t, p, "Serving the HTTP API")
+}
+
+// awaitAddress returns the address of a node once it has logged text.
+func awaitAddress(t *testing.T, p *process, text string) (address string) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		m := listening.FindStringSubmatch(p.log.String())
 		if m != nil {
 			address = m[1]
 		}
-		return m != nil
+		return m != nil && strings.Contains(p.log.String(), text)
 	}, 60*time.Second, 20*time.Millisecond, "%s", p.log)
 	return address
 }

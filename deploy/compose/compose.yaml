@@ -44,7 +44,7 @@ x-node: &node
     interval: 5s
     timeout: 3s
     retries: 3
-    start_period: 2m
+    start_period: 720h # ends with the first success; a catch-up grows with the data
 
 services:
   key:

@@ -21,7 +21,9 @@ LABEL org.opencontainers.image.title="Deucalion" \
 USER 65534:65534
 # 9090 serves HTTP and gRPC; 9190 is the cluster port.
 EXPOSE 9090 9190
-HEALTHCHECK --interval=5s --timeout=3s --start-period=2m --retries=3 CMD ["/bin/deucalion", "healthcheck"]
+# The start period ends with the first success. It is long, because Swarm kills an unhealthy container,
+# and a catch-up grows with the data.
+HEALTHCHECK --interval=5s --timeout=3s --start-period=720h --retries=3 CMD ["/bin/deucalion", "healthcheck"]
 # This is a symlink to deucalion, because tools that signal Prometheus, such as the Prometheus
 # Operator, look for a process with this name.
 ENTRYPOINT ["/bin/prometheus"]

@@ -69,9 +69,8 @@ spec:
         # from the endpoints. The sleep action needs Kubernetes 1.30; the image has no shell to run
         # sleep.
         lifecycle: {preStop: {sleep: {seconds: 5}}}
-        # The node listens only after it has verified both snapshots and loaded the newest. After
-        # corruption, this reads all data, and an interrupted start begins from scratch. One hour is
-        # enough for 180 GB at 50 MB/s; allow more time for more data.
+        # A starting node passes /-/healthy for as long as it makes progress. The hour is for versions
+        # up to 0.7.0, which listen only after they have loaded their data.
         startupProbe:
           httpGet: {path: /-/healthy, port: http}
           periodSeconds: 5

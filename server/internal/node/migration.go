@@ -38,7 +38,7 @@ func rescueForeignBlocks(env Env) error {
 func StartMigration(env Env, r *Replication) *adopt.Migrator {
 	defer r.releaseDeletes() // The migration holds them itself if it has files.
 	return adopt.Start(adopt.Options{
-		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports,
+		Dir: env.Dir, Cluster: r.Cluster, FSM: r.FSM, Imports: r.Imports, Head: r.head,
 		Logger: env.ComponentLogger("adopt"), Registerer: env.Registerer,
 	})
 }

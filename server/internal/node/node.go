@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Env holds the dependencies that all components share.
@@ -29,6 +30,8 @@ type Env struct {
 	Memory *memory.Policy
 	// FormatLevel is fsm.Options.Level. Only upgrade tests set it.
 	FormatLevel uint32
+	// Progress tracks the start. It may be nil.
+	Progress *progress.Tracker
 	// Shutdown collects the steps that stop the components.
 	Shutdown *Shutdown
 }

@@ -4,12 +4,15 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -18,6 +21,7 @@ type State struct {
 	FSM *fsm.FSM
 
 	snapshots *snapshots.Store
+	head      *adopt.Head // See adopt.Options.Head.
 	// bucketCache is set by OpenLongTerm. It is closed together with the FSM, because leader tasks
 	// use both until the cluster has shut down.
 	bucketCache *cold.Store
@@ -30,7 +34,9 @@ func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, err
 	if err := rescueForeignBlocks(env); err != nil {
 		return nil, err
 	}
-	store, err := snapshots.Open(env.Dir, env.Logger)
+	ctx := progress.With(context.Background(), env.Progress)
+	head := adopt.ReplayEarly(ctx, env.Dir, env.ComponentLogger("adopt"))
+	store, err := snapshots.OpenContext(ctx, env.Dir, env.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
@@ -41,11 +47,11 @@ func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, err
 	if err != nil {
 		return nil, err
 	}
-	s := &State{FSM: f, snapshots: store}
+	s := &State{FSM: f, snapshots: store, head: head}
 	env.Shutdown.Defer(s.close)
 	// Restoring starts compactions, but only cluster.Open knows how much space they must leave.
 	f.Storage().DiskBudget().Pause()
-	if err := store.Restore(f); err != nil {
+	if err := store.RestoreContext(ctx, f); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -55,6 +55,9 @@ func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, r.Context().Err()
 	case n.fault == "unready" && probe, n.fault == "unavailable" && !probe:
 		resp.StatusCode = http.StatusServiceUnavailable
+	case n.fault == "starting":
+		resp.StatusCode = http.StatusServiceUnavailable
+		resp.Header.Set("X-Deucalion-Starting", "{}")
 	case probe:
 	case n.fault == "stops":
 		resp.StatusCode = http.StatusServiceUnavailable
@@ -103,22 +106,23 @@ func TestFailover(t *testing.T) {
 	const a, b, unknown = "http://a/p/", "http://b/", "may have taken effect"
 	const neither = "http://a/p/: no response to the readiness check\n  http://b: dial: connection refused; check that"
 	for faults, want := range map[string]struct{ read, change string }{
-		"ok ok":           {a, a},
-		"slow ok":         {a, a},
-		"down ok":         {b, b},
-		"frozen ok":       {b, b},
-		"unready ok":      {b, b},
-		"unauthorized ok": {b, b},
-		"old ok":          {b, b},
-		"missing ok":      {"no such ID", "no such ID"},
-		"stops ok":        {b, b},
-		"frozen unready":  {b, b},
-		"freezes ok":      {b, unknown},
-		"crashes ok":      {b, unknown},
-		"truncates ok":    {b, unknown},
-		"unavailable ok":  {b, "remove_peer returned"},
-		"forbidden ok":    {"required role", "required role"},
-		"frozen down":     {neither, neither},
+		"ok ok":            {a, a},
+		"slow ok":          {a, a},
+		"down ok":          {b, b},
+		"frozen ok":        {b, b},
+		"unready ok":       {b, b},
+		"starting unready": {b, b},
+		"unauthorized ok":  {b, b},
+		"old ok":           {b, b},
+		"missing ok":       {"no such ID", "no such ID"},
+		"stops ok":         {b, b},
+		"frozen unready":   {b, b},
+		"freezes ok":       {b, unknown},
+		"crashes ok":       {b, unknown},
+		"truncates ok":     {b, unknown},
+		"unavailable ok":   {b, "remove_peer returned"},
+		"forbidden ok":     {"required role", "required role"},
+		"frozen down":      {neither, neither},
 	} {
 		for path, want := range map[string]string{"api/query": want.read, "api/backfill": want.read, "api/remove_peer": want.change} {
 			synctest.Test(t, func(t *testing.T) {

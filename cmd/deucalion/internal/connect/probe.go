@@ -4,6 +4,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,12 @@ func (s *Server) probe(ctx context.Context) error {
 	return err
 }
 
+// isStarting reports whether err is from a node that is still loading its data.
+func isStarting(err error) bool {
+	refusal, ok := errors.AsType[*client.StatusError](err)
+	return ok && refusal.Starting != nil
+}
+
 func isResponse(err error) bool { return err == nil || errors.As(err, new(*client.StatusError)) }
 
 // choose makes one of the candidates the current node, or returns nil if none responds. It records
@@ -84,7 +91,8 @@ func (f *failover) choose(ctx context.Context, candidates []*Server, errs map[*S
 }
 
 // findNode returns the first node that is ready. If none is, it returns the first that responds,
-// because some commands are meant for a cluster without a quorum or with full disks.
+// because some commands are meant for a cluster without a quorum or with full disks. A node that is
+// starting comes last.
 func findNode(ctx context.Context, nodes []*Server, errs map[*Server]error) *Server {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -110,12 +118,16 @@ func findNode(ctx context.Context, nodes []*Server, errs map[*Server]error) *Ser
 			}
 		}
 	}
+	var starting *Server
 	for _, node := range nodes {
-		if isResponse(errs[node]) {
+		switch {
+		case isStarting(errs[node]):
+			starting = cmp.Or(starting, node)
+		case isResponse(errs[node]):
 			return node
 		}
 	}
-	return nil
+	return starting
 }
 
 // doWatched sends req, and cancels it if the node hangs before the response body is closed. It calls

@@ -1,0 +1,126 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/server/internal/node"
+)
+
+const (
+	// startHold is how long after the ports open a request waits for the end of the start. Most starts
+	// are that quick, and a short wait is better than a refusal.
+	startHold        = time.Second
+	startLogInterval = 10 * time.Second
+	// maxStartStall is how long a start may make no progress before /-/healthy fails, so that a
+	// supervisor restarts the node. It is generous, because deleting and syncing files do not tick.
+	maxStartStall = time.Hour
+)
+
+// startup is the HTTP handler of a node. It reports the progress of the start until finish is called.
+type startup struct {
+	tracker  *progress.Tracker
+	starting http.Handler
+	began    time.Time
+	stalled  atomic.Bool
+
+	finished chan struct{}
+	handler  http.Handler // Set before finished is closed.
+}
+
+// newStartup sets the Status of starting.
+func newStartup(tracker *progress.Tracker, starting *api.Starting) *startup {
+	s := &startup{tracker: tracker, starting: starting, began: time.Now(), finished: make(chan struct{})}
+	starting.Status = s.status
+	return s
+}
+
+// serveStartup serves HTTP before the components exist.
+func (s *Server) serveStartup(env node.Env) *startup {
+	web := &s.cfg.Web
+	starting := &api.Starting{Site: web.API.Site, Access: s.accessOptions()}
+	starting.Site.ExternalURL = s.web.externalURL
+	if s.probes != nil {
+		starting.PassProbe = s.probes.passSlowStart
+	}
+	up := newStartup(env.Progress, starting)
+	s.web.Serve(up, web.ReadTimeout, s.serveErr)
+	// This only matters if the start fails. Otherwise an earlier step has drained the requests.
+	env.Shutdown.DeferBestEffort(startHold, s.web.Stop, s.logger, "Aborted in-flight HTTP requests after a failed start")
+	env.Shutdown.Go(func(ctx context.Context) { up.watch(ctx, s.logger) })
+	return up
+}
+
+// finish passes all requests to h from now on.
+func (s *startup) finish(h http.Handler) {
+	s.handler = h
+	close(s.finished)
+}
+
+// ServeHTTP implements http.Handler.
+func (s *startup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !s.isFinished() && !strings.HasSuffix(r.URL.Path, "/-/healthy") {
+		select {
+		case <-s.finished:
+		case <-time.After(startHold - time.Since(s.began)):
+		}
+	}
+	if s.isFinished() {
+		s.handler.ServeHTTP(w, r)
+	} else {
+		s.starting.ServeHTTP(w, r)
+	}
+}
+
+func (s *startup) isFinished() bool {
+	select {
+	case <-s.finished:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *startup) status() (progress.Status, error) {
+	status := s.tracker.Status()
+	status.Step = cmp.Or(status.Step, "Opening the data directory")
+	if s.stalled.Load() {
+		return status, &progress.StallError{Limit: maxStartStall}
+	}
+	return status, nil
+}
+
+// watch logs the progress and detects a stall, until the start has finished or ctx is done.
+func (s *startup) watch(ctx context.Context, logger *slog.Logger) {
+	var ticks uint64
+	for advanced := time.Now(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.finished:
+			return
+		case <-time.After(startLogInterval):
+		}
+		status, _ := s.status()
+		if status.Ticks != ticks {
+			ticks, advanced = status.Ticks, time.Now()
+		}
+		idle := time.Since(advanced).Round(time.Second)
+		s.stalled.Store(idle >= maxStartStall)
+		if idle < progress.StallTimeout {
+			logger.Info("Server is starting", "step", status.String())
+		} else {
+			logger.Warn("The start makes no progress; check the disk", "step", status.String(), "for", idle)
+		}
+	}
+}
