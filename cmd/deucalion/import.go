@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
 func importCommand(stdout, stderr io.Writer) job {
@@ -27,7 +28,7 @@ func importCommand(stdout, stderr io.Writer) job {
 	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
 	return job{app: app, node: node, action: "importing blocks", work: func(ctx context.Context) error {
 		var set importSet
-		defer func() { _ = os.RemoveAll(set.tempDir) }()
+		defer set.removeTempDir()
 		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
@@ -66,9 +67,15 @@ func checkSizeLimit(r *imports.Report) error {
 
 // importSet holds the blocks that the import command sends.
 type importSet struct {
-	dirs       []string // oldest first
-	unreadable []error  // data that exists but cannot be read
-	tempDir    string   // temporary directory, if any
+	dirs       []string     // oldest first
+	unreadable []error      // data that exists but cannot be read
+	tempDir    *workdir.Dir // temporary directory, if any
+}
+
+func (s *importSet) removeTempDir() {
+	if s.tempDir != nil {
+		_ = s.tempDir.Remove() // The next import tries again.
+	}
 }
 
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
@@ -82,13 +89,16 @@ func (s *importSet) collect(ctx context.Context, dir string, stderr io.Writer) (
 	s.dirs, s.unreadable = found.Blocks, found.Unreadable
 	if found.HasHead() {
 		fmt.Fprintln(stderr, "reading the write-ahead log")
-		if s.tempDir, err = os.MkdirTemp("", "deucalion-import-"); err != nil {
+		_ = errors.Join(workdir.Sweep(""), workdir.Sweep(dir)) // Leftovers only waste space.
+		s.tempDir, err = workdir.New("")
+		if err != nil {
 			var fallbackErr error // A container may lack /tmp.
-			if s.tempDir, fallbackErr = os.MkdirTemp(dir, "import-"); fallbackErr != nil {
+			s.tempDir, fallbackErr = workdir.New(dir)
+			if fallbackErr != nil {
 				return fmt.Errorf("reading the write-ahead log needs a temporary directory; set TMPDIR to a writable one: %w", err)
 			}
 		}
-		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.tempDir, "head"))
+		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.tempDir.Path, "head"))
 		if err != nil {
 			return err
 		}
