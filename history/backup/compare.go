@@ -32,7 +32,7 @@ import (
 const expiryMargin = 5 * time.Minute
 
 // maxComparedBlocks is the number of time ranges that the nodes of every release hash in one request.
-const maxComparedBlocks = 16
+const maxComparedBlocks = entry.MaxDigestRanges
 
 // The pauses while a node is busy with another digest.
 const (

@@ -51,6 +51,9 @@
 // testdata/v0.6-level19/schedule holds a node with a backup schedule and the file web-security.
 // TestMakeSchedule recorded it.
 //
+// testdata/v0.7-checkpoints/unfinished holds a backup with the digests of its blocks, and the
+// checkpoint of a second backup that was killed after two blocks.
+//
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
