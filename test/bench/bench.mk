@@ -4,7 +4,7 @@
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
 .PHONY: bench bench-shapes bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
-        bench-logstores bench-recording bench-failover bench-catchup bench-history
+        bench-logstores bench-recording bench-failover bench-catchup bench-operations bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
@@ -93,6 +93,10 @@ bench-failover: build
 # Measure the catch-up of a node that missed an hour and of a wiped node, with 2 GiB each; BENCH_FLAGS adds flags.
 bench-catchup: build
 	bin/deucalion-bench catchup $(BENCH_FLAGS)
+
+# Measure a start, a node's replacement, backups, a restore and a cleanup with 5 GiB of blocks; BENCH_FLAGS adds flags.
+bench-operations: build
+	bin/deucalion-bench operations $(BENCH_FLAGS)
 
 # Compare one-year queries on object storage with Prometheus, and with Thanos if DEUCALION_THANOS names its binary; BENCH_FLAGS adds flags.
 bench-history: build

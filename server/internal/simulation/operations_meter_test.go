@@ -47,6 +47,13 @@ func (m *meter) total() cost {
 	return m.used
 }
 
+// isBusy reports whether a read or a request is under way.
+func (m *meter) isBusy() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.busyUntil.Before(time.Now())
+}
+
 // after returns a channel that is closed during the read that exceeds n more bytes.
 func (m *meter) after(n int64) <-chan struct{} {
 	m.mu.Lock()

@@ -53,6 +53,9 @@ type trial struct {
 	op             operation
 	blocks, series int
 	meter          meter
+	// stretch is the factor by which skips lengthen the reads. Skipped time costs no CPU time, and
+	// still counts for every deadline above shortTimer.
+	stretch time.Duration
 
 	longTerm   objstore.Bucket // the cluster's bucket, if it has one
 	repository objstore.Bucket // for backups
@@ -74,7 +77,7 @@ type command struct {
 // inTrial prepares op with the given number of old blocks, and calls play.
 func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
 	inWorld(t, 1, 0, func(w *world) {
-		x := &trial{world: w, op: op, blocks: blockCount, series: cmp.Or(op.series, 200), repository: objstore.NewInMemBucket(), digests: -1}
+		x := &trial{world: w, op: op, blocks: blockCount, series: cmp.Or(op.series, 200), repository: objstore.NewInMemBucket(), digests: -1, stretch: 1}
 		w.config, w.editOptions = "global: {external_labels: {cluster: sim}}", x.editNode
 		if op.bucket {
 			var err error
@@ -200,18 +203,7 @@ func (x *trial) attempt(run func(command) error, kill <-chan struct{}, limit tim
 		defer close(done)
 		err = run(c)
 	}()
-	var interruption error
-	select {
-	case <-done:
-	case <-time.After(limit):
-		interruption = fmt.Errorf("not finished after %s", limit)
-	case <-kill:
-		interruption = errTrialKilled
-		if x.op.killsNode {
-			x.victim.kill(false)
-			x.findLiveDirs()
-		}
-	}
+	interruption := x.supervise(done, kill, limit)
 	host.Kill()
 	cancel()
 	<-done
@@ -219,6 +211,29 @@ func (x *trial) attempt(run func(command) error, kill <-chan struct{}, limit tim
 		return fmt.Errorf("%w: %w", interruption, err)
 	}
 	return cmp.Or(interruption, err)
+}
+
+// supervise waits for done, or returns why it has stopped waiting.
+func (x *trial) supervise(done, kill <-chan struct{}, limit time.Duration) error {
+	timeout := time.After(limit)
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-timeout:
+			return fmt.Errorf("not finished after %s", limit)
+		case <-kill:
+			if x.op.killsNode {
+				x.victim.kill(false)
+				x.findLiveDirs()
+			}
+			return errTrialKilled
+		case <-time.After(time.Second):
+			if x.stretch > 1 && x.meter.isBusy() {
+				skipTo(time.Now().Add((x.stretch - 1) * time.Second))
+			}
+		}
+	}
 }
 
 func (x *trial) findLiveDirs() {
@@ -235,14 +250,15 @@ func (x *trial) do(run func(command) error) {
 	require.NoError(x, x.attempt(run, nil, trialSlack), "preparation")
 }
 
-// measure runs the operation once, and checks its outcome.
+// measure runs the operation once, and checks its outcome. It must take at least the expected time.
 func (x *trial) measure(latency, expected time.Duration) cost {
-	x.meter.reset(latency)
+	x.meter.reset(latency / x.stretch)
 	start := time.Now()
 	err := x.attempt(x.op.run, nil, 3*expected+trialSlack)
-	used := x.meter.total()
-	x.Logf("%d blocks, %s per read: %d bytes and %d requests in %s", x.blocks, latency, used.bytes, used.requests, time.Since(start).Round(time.Second))
+	used, elapsed := x.meter.total(), time.Since(start)
+	x.Logf("%d blocks, %s per read: %d bytes and %d requests in %s", x.blocks, latency, used.bytes, used.requests, elapsed.Round(time.Second))
 	require.NoError(x, err)
+	require.GreaterOrEqual(x, elapsed, expected, "the reads were too fast")
 	x.checkOutcome()
 	return used
 }
