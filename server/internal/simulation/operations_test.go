@@ -6,6 +6,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"errors"
 	"testing"
 	"time"
@@ -22,7 +23,6 @@ type operation struct {
 	name   string
 	nodes  int  // 0 stands for 1
 	bucket bool // whether the cluster has long-term storage
-	series int  // per block; 0 stands for 200. More series make each read of a slow run shorter.
 
 	prepare []func(*trial)
 	run     func(command) error // runs the operation or waits for it; called again after a kill
@@ -31,6 +31,9 @@ type operation struct {
 	// outlasts is a fixed deadline that once ended the operation, or that might.
 	outlasts time.Duration
 	notSlow  string
+	// slowBlocks and slowSeries, if set, give the slow run more data, and so a lower latency. A single
+	// read must not look like a stall.
+	slowBlocks, slowSeries int
 
 	killsNode bool // whether a kill hits the node, and not only the command
 	notKilled string
@@ -79,16 +82,16 @@ var operations = []operation{
 		outlasts: 5 * time.Minute, killsNode: true, notRoutine: readsEverything,
 	},
 	{
-		name: "import", series: 1000, run: command.importBlocks, check: (*trial).requireOld,
-		outlasts: 12 * time.Hour, notKilled: "one call is atomic, and so is one unit", notRoutine: readsEverything,
+		name: "import", run: command.importBlocks, check: (*trial).requireOld,
+		outlasts: 12 * time.Hour, slowSeries: 1000, notKilled: "one call is atomic, and so is one unit", notRoutine: readsEverything,
 	},
 	{
 		name: "migration", prepare: steps{(*trial).storeAsPrometheus}, run: command.awaitMigration, check: (*trial).requireOld,
 		outlasts: time.Hour, killsNode: true, snapshotAge: time.Second, notRoutine: readsEverything,
 	},
 	{
-		name: "first backup", series: 1000, prepare: steps{(*trial).storeLocally}, run: command.backUp, check: (*trial).requireRestorable,
-		outlasts: 12 * time.Hour, notRoutine: readsEverything,
+		name: "first backup", prepare: steps{(*trial).storeLocally}, run: command.backUp, check: (*trial).requireRestorable,
+		outlasts: 12 * time.Hour, slowSeries: 1000, notRoutine: readsEverything,
 	},
 	{
 		name: "daily backup", prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).passDay}, run: command.backUp,
@@ -100,9 +103,9 @@ var operations = []operation{
 		outlasts: 10 * time.Minute, notKilled: changesNothing, notRoutine: readsEverything,
 	},
 	{
-		name: "restore", series: 1000, prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).newCluster},
+		name: "restore", prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).newCluster},
 		run: command.restore, check: (*trial).requireOld,
-		outlasts: 12 * time.Hour, notRoutine: readsEverything,
+		outlasts: 12 * time.Hour, slowSeries: 1000, notRoutine: readsEverything,
 	},
 	{
 		name: "restore beside the bucket", bucket: true, prepare: steps{(*trial).storeInBucket, (*trial).takeBackup, (*trial).newCluster},
@@ -137,12 +140,13 @@ var operations = []operation{
 	{
 		name: "count of hidden samples", bucket: true, prepare: steps{(*trial).storeInBucket, (*trial).shortenBucketRetention},
 		run:      command.awaitHiddenCount,
-		outlasts: 30 * time.Minute, killsNode: true, notRoutine: "it reads the index of every hidden block",
+		outlasts: 30 * time.Minute, slowBlocks: 60, killsNode: true, notRoutine: "it reads the index of every hidden block",
 	},
 }
 
 const (
 	fewBlocks, manyBlocks = 10, 100
+	usualSeries           = 200
 	// unitsPerLife is the number of blocks that an operation may process before it is killed.
 	unitsPerLife = 3
 )
@@ -164,8 +168,8 @@ func eachOperation(t *testing.T, skip func(operation) string, cell func(*testing
 }
 
 // usualCost returns the cost of op on a fast disk, and the size of a block.
-func usualCost(t *testing.T, op operation, blocks int) (used cost, blockBytes int64) {
-	inTrial(t, op, blocks, func(x *trial) { used, blockBytes = x.measure(fastLatency, 0), x.blockBytes })
+func usualCost(t *testing.T, op operation, size dataSize) (used cost, blockBytes int64) {
+	inTrial(t, op, size, func(x *trial) { used, blockBytes = x.measure(fastLatency, 0), x.blockBytes })
 	if t.Failed() {
 		t.FailNow()
 	}
@@ -184,11 +188,12 @@ func TestOperationsOnSlowDisk(t *testing.T) {
 	eachOperation(t, skip, func(t *testing.T, op operation) {
 		require.Positive(t, op.outlasts, "the row needs outlasts or notSlow")
 		op.snapshotAge = 0
-		fast, _ := usualCost(t, op, fewBlocks)
+		size := dataSize{cmp.Or(op.slowBlocks, fewBlocks), cmp.Or(op.slowSeries, usualSeries)}
+		fast, _ := usualCost(t, op, size)
 		require.Positive(t, fast.depth, "the meter has seen no reads")
 		duration := 3 * op.outlasts
 		latency := time.Duration(1.1 * float64(duration) / fast.depth).Round(time.Millisecond)
-		inTrial(t, op, fewBlocks, func(x *trial) {
+		inTrial(t, op, size, func(x *trial) {
 			if len(x.machines) == 1 { // After a skip, nodes would take each other for dead.
 				x.stretch = 30
 			}
@@ -203,9 +208,8 @@ func TestOperationsWithKills(t *testing.T) {
 	defer func(usual batch.Size) { restoreBatch = usual }(restoreBatch)
 	restoreBatch.Count = 1 // The real limit is in gigabytes, which a single large block reaches.
 	eachOperation(t, func(op operation) string { return op.notKilled }, func(t *testing.T, op operation) {
-		op.series = 0
-		once, _ := usualCost(t, op, fewBlocks)
-		inTrial(t, op, fewBlocks, func(x *trial) {
+		once, _ := usualCost(t, op, dataSize{fewBlocks, usualSeries})
+		inTrial(t, op, dataSize{fewBlocks, usualSeries}, func(x *trial) {
 			x.meter.reset(fastLatency)
 			for kills := 0; ; kills++ {
 				err := x.attempt(op.run, x.meter.after(once.bytes*unitsPerLife/fewBlocks), trialSlack)
@@ -226,8 +230,8 @@ func TestOperationsWithKills(t *testing.T) {
 // TestOperationsWithOldBlocks compares routine work with 10 and with 100 old blocks.
 func TestOperationsWithOldBlocks(t *testing.T) {
 	eachOperation(t, func(op operation) string { return op.notRoutine }, func(t *testing.T, op operation) {
-		few, blockBytes := usualCost(t, op, fewBlocks)
-		many, _ := usualCost(t, op, manyBlocks)
+		few, blockBytes := usualCost(t, op, dataSize{fewBlocks, usualSeries})
+		many, _ := usualCost(t, op, dataSize{manyBlocks, usualSeries})
 		const added = manyBlocks - fewBlocks
 		share := float64(many.bytes-few.bytes) / added / float64(blockBytes)
 		requests := float64(many.requests-few.requests) / added

@@ -47,12 +47,15 @@ const (
 
 var errTrialKilled = errors.New("killed")
 
+// dataSize is the number of old blocks, and of the series in each.
+type dataSize struct{ blocks, series int }
+
 // trial is one run of an operation, in a world of its own.
 type trial struct {
 	*world
-	op             operation
-	blocks, series int
-	meter          meter
+	dataSize
+	op    operation
+	meter meter
 	// stretch is the factor by which skips lengthen the reads. Skipped time costs no CPU time, and
 	// still counts for every deadline above shortTimer.
 	stretch time.Duration
@@ -74,10 +77,10 @@ type command struct {
 	url *url.URL
 }
 
-// inTrial prepares op with the given number of old blocks, and calls play.
-func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
+// inTrial prepares op with old blocks of the given size, and calls play.
+func inTrial(t *testing.T, op operation, size dataSize, play func(*trial)) {
 	inWorld(t, 1, 0, func(w *world) {
-		x := &trial{world: w, op: op, blocks: blockCount, series: cmp.Or(op.series, 200), repository: objstore.NewInMemBucket(), digests: -1, stretch: 1}
+		x := &trial{world: w, op: op, dataSize: size, repository: objstore.NewInMemBucket(), digests: -1, stretch: 1}
 		w.config, w.editOptions = "global: {external_labels: {cluster: sim}}", x.editNode
 		if op.bucket {
 			var err error
@@ -89,7 +92,7 @@ func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
 		failpoint.OnRead.Store(new(x.onRead))
 		defer failpoint.OnRead.Store(nil)
 		defer w.stopAll()
-		for age := blockCount; age > 0; age-- { // No two share a compaction window of the bucket.
+		for age := size.blocks; age > 0; age-- { // No two share a compaction window of the bucket.
 			x.oldDirs = append(x.oldDirs, x.writeBlock(ago(time.Duration(age+1)*2*day)))
 		}
 		x.newCluster()
