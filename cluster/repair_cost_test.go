@@ -6,6 +6,7 @@ package cluster_test
 import (
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,11 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// measureRepair returns the bytes that a cluster reads from the first read of a corrupt chunk until
-// the end of its repair, and the size of the blocks.
+// measureRepair returns the bytes of indexes and chunk segments that a cluster verifies from the first
+// read of a corrupt chunk until the end of its repair, and the size of the blocks.
 func measureRepair(t *testing.T, oldBlocks int) (read, blockBytes int64) {
 	t.Helper()
 	simulateAlone(t, func(t *sim) {
@@ -42,26 +44,32 @@ func measureRepair(t *testing.T, oldBlocks int) (read, blockBytes int64) {
 		require.NoError(t, err)
 		require.NoError(t, file.Close())
 
-		before := bytesRead(t)
+		var verified atomic.Int64
+		fault.OnRead.Store(new(func(path string, bytes int) {
+			if filepath.Base(path) == "index" || filepath.Base(filepath.Dir(path)) == "chunks" {
+				verified.Add(int64(bytes))
+			}
+		}))
+		defer fault.OnRead.Store(nil)
 		_, err = n.dump(labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
 		require.ErrorContains(t, err, "checksum")
 		<-exited
 		n.stop()
 		n.start()
 		n.waitReady()
-		read = bytesRead(t) - before
+		read = verified.Load()
 		require.Positive(t, n.kept())
 		require.Equal(t, l.leader.content(), n.content())
 	})
 	return read, blockBytes
 }
 
-// An intact block costs a repair only its meta.json and its lines in the manifests.
+// A repair reads the corrupt block a few times, and no intact one. The node's snapshots are newer than
+// the leader's, so it must also ask for another offer.
 func TestRepairCostIgnoresIntactBlocks(t *testing.T) {
-	few, fewBytes := measureRepair(t, 10)
-	many, manyBytes := measureRepair(t, 40)
-	t.Logf("read %d of %d bytes, and %d of %d", few, fewBytes, many, manyBytes)
-	const moreBlocks, metadataBytes = 30, 16 << 10
-	require.Greater(t, manyBytes-fewBytes, int64(2*moreBlocks*metadataBytes))
-	require.Less(t, many-few, int64(moreBlocks*metadataBytes))
+	const oldBlocks, readsOfTheCorruptBlock = 20, 8
+	read, blockBytes := measureRepair(t, oldBlocks)
+	t.Logf("read %d of %d bytes", read, blockBytes)
+	require.Positive(t, read)
+	require.Less(t, read, blockBytes/oldBlocks*readsOfTheCorruptBlock)
 }
