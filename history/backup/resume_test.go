@@ -242,6 +242,7 @@ func TestBackupOnlyListsOldBlocks(t *testing.T) {
 			require.NoError(t, os.Chtimes(remains, time.Unix(1, 0), time.Unix(1, 0)))
 
 			b.requests, b.downloads = 0, 0
+			c.set(1, "m") // The node reports a change, but exports the same block.
 			_, err = repo.Take(ctx, c.url)
 			require.NoError(t, err)
 			require.Zero(t, b.downloads)

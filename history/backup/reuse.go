@@ -161,13 +161,18 @@ func (r *Repository) listStored(ctx context.Context) (map[ulid.ULID]storedBlock,
 	return stored, err
 }
 
-// reuseBlock checks a block of a base, and reports whether it had to be read. That is the case if it
-// is its turn, or if the listing is not as expected. The error wraps bucket.ErrCorrupt if the block
-// must be exported again.
+// needsNoReading reports whether a block of a base is listed as expected, and does not have its turn.
+func (t *backupRun) needsNoReading(base *baseBackup, x Block) bool {
+	stored := t.stored[x.ULID]
+	return stored.matches(x, base.facts[x.ULID]) && !stored.suspect && !isDue(x, base.Time, t.backup.Time)
+}
+
+// reuseBlock checks a block of a base, and reports whether it had to be read. The error wraps
+// bucket.ErrCorrupt if the block must be exported again.
 func (t *backupRun) reuseBlock(ctx context.Context, base *baseBackup, x Block) (wasRead bool, _ error) {
 	facts, stored := base.facts[x.ULID], t.stored[x.ULID]
 	t.backup.facts[x.ULID] = facts
-	if stored.matches(x, facts) && !stored.suspect && !isDue(x, base.Time, t.backup.Time) {
+	if t.needsNoReading(base, x) {
 		if stored.tombstonesBytes != int64(len(blocks.EmptyTombstones)) {
 			return false, t.addEmptyTombstones(ctx, x)
 		}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"path"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -258,7 +259,15 @@ func (t *backupRun) export(ctx context.Context, p client.Partition) (err error) 
 
 // store uploads the block x from dir, unless the repository already has it.
 func (t *backupRun) store(ctx context.Context, x Block, dir string, m tsdb.BlockMeta) error {
-	intact, err := t.hasIntact(ctx, x)
+	// The nodes report changes per block, so an export often yields a block that a base already has.
+	vouches := func(base *baseBackup) bool {
+		return slices.Contains(base.overlapping(x), x) && t.needsNoReading(base, x)
+	}
+	var err error
+	intact := slices.ContainsFunc(t.bases, vouches)
+	if !intact {
+		intact, err = t.hasIntact(ctx, x)
+	}
 	if err == nil {
 		err = t.checkpoint(ctx, x)
 	}
