@@ -69,8 +69,11 @@ func Advance(ctx context.Context) error {
 }
 
 // Status describes the outermost step that has a name and has not ended.
-func (t *Tracker) Status() Status {
-	if t == nil {
+func (t *Tracker) Status() Status { return t.status(nil) }
+
+// status implements Status. followers have led to t, and are skipped if operations follow each other.
+func (t *Tracker) status(followers []*Tracker) Status {
+	if t == nil || slices.Contains(followers, t) {
 		return Status{}
 	}
 	t.mu.Lock()
@@ -79,7 +82,7 @@ func (t *Tracker) Status() Status {
 	var shown Status
 	var followed uint64
 	for _, step := range steps {
-		status := step.current()
+		status := step.current(append(followers, t))
 		followed += status.Ticks
 		if shown.Step == "" {
 			shown = status

@@ -112,3 +112,16 @@ func TestFollowCountsTheWorkThatIsAwaited(t *testing.T) {
 		require.ErrorIs(t, ctx.Err(), context.DeadlineExceeded)
 	})
 }
+
+func TestOperationsThatFollowEachOtherCanStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, cancel := progress.Watch(t.Context(), time.Minute)
+		defer cancel()
+		b, _ := progress.Track(t.Context())
+		defer progress.Follow(a, progress.From(b))()
+		defer progress.Follow(b, progress.From(a))()
+		progress.Tick(b)
+		time.Sleep(2 * time.Minute)
+		require.ErrorIs(t, a.Err(), context.DeadlineExceeded)
+	})
+}

@@ -95,11 +95,11 @@ func Begin(ctx context.Context, name string, total int64, unit Unit) *Step {
 }
 
 // Follow makes the ticks and the steps of source count for the operation of ctx, until end is called.
-// It is for an operation that waits for work in the background. source must not follow ctx.
+// It is for an operation that waits for work in the background.
 func Follow(ctx context.Context, source *Tracker) (end func()) {
 	s := begin(&Step{tracker: From(ctx), source: source, sourceTicks: source.Status().Ticks})
 	return func() {
-		if s.current().Ticks > 0 {
+		if s.current(nil).Ticks > 0 {
 			s.tracker.Tick()
 		}
 		s.End()
@@ -157,10 +157,10 @@ func (s *Step) Mirror(remote Status) {
 }
 
 // current returns the status of s. Its Ticks are only those that the tracker of s has not counted.
-func (s *Step) current() Status {
+func (s *Step) current(followers []*Tracker) Status {
 	if s.source != nil {
-		status := s.source.Status()
-		status.Ticks -= s.sourceTicks
+		status := s.source.status(followers)
+		status.Ticks -= min(status.Ticks, s.sourceTicks)
 		return status
 	}
 	s.mu.Lock()
