@@ -4,6 +4,7 @@
 package rolling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,8 +55,8 @@ func (r *roll) poll(ctx context.Context, step func([]Node) error) error {
 	}
 }
 
-// furthest is how far a node has got in a wait. The values never decrease, so that a node which
-// crashes and repeats its work does not prolong the wait.
+// furthest is how far a node has got in a wait. Only catchUpTicks may decrease, because each
+// download counts its own. A node that crashes and repeats its start must not prolong the wait.
 type furthest struct {
 	startTicks, catchUpTicks, applied uint64
 }
@@ -68,7 +69,7 @@ func (o observed) advance(nodes []Node) (advanced bool) {
 	for _, n := range nodes {
 		now := o[n.ID]
 		if n.Reachable() {
-			now.catchUpTicks = max(now.catchUpTicks, n.Work.Ticks)
+			now.catchUpTicks = cmp.Or(n.Work.Ticks, now.catchUpTicks)
 		} else {
 			now.startTicks = max(now.startTicks, n.Work.Ticks)
 		}
