@@ -60,7 +60,11 @@ func (t *backupRun) chooseBases(checkpoints []*Backup) (bases []*baseBackup) {
 // canBuildOn reports whether base.Index is a position in the log of b. If the manifest has no terms
 // to prove that, all partitions are exported, but existing blocks are still reused.
 func (b *Backup) canBuildOn(base *Backup) bool {
-	return b.ClusterID == base.ClusterID && b.follows(base) && (len(base.Terms) > 0 || len(b.Terms) == 0)
+	// A cluster has no terms until its second election. If it knew its longest retention, it was recent
+	// enough to record the term with which a rollback would have begun.
+	isFromFirstTerm := len(b.Terms) > 0 && b.Terms[0].Index > base.Index && base.longestRetention() != 0
+	isProven := len(base.Terms) > 0 || len(b.Terms) == 0 || isFromFirstTerm
+	return b.ClusterID == base.ClusterID && b.follows(base) && isProven
 }
 
 // findBase returns the newest base that has the current samples of p, and its block. The base is nil

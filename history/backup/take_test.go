@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
@@ -122,6 +123,17 @@ func TestBackupAfterRollback(t *testing.T) {
 	require.Equal(t, before.Index, after.Index)
 	require.NotEqual(t, before.Blocks, after.Blocks)
 	require.NoError(t, verifyBackup(t, b, before), "the earlier backup has the only copy of the lost samples and must be kept")
+}
+
+func TestBackupAfterTheFirstTerm(t *testing.T) {
+	for secondTerm, exports := range map[uint64]int{3: 1, 2: 2} { // The latter has rolled back index 2.
+		b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+		c.Terms, c.Retention = nil, &client.Retention{Longest: time.Hour}
+		c.backUp(b)
+		c.Index, c.Terms = 3, snapshot.Terms{{Index: secondTerm, Term: 2}}
+		c.backUp(b)
+		require.Equal(t, exports, c.exports)
+	}
 }
 
 // Earlier releases wrote plain timestamps as names, and neither terms nor checksums.

@@ -71,7 +71,7 @@ func (t *backupRun) checkpoint(ctx context.Context, x Block) error {
 	if !hasRoom {
 		c = &Backup{
 			Version: b.Version, Time: b.Time, ClusterID: b.ClusterID, Index: b.Index, Terms: b.Terms, Labels: b.Labels,
-			SelfContained: b.SelfContained, Copied: map[int64]string{},
+			Retention: b.Retention, SelfContained: b.SelfContained, Copied: map[int64]string{},
 			facts: map[ulid.ULID]blockFacts{}, name: fmt.Sprintf("%s.%06d", b.name, len(t.written)),
 		}
 		t.written = append(t.written, c)
