@@ -20,7 +20,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
@@ -95,6 +94,8 @@ func (x *trial) corruptChunk() {
 
 func (x *trial) takeBackup() { x.do(command.backUp) }
 
+// passDay also starts a new Raft term. A backup from a cluster's first term records no terms, so no
+// backup in a later term builds on it.
 func (x *trial) passDay() {
 	x.restart(day)
 	x.push(orders, []sample{{time.Now().UnixMilli(), 1}})
@@ -173,8 +174,8 @@ func (c command) importBlocks() error {
 func (c command) awaitMigration() error {
 	return c.await(func(p *process) error {
 		stored := len(p.fsm.Storage().BlockMetas())
-		left := p.metric("deucalion_adopt_incomplete_blocks")
-		return pendingIf(stored < c.blocks || left > 0, "%d of %d blocks are migrated", stored, len(adopt.Blocks(p.dir)))
+		_, warning := samplesOf(c.ctx, p.longTerm.Queryable, 0, math.MaxInt64, named(refunds)) // It reads no chunk.
+		return errors.Join(warning, pendingIf(stored < c.blocks, "%d blocks are migrated", stored))
 	})
 }
 

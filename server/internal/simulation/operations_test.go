@@ -94,9 +94,10 @@ var operations = []operation{
 		outlasts: 12 * time.Hour, slowSeries: 1000, notRoutine: readsEverything,
 	},
 	{
-		name: "daily backup", prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).passDay}, run: command.backUp,
+		name: "daily backup", prepare: steps{(*trial).storeLocally, (*trial).passDay, (*trial).takeBackup, (*trial).passDay},
+		run:     command.backUp,
 		notSlow: "it does a part of the first backup", notKilled: "it does a part of the first backup",
-		perOldBlock: allowance{0.1, 4}, // It verifies the old blocks in turn.
+		perOldBlock: allowance{0.1, 1}, // It verifies the old blocks in turn.
 	},
 	{
 		name: "backup verification", prepare: steps{(*trial).storeLocally, (*trial).takeBackup}, run: command.verifyBackup,

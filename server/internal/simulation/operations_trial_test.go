@@ -80,12 +80,11 @@ type command struct {
 // inTrial prepares op with old blocks of the given size, and calls play.
 func inTrial(t *testing.T, op operation, size dataSize, play func(*trial)) {
 	inWorld(t, 1, 0, func(w *world) {
-		x := &trial{world: w, op: op, dataSize: size, repository: objstore.NewInMemBucket(), digests: -1, stretch: 1}
+		x := &trial{world: w, op: op, dataSize: size, digests: -1, stretch: 1}
 		w.config, w.editOptions = "global: {external_labels: {cluster: sim}}", x.editNode
+		x.repository = x.newBucket("backups")
 		if op.bucket {
-			var err error
-			x.longTerm, err = bucket.OpenPath(filepath.Join(w.dir, "bucket")) // It lists sizes, as providers do.
-			require.NoError(w, err)
+			x.longTerm = x.newBucket("bucket")
 			w.storageFlags = storageFlags{bucket: newFlakyBucket(w.rng(5, 0)), retention: day}
 		}
 		x.findLiveDirs()
@@ -102,6 +101,13 @@ func inTrial(t *testing.T, op operation, size dataSize, play func(*trial)) {
 		defer x.meter.reset(0)
 		play(x)
 	})
+}
+
+// newBucket returns a directory, because that lists the sizes of objects, as providers do.
+func (x *trial) newBucket(name string) objstore.Bucket {
+	b, err := bucket.OpenPath(filepath.Join(x.dir, name))
+	require.NoError(x, err)
+	return b
 }
 
 func (x *trial) editNode(p *process, o *nodeOptions) {
