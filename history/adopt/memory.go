@@ -223,7 +223,8 @@ func (*replayGuard) PostDeletion(map[chunks.HeadSeriesRef]labels.Labels) {}
 
 // cause returns the reason why g has ended the replay, or else err.
 func (g *replayGuard) cause(err error) error {
-	if own := g.err.Load(); own != nil {
+	own := g.err.Load()
+	if own != nil {
 		return *own
 	}
 	return err

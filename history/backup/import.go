@@ -113,7 +113,8 @@ func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast 
 	var total, shown int64
 	advanceTo := func(n int64) {
 		progress.Tick(ctx)
-		if n = min(n, total); n > shown {
+		n = min(n, total)
+		if n > shown {
 			m.add(n - shown)
 			shown = n
 		}

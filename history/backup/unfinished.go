@@ -63,7 +63,8 @@ func (r *Repository) readCheckpoints(ctx context.Context) (all []*Backup, _ erro
 func (t *backupRun) checkpoint(ctx context.Context, x Block) error {
 	b := t.backup
 	c := &Backup{}
-	if n := len(t.written); n > 0 {
+	n := len(t.written)
+	if n > 0 {
 		c = t.written[n-1]
 	}
 	// The block of a failed attempt stays in its checkpoint, because parts of it may be uploaded.

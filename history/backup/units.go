@@ -79,7 +79,8 @@ func (u *unitRunner) run(ctx context.Context, mint, maxt int64, work func() erro
 			u.logger.Warn("A time range failed, will retry", "err", err)
 			continue
 		}
-		if u.skipsInARow++; u.skipsInARow == maxSkipsInARow {
+		u.skipsInARow++
+		if u.skipsInARow == maxSkipsInARow {
 			return false, fmt.Errorf("giving up after %d failures in a row: %w", u.skipsInARow, err)
 		}
 		u.logger.Error("Skipping a time range that keeps failing", "err", err)

@@ -55,7 +55,8 @@ func checkFiles(ctx context.Context, b objstore.BucketReader, id ulid.ULID, file
 	}
 	for _, f := range files {
 		name := path.Join(id.String(), f.Path)
-		if size := listed[name]; size > 0 && (f.Size == 0 || size == f.Size) {
+		size := listed[name]
+		if size > 0 && (f.Size == 0 || size == f.Size) {
 			continue
 		}
 		a, err := b.Attributes(ctx, name)

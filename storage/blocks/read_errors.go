@@ -14,7 +14,7 @@ import (
 )
 
 // TSDB's errors do not name the block, so a repair would have to search all blocks for the corrupt
-// one. The readers of a Block add its directory.
+// one. The readers of a Source add its directory.
 
 // readError returns err, which may be nil, with the directory of the block.
 func (b *Block) readError(err error) error {
@@ -25,12 +25,12 @@ func (b *Block) readError(err error) error {
 }
 
 // Chunks implements tsdb.BlockReader.
-func (b *Block) Chunks() (tsdb.ChunkReader, error) {
-	r, err := b.Block.Chunks()
+func (s Source) Chunks() (tsdb.ChunkReader, error) {
+	r, err := s.Block.Chunks()
 	if err != nil {
 		return nil, err
 	}
-	return &chunkReader{r, b}, nil
+	return &chunkReader{r, s.Block}, nil
 }
 
 type chunkReader struct {

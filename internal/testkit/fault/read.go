@@ -15,7 +15,8 @@ var OnRead atomic.Pointer[func(path string, bytes int)]
 
 // Read reports a read of the file or block at path to OnRead.
 func Read(path string, bytes int) {
-	if hook := OnRead.Load(); hook != nil && bytes > 0 {
+	hook := OnRead.Load()
+	if hook != nil && bytes > 0 {
 		(*hook)(path, bytes)
 	}
 }
