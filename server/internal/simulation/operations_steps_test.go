@@ -94,8 +94,7 @@ func (x *trial) corruptChunk() {
 
 func (x *trial) takeBackup() { x.do(command.backUp) }
 
-// passDay also starts a new Raft term. A backup from a cluster's first term records no terms, so no
-// backup in a later term builds on it.
+// passDay also restarts the node, so that the next backup is in another Raft term.
 func (x *trial) passDay() {
 	x.restart(day)
 	x.push(orders, []sample{{time.Now().UnixMilli(), 1}})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
@@ -34,6 +35,7 @@ type operation struct {
 	// slowBlocks and slowSeries, if set, give the slow run more data, and so a lower latency. A single
 	// read must not look like a stall.
 	slowBlocks, slowSeries int
+	longPolls              bool // whether a single node waits for itself with wire.LongPoll
 
 	killsNode bool // whether a kill hits the node, and not only the command
 	notKilled string
@@ -94,7 +96,7 @@ var operations = []operation{
 		outlasts: 12 * time.Hour, slowSeries: 1000, notRoutine: readsEverything,
 	},
 	{
-		name: "daily backup", prepare: steps{(*trial).storeLocally, (*trial).passDay, (*trial).takeBackup, (*trial).passDay},
+		name: "daily backup", prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).passDay},
 		run:     command.backUp,
 		notSlow: "it does a part of the first backup", notKilled: "it does a part of the first backup",
 		perOldBlock: allowance{0.1, 1}, // It verifies the old blocks in turn.
@@ -106,7 +108,7 @@ var operations = []operation{
 	{
 		name: "restore", prepare: steps{(*trial).storeLocally, (*trial).takeBackup, (*trial).newCluster},
 		run: command.restore, check: (*trial).requireOld,
-		outlasts: 12 * time.Hour, slowSeries: 1000, notRoutine: readsEverything,
+		outlasts: 12 * time.Hour, slowSeries: 1000, longPolls: true, notRoutine: readsEverything,
 	},
 	{
 		name: "restore beside the bucket", bucket: true, prepare: steps{(*trial).storeInBucket, (*trial).takeBackup, (*trial).newCluster},
@@ -119,7 +121,8 @@ var operations = []operation{
 	},
 	{
 		name: "scheduled check", nodes: 3, prepare: steps{(*trial).storeLocally, (*trial).scheduleChecks}, run: command.awaitScheduledCheck,
-		outlasts: 15 * time.Minute, notKilled: "one check is one unit, whose size the leader limits", notRoutine: readsEverything,
+		// The check rests four times as long as it reads, so this stands for 15 minutes.
+		outlasts: 3 * time.Minute, notKilled: "one check is one unit, whose size the leader limits", notRoutine: readsEverything,
 	},
 	{
 		name: "preview of a delete", prepare: steps{(*trial).storeLocally}, run: command.previewDelete,
@@ -195,7 +198,11 @@ func TestOperationsOnSlowDisk(t *testing.T) {
 		duration := 3 * op.outlasts
 		latency := time.Duration(1.1 * float64(duration) / fast.depth).Round(time.Millisecond)
 		inTrial(t, op, size, func(x *trial) {
-			if len(x.machines) == 1 { // After a skip, nodes would take each other for dead.
+			switch {
+			case len(x.machines) > 1: // After a skip, nodes would take each other for dead.
+			case op.longPolls: // A skip ends the running poll, so the next one must have time to finish.
+				x.stretch, x.awake = 10, wire.LongPollTimeout+time.Second
+			default:
 				x.stretch = 30
 			}
 			x.measure(latency, duration)

@@ -59,6 +59,7 @@ type trial struct {
 	// stretch is the factor by which skips lengthen the reads. Skipped time costs no CPU time, and
 	// still counts for every deadline above shortTimer.
 	stretch time.Duration
+	awake   time.Duration // the time between two skips
 
 	longTerm   objstore.Bucket // the cluster's bucket, if it has one
 	repository objstore.Bucket // for backups
@@ -80,7 +81,7 @@ type command struct {
 // inTrial prepares op with old blocks of the given size, and calls play.
 func inTrial(t *testing.T, op operation, size dataSize, play func(*trial)) {
 	inWorld(t, 1, 0, func(w *world) {
-		x := &trial{world: w, op: op, dataSize: size, digests: -1, stretch: 1}
+		x := &trial{world: w, op: op, dataSize: size, digests: -1, stretch: 1, awake: time.Second}
 		w.config, w.editOptions = "global: {external_labels: {cluster: sim}}", x.editNode
 		x.repository = x.newBucket("backups")
 		if op.bucket {
@@ -237,9 +238,9 @@ func (x *trial) supervise(done, kill <-chan struct{}, limit time.Duration) error
 				x.findLiveDirs()
 			}
 			return errTrialKilled
-		case <-time.After(time.Second):
+		case <-time.After(x.awake):
 			if x.stretch > 1 && x.meter.isBusy() {
-				skipTo(time.Now().Add((x.stretch - 1) * time.Second))
+				skipTo(time.Now().Add((x.stretch - 1) * x.awake))
 			}
 		}
 	}
