@@ -15,6 +15,8 @@ const (
 	// This uses a fifth of one CPU core.
 	workSlice  = 20 * time.Millisecond
 	restFactor = 4
+	// maxRest keeps the rest after a wait for a slow disk from looking like a stall.
+	maxRest = 10 * time.Second
 )
 
 // Pacer throttles hashing to limit its CPU use.
@@ -42,7 +44,7 @@ func (p *Pacer) Step(ctx context.Context) error {
 		return ctx.Err()
 	}
 	select {
-	case <-time.After(restFactor * worked):
+	case <-time.After(min(restFactor*worked, maxRest)):
 	case <-ctx.Done():
 	}
 	p.since = time.Now()

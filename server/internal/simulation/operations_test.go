@@ -121,8 +121,7 @@ var operations = []operation{
 	},
 	{
 		name: "scheduled check", nodes: 3, prepare: steps{(*trial).storeLocally, (*trial).scheduleChecks}, run: command.awaitScheduledCheck,
-		// The check rests four times as long as it reads, so this stands for 15 minutes.
-		outlasts: 3 * time.Minute, notKilled: "one check is one unit, whose size the leader limits", notRoutine: readsEverything,
+		outlasts: 15 * time.Minute, notKilled: "one check is one unit, whose size the leader limits", notRoutine: readsEverything,
 	},
 	{
 		name: "preview of a delete", prepare: steps{(*trial).storeLocally}, run: command.previewDelete,
