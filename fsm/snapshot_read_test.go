@@ -44,7 +44,7 @@ func TestRestoreHoldsLabelsOnce(t *testing.T) {
 	f := openFSM(t, Options{Memory: memory.NewWithHeap(smallHeap{})}, "")
 	for _, copies := range []float64{1, 0} {
 		before := liveHeap()
-		table, _, samples, err := f.readSnapshot(dir, m, newStreamedTables())
+		table, _, samples, err := f.readSnapshot(t.Context(), dir, m, newStreamedTables())
 		require.NoError(t, err)
 		require.InDelta(t, copies, float64(liveHeap()-before)/(series*labelSize), 0.4)
 		runtime.KeepAlive(table)

@@ -160,7 +160,8 @@ var restoreBatch batch.Size
 // eachOperation runs a cell of each row, unless skip returns a reason.
 func eachOperation(t *testing.T, skip func(operation) string, cell func(*testing.T, operation)) {
 	for _, op := range operations {
-		if reason := skip(op); reason != "" {
+		reason := skip(op)
+		if reason != "" {
 			t.Logf("not for %s: %s", op.name, reason)
 			continue
 		}
