@@ -32,7 +32,7 @@ const (
 	digestAbandonTimeout = 30 * time.Second
 )
 
-var errDigestAbandoned = fmt.Errorf("nobody has waited for the digest for %s", digestAbandonTimeout)
+var errDigestAbandoned = errors.New("the digest was stopped because its caller was gone")
 
 // DigestResult is one node's result of a consistency check. Nodes at the same log index must agree
 // on StateHash and Ranges, regardless of the layout of their files.
@@ -62,10 +62,16 @@ type digestRunner struct {
 	logger       *slog.Logger
 	failures     prometheus.Counter
 
-	results  jobTracker[DigestResult]
-	busy     atomic.Bool   // Whether a throttled digest is running.
-	hurrying atomic.Bool   // Whether one with entry.Digest.Hurry is running.
-	skipUpTo atomic.Uint64 // Digest entries up to this index are skipped.
+	results jobTracker[DigestResult]
+	// The running digests without and with entry.Digest.Hurry.
+	throttled, hurrying atomic.Pointer[digestRun]
+	skipUpTo            atomic.Uint64 // Digest entries up to this index are skipped.
+}
+
+// digestRun is a running digest.
+type digestRun struct {
+	job     *job[DigestResult]
+	abandon func()
 }
 
 // start takes a snapshot of the state and hashes it in the background. It skips entries that are
@@ -78,19 +84,26 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 	if job == nil {
 		return
 	}
-	busy := &d.busy
+	slot := &d.throttled
 	if e.Hurry {
-		busy = &d.hurrying
+		slot = &d.hurrying
 	}
-	if !busy.CompareAndSwap(false, true) {
+	previous := slot.Load()
+	switch {
+	case previous == nil:
+	case previous.job.callerLeft.Load(): // The user has probably interrupted a command, and repeats it.
+		previous.abandon()
+	default:
 		job.finish(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "another digest is already running"})
 		return
 	}
+	ctx, cancel := context.WithCancelCause(d.background.ctx)
+	run := &digestRun{job, func() { cancel(errDigestAbandoned) }}
+	slot.Store(run)
 	s, err := d.takeSnapshot(e.Ranges)
-	d.background.run(func(ctx context.Context) {
-		ctx, cancel := context.WithCancelCause(ctx)
+	d.background.run(func(context.Context) {
 		defer cancel(nil)
-		go job.awaitAbandoned(ctx, digestAbandonTimeout, func() { cancel(errDigestAbandoned) })
+		go job.awaitAbandoned(ctx, digestAbandonTimeout, run.abandon)
 		var r DigestResult
 		if err == nil {
 			defer s.Release()
@@ -109,7 +122,7 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 			d.failures.Inc()
 			d.logger.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
 		}
-		busy.Store(false)
+		slot.CompareAndSwap(run, nil)
 		job.finish(r)
 	})
 }

@@ -166,18 +166,26 @@ func TestDigestEntry(t *testing.T) {
 	require.ErrorIs(t, err, ErrUnknownTask)
 
 	// Only one throttled digest runs at a time. Simulate one that is still running.
-	f.digests.busy.Store(true)
+	running, abandoned := f.digests.results.begin("slow", maxDigestResults), false
+	f.digests.throttled.Store(&digestRun{running, func() { abandoned = true }})
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "b"}))
 	b := waitDigest(t, f, "b")
 	require.True(t, b.Busy)
 	require.NotEmpty(t, b.Err)
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "user", Hurry: true}))
 	require.Empty(t, waitDigest(t, f, "user").Err, "a background check must not keep a user waiting")
-	f.digests.busy.Store(false)
+	require.False(t, abandoned)
+
+	// Once its caller has left, it gives way to the next one.
+	left, leave := context.WithCancel(t.Context())
+	leave()
+	_, err = f.WaitDigest(left, "slow")
+	require.ErrorIs(t, err, context.Canceled)
 	for i := range maxDigestResults {
 		l.apply(t, entry.EncodeDigest(entry.Digest{ID: fmt.Sprint(i)}))
 		require.Empty(t, waitDigest(t, f, fmt.Sprint(i)).Err)
 	}
+	require.True(t, abandoned)
 	_, err = f.WaitDigest(t.Context(), "a")
 	require.ErrorIs(t, err, ErrUnknownTask, "only the newest results must be kept")
 

@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,8 @@ type job[T any] struct {
 	tracker progress.Tracker
 	// waiters is the number of running calls of wait, and waits the number of finished ones.
 	waiters, waits atomic.Int64
+	// callerLeft is set while the latest call of wait was canceled, as opposed to a poll that timed out.
+	callerLeft atomic.Bool
 }
 
 // finish records the job's result. It must be called exactly once.
@@ -81,6 +84,7 @@ func (t *jobTracker[T]) wait(ctx context.Context, id string) (result T, err erro
 	if j == nil {
 		return result, ErrUnknownTask
 	}
+	j.callerLeft.Store(false)
 	j.waiters.Add(1)
 	defer j.waiters.Add(-1)
 	defer j.waits.Add(1)
@@ -89,6 +93,7 @@ func (t *jobTracker[T]) wait(ctx context.Context, id string) (result T, err erro
 	case <-j.done:
 		return j.result, nil
 	case <-ctx.Done():
+		j.callerLeft.Store(errors.Is(ctx.Err(), context.Canceled))
 		return result, ctx.Err()
 	}
 }
