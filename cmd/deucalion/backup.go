@@ -207,7 +207,7 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
 		}
 		if len(matching) == 0 {
-			fmt.Fprintf(stderr, "None of the %d backups at this location matches. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
+			fmt.Fprintf(stderr, "None of the %d backups at this location matches, and unfinished ones are not listed. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		if asJSON() {
 			return printJSON(stdout, backupsJSON(matching, l.Unreadable))

@@ -21,6 +21,13 @@ import (
 // importLimit is how much is staged on the local disk and imported at once.
 var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
 
+// The shares of a batch that count as done after its download and after its import. The rest is for
+// the comparison.
+const (
+	shareFetched  = 0.2
+	shareImported = 0.7
+)
+
 // meter reports bytes both to a step and to the optional callback of the exported API.
 type meter struct {
 	step     *progress.Step
@@ -109,11 +116,13 @@ func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast 
 		return err
 	}
 	defer func() { err = errors.Join(err, work.Remove()) }()
-	// The upload also contains meta.json and tombstones, which the total does not include.
-	var total, shown int64
-	advanceTo := func(n int64) {
+	var total, fetched, shown int64
+	for _, u := range units {
+		total += bytesOf(u.parts)
+	}
+	advanceTo := func(share float64) {
 		progress.Tick(ctx)
-		n = min(n, total)
+		n := min(int64(share*float64(total)), total)
 		if n > shown {
 			m.add(n - shown)
 			shown = n
@@ -122,11 +131,12 @@ func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast 
 	var staged []*stagedBlock
 	var complete []restoreUnit
 	for _, u := range units {
-		total += bytesOf(u.parts)
 		some, isComplete, err := r.stageUnit(ctx, work.Path, u)
 		if err != nil {
 			return err
 		}
+		fetched += bytesOf(u.parts)
+		advanceTo(shareFetched * float64(fetched) / float64(max(total, 1)))
 		staged = append(staged, some...)
 		if isComplete {
 			complete = append(complete, u)
@@ -142,7 +152,7 @@ func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast 
 			return err
 		}
 	}
-	advanceTo(total)
+	m.add(total - shown)
 	r.resumer.record(complete, staged)
 	return nil
 }
@@ -184,26 +194,24 @@ func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (m
 
 // send imports staged blocks, and compares them with the target. The samples before cutoff are
 // already counted as expired.
-func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64, isLast bool, advanceTo func(int64)) error {
+func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64, isLast bool, advanceTo func(float64)) error {
 	node, newest := r.target.node, staged[len(staged)-1].maxt
 	var report *imports.Report
 	done, err := r.units.run(ctx, staged[0].mint, newest, func() error {
 		return node.Do(ctx, func() (err error) {
-			sent := int64(0)
-			report, err = client.ImportBatch(ctx, node.url, dirsOf(staged), imports.DedupNever, imports.Batch{}, func(n int64) {
-				sent += n
-				advanceTo(sent)
-			})
+			report, err = client.ImportBatch(ctx, node.url, dirsOf(staged), imports.DedupNever, imports.Batch{}, func(int64) {})
 			return err
 		})
 	})
 	if !done {
 		return err
 	}
+	advanceTo(shareImported)
 	for _, warning := range report.Warnings {
 		r.opts.Logger.Warn("Import returned a warning", "warning", warning)
 	}
 	r.opts.Logger.Info("Imported blocks", "blocks", len(staged), "samples", report.Samples, "already_present", report.Duplicates)
+	compared := 0
 	for some := range slices.Chunk(staged, maxComparedBlocks) {
 		mint, maxt := some[0].mint, some[len(some)-1].maxt
 		newerFollow := !isLast || maxt < newest
@@ -214,6 +222,8 @@ func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64
 		if done {
 			r.units.finishUnit()
 		}
+		compared += len(some)
+		advanceTo(shareImported + (1-shareImported)*float64(compared)/float64(len(staged)))
 	}
 	return r.excluded.countOverSize(ctx, staged, cutoff, report.ExpectedCutoff)
 }

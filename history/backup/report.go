@@ -54,7 +54,8 @@ func (r *restoreReport) gapsError(accepted bool) error {
 		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
 	}
 	if len(r.skipped) > 0 {
-		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup:\n%w",
+		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup. "+
+			"If the original cluster still runs, \"deucalion backup verify\" and then a new backup repair them:\n%w",
 			plural.Count(len(r.skipped), "block"), errors.Join(r.skipped...)))
 	}
 	return errors.Join(errs...)

@@ -44,6 +44,9 @@ func (r *Repository) watch(ctx context.Context, command func(context.Context) er
 	if err != nil && stalled {
 		return fmt.Errorf("%w; the next run continues the work: %w", stall, err)
 	}
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("interrupted; the next run continues the work: %w", ctx.Err())
+	}
 	return err
 }
 
