@@ -20,7 +20,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // answers returns the results of reads that together use every part of an index.
@@ -102,6 +104,34 @@ func TestCorruptIndexGivesNoWrongAnswer(t *testing.T) {
 		}
 		write(at, content[at])
 	}
+}
+
+// An open block has verified its symbols long ago, and a copy would give them a new checksum.
+func TestCorruptSymbolOfOpenBlockIsNotCopied(t *testing.T) {
+	x := openManual(t)
+	x.add("team", base, 1)
+	x.freezeFlush()
+	_, errs := x.answers()
+	require.NoError(t, errors.Join(errs...))
+	b := x.blocks[0]
+	name := filepath.Join(b.Dir(), indexFile)
+	content, err := os.ReadFile(name)
+	require.NoError(t, err)
+	file, err := os.OpenFile(name, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer file.Close()
+	_, err = file.WriteAt([]byte("teqm"), int64(strings.Index(string(content), "team")))
+	require.NoError(t, err)
+
+	q, err := x.ExactQuerier(base, base)
+	require.NoError(t, err)
+	defer q.Close()
+	set := q.Select(selectopts.WithVerifiedSymbols(t.Context()), true, nil, named(".+")...)
+	require.False(t, set.Next())
+	require.ErrorIs(t, set.Err(), durable.ErrCorrupt)
+	require.Equal(t, []ulid.ULID{b.Files.ULID}, x.SuspectBlocks())
+	_, err = x.folder.Compact(t.Context(), t.TempDir(), blocks.Source{Block: b.Block, Dead: blocks.NewTombstones()})
+	require.ErrorIs(t, err, durable.ErrCorrupt)
 }
 
 // storeWithBlocks returns a store without background goroutines, and the count of its disk uses.

@@ -154,6 +154,9 @@ func (f *Folder) MakeCompacted(ctx context.Context, from ...Source) (*Block, err
 // MakeSplit is like MakeCompacted, but splits one block at the given times, which must be sorted and
 // lie within the block.
 func (f *Folder) MakeSplit(ctx context.Context, from Source, at []int64) (parts []*Block, _ error) {
+	if err := from.VerifySymbols(); err != nil {
+		return nil, err
+	}
 	start := from.MinTime()
 	for _, end := range append(slices.Clip(at), from.MaxTime()) {
 		size := int64(float64(from.Size()) * float64(end-start) / float64(from.MaxTime()-from.MinTime()))

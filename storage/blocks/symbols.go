@@ -4,6 +4,7 @@
 package blocks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,9 +31,32 @@ func (s symbolSet) add(n uint64) { s[n/64] |= 1 << (n % 64) }
 
 func (s symbolSet) has(n int) bool { return s == nil || s[n/64]&(1<<(n%64)) != 0 }
 
+// VerifySymbols checks the symbol table and the postings table again. Unlike the other parts of an
+// index, they are otherwise only checked when the block is opened, and a node can run for months.
+func (b *Block) VerifySymbols() error {
+	table := &b.series
+	err := table.open()
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	var toc *index.TOC
+	if err == nil {
+		toc, err = index.NewTOCFromByteSlice(table.data)
+	}
+	if err == nil {
+		symbols := encoding.NewDecbufAt(table.data, int(toc.Symbols), durable.Castagnoli)
+		postings := encoding.NewDecbufAt(table.data, int(toc.PostingsTable), durable.Castagnoli)
+		err = cmp.Or(symbols.Err(), postings.Err())
+	}
+	return durable.MarkCorruption(b.readError(err))
+}
+
 // usedSymbols returns the symbols of the series that have a chunk outside the tombstones in dead,
 // which may be nil. The result is nil for an index of format version 1.
 func (b *Block) usedSymbols(ctx context.Context, dead *Tombstones) (symbolSet, error) {
+	if err := b.VerifySymbols(); err != nil {
+		return nil, err
+	}
 	ir, err := b.Block.Index()
 	if err != nil {
 		return nil, err
