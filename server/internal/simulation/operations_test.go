@@ -200,6 +200,7 @@ func TestOperationsOnSlowDisk(t *testing.T) {
 		inTrial(t, op, size, func(x *trial) {
 			switch {
 			case len(x.machines) > 1: // After a skip, nodes would take each other for dead.
+			case duration <= 30*time.Minute: // A skip cuts the running read short, which shows with few reads.
 			case op.longPolls: // A skip ends the running poll, so the next one must have time to finish.
 				x.stretch, x.awake = 10, wire.LongPollTimeout+time.Second
 			default:
