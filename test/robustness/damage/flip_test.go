@@ -153,10 +153,13 @@ func newestSnapshot(t *testing.T, n *local.Server) (newest uint64) {
 // last entry. Writes must be paused.
 func awaitEndMarker(t *testing.T, n *local.Server) {
 	t.Helper()
-	last, err := sum(t.Context(), n, "deucalion_raft_last_log_index")
-	require.NoError(t, err)
-	harness.Await(t, 30*time.Second, "the log end marker", func(context.Context) error {
+	harness.Await(t, 30*time.Second, "the log end marker", func(ctx context.Context) error {
 		b, err := os.ReadFile(filepath.Join(n.Dir, "raft", "log-end"))
+		if err != nil {
+			return err
+		}
+		// It is read each time, because a follower can get the last entries after the load has paused.
+		last, err := sum(ctx, n, "deucalion_raft_last_log_index")
 		if err == nil && (len(b) < 8 || binary.BigEndian.Uint64(b) < uint64(last)) {
 			err = errNotYet
 		}
