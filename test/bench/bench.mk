@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
+.PHONY: bench bench-shapes bench-day bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
         bench-logstores bench-recording bench-failover bench-catchup bench-operations bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
@@ -14,11 +14,9 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
 VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
-SCRAPE_TIME ?= 150m
-bench: bench-shapes bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours plus SCRAPE_TIME (150m)
+bench: bench-shapes bench-day bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
-	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
 	bin/deucalion-bench cardinality
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
@@ -34,6 +32,12 @@ else
 	bin/deucalion-bench shapes --stock=bin/prometheus --shape=million --warm-up=150s --duration=1m
 	bin/deucalion-bench shapes --stock=bin/prometheus --shape=files --warm-up=30s --duration=30s
 endif
+
+# Only the part of "bench" that runs a simulated day; an hour; BENCH_FLAGS adds flags.
+# The benchmark builds its own servers, with a fast clock.
+bench-day:
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion-bench
+	bin/deucalion-bench day $(BENCH_FLAGS)
 
 # Only the push workloads of "bench-shapes"; 8 minutes; SHAPE_FLAGS replaces the flags.
 bench-senders: build

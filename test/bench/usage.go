@@ -44,6 +44,21 @@ func ReadUsage(pid int) (Usage, error) {
 	return u, err
 }
 
+// WrittenBytes returns the bytes that a process on Linux has sent toward a disk. It is less exact
+// than a Volume.
+func WrittenBytes(pid int) (n int64, _ error) {
+	path := fmt.Sprintf("/proc/%d/io", pid)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := strings.Cut(string(text), "\nwrite_bytes:")
+	if _, err := fmt.Sscan(value, &n); err != nil {
+		return 0, fmt.Errorf("write_bytes in %s: %w", path, err)
+	}
+	return n, nil
+}
+
 // CPUTime returns the CPU time of a process on Linux. /proc has it only in steps of 10 ms.
 func CPUTime(pid int) (time.Duration, error) {
 	clock := int32(^pid<<3 | 2) // As returned by clock_getcpuclockid(3).

@@ -77,30 +77,45 @@ func (p Program) compile(ctx context.Context, root, bin string) error {
 	}
 	defer os.RemoveAll(scratch)
 
-	// With -trimpath the build cache ignores directories, so commits and clones share it.
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-trimpath",
-		"-tags="+p.tags, "-ldflags=-w "+p.ldflags, "-o", bin)
-	cmd.Dir = filepath.Join(root, p.module)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", CompilerEnv)
+	source := filepath.Join(root, p.module)
 	if p.commit != "" {
-		cmd.Dir = filepath.Join(scratch, "source")
-		checkout := exec.CommandContext(ctx, filepath.Join(root, "test/tools/scripts/checkout.sh"), p.commit, cmd.Dir)
+		source = filepath.Join(scratch, "source")
+		checkout := exec.CommandContext(ctx, filepath.Join(root, "test/tools/scripts/checkout.sh"), p.commit, source)
 		checkout.Dir = root
 		if err := run(checkout); err != nil {
 			return err
 		}
 	}
+	ldflags := "-ldflags=-w " + p.ldflags
+	if p.fastClock != 0 {
+		imports, err := p.fastClockImports(ctx, source, scratch, filepath.Dir(bin))
+		if err != nil {
+			return err
+		}
+		ldflags += " '-importcfg=" + imports + "'" // It overrides the one that "go build" passes.
+	}
+	cmd := p.goCommand(ctx, source, "build", ldflags, "-o", bin)
 	if p.race {
 		cmd.Args = append(cmd.Args, "-race")
 		cmd.Env = append(cmd.Env, "CGO_ENABLED=1") // The race detector requires cgo.
 	}
 	if p.clock {
-		if err := overlayClock(ctx, cmd, scratch); err != nil {
+		if err := overlay(ctx, cmd, scratch, adjustableClock...); err != nil {
 			return err
 		}
 	}
 	cmd.Args = append(cmd.Args, p.pkg)
 	return run(cmd)
+}
+
+// goCommand returns a go command in dir, with the flags that select entries of the build cache.
+func (p Program) goCommand(ctx context.Context, dir, verb string, args ...string) *exec.Cmd {
+	// With -trimpath the build cache ignores directories, so commits and clones share it.
+	cmd := exec.CommandContext(ctx, "go", verb, "-buildvcs=false", "-trimpath", "-tags="+p.tags)
+	cmd.Args = append(cmd.Args, args...)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", CompilerEnv)
+	return cmd
 }
 
 func run(cmd *exec.Cmd) error {

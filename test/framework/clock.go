@@ -4,15 +4,9 @@
 package framework
 
 import (
-	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"time"
 )
 
@@ -60,48 +54,13 @@ func testSkew(sec int64, nsec int32) (int64, int32) {
 }
 `
 
-var errNow = errors.New("cannot patch time.Now: unexpected source in this Go version")
+// nowHead is the beginning of time.Now.
+const nowHead = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
 
-// overlayClock makes a "go build" command compile the adjustable clock. It puts its files in dir.
-func overlayClock(ctx context.Context, build *exec.Cmd, dir string) error {
-	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
-	if err != nil {
-		return fmt.Errorf("go env GOROOT: %w", err)
-	}
-	// Go refuses overlays in the module cache, where it keeps a downloaded toolchain. So the build
-	// reaches the toolchain through a link.
-	root := filepath.Join(dir, "goroot")
-	if err := os.Symlink(strings.TrimSpace(string(out)), root); err != nil {
-		return err
-	}
-	build.Path = filepath.Join(root, "bin", "go")
-	build.Env = append(build.Env, "GOROOT="+root, "GOTOOLCHAIN=local")
-
-	source := filepath.Join(root, "src", "time")
-	text, err := os.ReadFile(filepath.Join(source, "time.go"))
-	if err != nil {
-		return err
-	}
-	const head, now = "func Now() Time {\n", "\tsec, nsec, mono := runtimeNow()\n"
-	changed := strings.Replace(string(text), head+now, head+now+"\tsec, nsec = testSkew(sec, nsec)\n", 1)
-	if changed == string(text) {
-		return errNow
-	}
-	replace := map[string]string{
-		filepath.Join(source, "time.go"):      filepath.Join(dir, "time.go"),
-		filepath.Join(source, "test_skew.go"): filepath.Join(dir, "test_skew.go"),
-	}
-	b, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return err
-	}
-	overlay := filepath.Join(dir, "overlay.json")
-	build.Args = append(build.Args, "-overlay="+overlay)
-	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "time.go"), []byte(changed), 0o644),
-		os.WriteFile(filepath.Join(dir, "test_skew.go"), []byte(skewed), 0o644),
-		os.WriteFile(overlay, b, 0o644),
-	)
+// adjustableClock makes a program read ClockEnv.
+var adjustableClock = []patch{
+	{"time/time.go", nowHead, nowHead + "\tsec, nsec = testSkew(sec, nsec)\n"},
+	{"time/test_skew.go", "", skewed},
 }
 
 // SetClock sets the clock offset of the processes that map file to d.

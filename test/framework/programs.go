@@ -31,6 +31,8 @@ type Program struct {
 	race    bool
 	clock   bool   // Whether ClockEnv adjusts its clock.
 	commit  string // If set, the source is this commit instead of the working tree.
+
+	fastClock FastClock // 0 means the real clock. It cannot be combined with race or clock.
 }
 
 const serverPackage = "./cmd/deucalion"

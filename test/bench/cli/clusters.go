@@ -23,8 +23,14 @@ type serverFlags struct {
 }
 
 func addServerFlags(cmd *kingpin.CmdClause) *serverFlags {
-	w := &serverFlags{}
+	w := addNodeFlags(cmd)
 	cmd.Flag("bin", "Path of the deucalion binary.").Default("bin/deucalion").ExistingFileVar(&w.bin)
+	return w
+}
+
+// addNodeFlags is addServerFlags for a command that builds its own binary.
+func addNodeFlags(cmd *kingpin.CmdClause) *serverFlags {
+	w := &serverFlags{}
 	cmd.Flag("work-dir", "Parent directory for data directories. Defaults to a temporary directory that is removed on exit.").StringVar(&w.dir)
 	cmd.Flag("node-flag", "Extra flag to pass to each node. Can be repeated.").StringsVar(&w.flags)
 	return w

@@ -29,7 +29,8 @@ type shapeRun struct {
 	opts  ShapeOptions
 	shape shapes.Shape
 	dir   string
-	nodes int // Of each cluster. 0 means three.
+	nodes int      // Of each cluster. 0 means three.
+	flags []string // For the servers of both sides.
 
 	sides    [2]side // Prometheus or the baseline, and the build under test.
 	began    time.Time
@@ -85,7 +86,7 @@ func (r *shapeRun) prepare(s *side, site *shapes.Site, name, bin string) error {
 		return err
 	}
 	s.receiver = receiver
-	dir, flags := filepath.Join(r.dir, name), []string{"--config.file=" + config}
+	dir, flags := filepath.Join(r.dir, name), append([]string{"--config.file=" + config}, r.flags...)
 	if bin == "" {
 		var ports freeport.Ports
 		r.cleanups = append(r.cleanups, func() error { ports.Release(); return nil })

@@ -85,8 +85,8 @@ func group[X any](xs []X, key func(X) string) ([]string, map[string][]X) {
 	return slices.Sorted(maps.Keys(groups)), groups
 }
 
-func values[X any](xs []X, f func(X) float64) []float64 {
-	out := make([]float64, len(xs))
+func values[X, Y any](xs []X, f func(X) Y) []Y {
+	out := make([]Y, len(xs))
 	for i, x := range xs {
 		out[i] = f(x)
 	}

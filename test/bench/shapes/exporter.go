@@ -49,16 +49,17 @@ type exporter struct {
 	kind  exporterKind
 	names []string
 	began time.Time
+	speed time.Duration // The factor from real time to that of the servers.
 
 	mu       sync.Mutex // Protects the fields below.
 	body     []byte     // Never modified, only replaced.
 	rendered time.Time
 }
 
-func newExporter(kind exporterKind, series int) *exporter {
-	e := &exporter{kind: kind, began: time.Now()}
-	for i := range series {
-		e.names = append(e.names, kind.seriesName(i, series)+" ")
+func newExporter(s Shape) *exporter {
+	e := &exporter{kind: s.exporter, began: time.Now(), speed: s.clockSpeed()}
+	for i := range s.series {
+		e.names = append(e.names, e.kind.seriesName(i, s.series)+" ")
 	}
 	return e
 }
@@ -66,11 +67,11 @@ func newExporter(kind exporterKind, series int) *exporter {
 func (e *exporter) render() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if time.Since(e.rendered) < time.Second {
+	if time.Since(e.rendered) < time.Second/e.speed {
 		return e.body
 	}
 	e.rendered = time.Now()
-	age := e.rendered.Sub(e.began).Seconds()
+	age := (e.rendered.Sub(e.began) * e.speed).Seconds()
 	e.body = make([]byte, 0, len(e.body)+len(e.names))
 	for i, name := range e.names {
 		value := float64(i % 1000)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Interval is the scrape, evaluation and push interval of all shapes except Large and Backlog.
+	// Interval is the scrape, evaluation and push interval of the standard shapes.
 	Interval = 15 * time.Second
 	// LargeInterval is the scrape interval of Large.
 	LargeInterval = 30 * time.Second
@@ -43,10 +43,13 @@ type Shape struct {
 	groups    []ruleGroup
 	interval  time.Duration // 0 means Interval.
 	podLabels bool          // Whether targets have the labels of a Kubernetes pod.
+	speed     int           // The factor from real time to that of the servers. 0 means 1.
 }
 
 // Targets returns the number of targets that are scraped.
 func (s Shape) Targets() int { return s.jobs * s.targets }
+
+func (s Shape) clockSpeed() time.Duration { return time.Duration(max(1, s.speed)) }
 
 // All returns the standard shapes. scale multiplies the number that is characteristic of each.
 func All(scale float64) []Shape {

@@ -18,7 +18,7 @@ import (
 func TestSeriesAreDistinct(t *testing.T) {
 	for _, s := range All(0.0123) {
 		seen := map[string]bool{}
-		for line := range bytes.Lines(newExporter(s.exporter, s.series).render()) {
+		for line := range bytes.Lines(newExporter(s).render()) {
 			seen[string(bytes.Fields(line)[0])] = true
 		}
 		require.Len(t, seen, s.series, s.Name)

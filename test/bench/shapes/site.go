@@ -38,7 +38,7 @@ type Site struct {
 func (s Shape) Open(dir string) (*Site, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	site := &Site{shape: s, dir: dir, mux: http.NewServeMux(), stopChurn: cancel}
-	site.mux.Handle("/metrics/", newExporter(s.exporter, s.series))
+	site.mux.Handle("/metrics/", newExporter(s))
 	site.mux.HandleFunc("/api/v2/alerts", func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
 	site.server = httptest.NewServer(site.mux)
 	err := site.writeJSON(site.ruleFile(), map[string]any{"groups": s.groups})
@@ -65,7 +65,11 @@ func (s *Site) Close() error {
 // returns the path of the file, and the endpoint that receives the remote writes of that server.
 func (s *Site) Configure(name string) (string, *Receiver, error) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "global: {scrape_interval: %s, evaluation_interval: %[1]s}\nrule_files: [%q]\n", cmp.Or(s.shape.interval, Interval), s.ruleFile())
+	interval := cmp.Or(s.shape.interval, Interval)
+	fmt.Fprintf(&b, "rule_files: [%q]\nglobal:\n  scrape_interval: %s\n  evaluation_interval: %[2]s\n", s.ruleFile(), interval)
+	if s.shape.speed > 1 { // The default timeout would be a fraction of a real second.
+		fmt.Fprintf(&b, "  scrape_timeout: %s\n", interval)
+	}
 	if s.shape.Fleet.Late > 0 {
 		b.WriteString("storage: {tsdb: {out_of_order_time_window: 2h}}\n")
 	}
@@ -105,7 +109,7 @@ func (s *Site) replaceTargets(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(s.shape.churn):
+		case <-time.After(s.shape.churn / s.shape.clockSpeed()):
 		}
 		if err := s.writeTargets(0, replaced); err != nil {
 			return err
