@@ -162,7 +162,7 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 	}
 	stall := max(e.progress.LeaderStall(), e.progress.ForwardStall(), e.peers.Unresponsive(leader))
 	// Nor would a node that has no CPU time left. An election would only add retries to the load.
-	mayBeOverload := stall >= e.timeouts.Settle() && stall < e.timeouts.Overload()
+	mayBeOverload := stall >= e.timeouts.QuotaCheck() && stall < e.timeouts.Overload()
 	overloaded := mayBeOverload && e.quotaExhausted != nil && e.quotaExhausted()
 	if overloaded {
 		e.stuckAt = now

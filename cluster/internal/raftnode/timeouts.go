@@ -15,6 +15,11 @@ func (t Timeouts) Election() time.Duration { return time.Duration(t) }
 // It is longer than election, because overload looks the same.
 func (t Timeouts) Stall() time.Duration { return t.Election() * 3 / 2 }
 
+// QuotaCheck is the stall from which a follower checks its CPU quota. It exceeds the time between two
+// reports of a healthy leader, so an idle node reads no cgroup files. It is well below Stall, because
+// the check needs two readings that are a second apart.
+func (t Timeouts) QuotaCheck() time.Duration { return t.Election() / 2 }
+
 // Overload is how long a node that has used up its CPU quota does not blame a stall on the leader.
 func (t Timeouts) Overload() time.Duration { return 12 * t.Election() }
 
