@@ -4,6 +4,7 @@
 package storage
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -20,6 +21,10 @@ const (
 	// tiny blocks.
 	minFreezeBytesPerSeries = 48
 	minFreezeBytes          = 1 << 20
+
+	// unlimitedFreezeSamples bounds a memtable if no memory limit is known. It must not apply
+	// otherwise, because it leaves ten million series only 13 samples each per flush.
+	unlimitedFreezeSamples = 128 << 20
 
 	// appenderDivisor sets the part of a full memtable that histogram appenders may use.
 	appenderDivisor = 2
@@ -82,6 +87,18 @@ func freezeBytes(allowance int64, u mem.Usage, series int) int64 {
 	return max((allowance-u.Fixed)/2, int64(series)*minFreezeBytesPerSeries, minFreezeBytes)
 }
 
+// freezeSamples returns the number of samples at which a memtable is full. configured is
+// Options.FreezeSamples.
+func freezeSamples(configured, allowance int64) int64 {
+	switch {
+	case configured != 0:
+		return configured
+	case allowance == memory.Unlimited:
+		return unlimitedFreezeSamples
+	}
+	return math.MaxInt64
+}
+
 // pressure is the state of the active memtable after the last commit.
 type pressure struct {
 	bytes, freezeBytes atomic.Int64 // Its charge, and the charge at which it is full.
@@ -93,11 +110,12 @@ func (s *Store) measure() (full bool) {
 	m := s.active
 	m.updateCharge(s.liveSeries, false)
 	series, _ := m.Counts()
-	limit := freezeBytes(s.opts.Memory.Allowance(memory.Samples), m.Usage(), series)
+	allowance := s.opts.Memory.Allowance(memory.Samples)
+	limit := freezeBytes(allowance, m.Usage(), series)
 	m.LimitAppenders(limit / appenderDivisor)
 	s.pressure.bytes.Store(m.charge.total())
 	s.pressure.freezeBytes.Store(limit)
-	return m.charge.total() >= limit || m.Samples() >= s.opts.FreezeSamples
+	return m.charge.total() >= limit || m.Samples() >= freezeSamples(s.opts.FreezeSamples, allowance)
 }
 
 // pinnedBytesLocked returns the charge of the memtables that are no longer part of the store, but

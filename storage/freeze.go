@@ -8,17 +8,29 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // maxPinnedStall limits a stall for memory that queries pin. Unlike a flush, a query may never end,
 // or may itself be waiting for the apply goroutine.
 const maxPinnedStall = 2 * time.Second
 
+const (
+	// minEndAge keeps a backfill, which passes through many partitions per second, from starting a
+	// memtable for each of them.
+	minEndAge = time.Minute
+	// endDelay lets the scrapes that began in a partition arrive before its memtable ends. One late
+	// sample in the next memtable would make the consistency check of that partition freeze it early.
+	// The few samples from beyond the partition give a block that is too small to justify a compaction.
+	endDelay = 15 * time.Second
+)
+
 // MaybeFreeze freezes the active memtable if it is full. It stalls while the memtables that are
 // waiting to be flushed are too many or use too much memory, and fails only after Interrupt or
 // Close. Must be called from the apply goroutine after each commit.
 func (s *Store) MaybeFreeze() error {
-	full := s.measure()
+	partitionEnded := s.active.advancePartition()
+	full := s.measure() || partitionEnded
 	if s.freezeRequested.Load() {
 		s.freezeRequested.Store(false)
 		full = true
@@ -41,6 +53,28 @@ func (s *Store) MaybeFreeze() error {
 		s.Freeze()
 	}
 	return nil
+}
+
+// advancePartition updates m.newestPartition, and reports whether the memtable should end with the
+// previous one. A quiet node then writes each partition once. A memtable that reached far into the
+// next partition would give two blocks, each with an index of all series, which a compaction would
+// have to write again.
+//
+// A large memtable does not end there, because its partitions have several blocks anyway, and
+// because all nodes would start a long flush at the same time.
+func (m *memtable) advancePartition() (ended bool) {
+	if m.Samples() == 0 {
+		return false
+	}
+	_, maxt := m.Bounds()
+	previous := m.newestPartition
+	m.newestPartition = plan.Window(maxt-endDelay.Milliseconds(), partition)
+	if m.newestPartition <= previous {
+		return false
+	}
+	series, _ := m.Counts()
+	isSmall := max(m.Samples(), agedSamplesPerSeries*int64(series)) < minFlushSamples
+	return isSmall && time.Since(m.created) >= minEndAge
 }
 
 // RequestFreeze makes the next MaybeFreeze treat the active memtable as full, and reports whether it

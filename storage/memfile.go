@@ -29,7 +29,7 @@ const (
 	// series, because the cost of a flush mostly depends on the number of series. With few series,
 	// minFlushSamples applies instead.
 	flushSamplesPerSeries = 240
-	minFlushSamples       = 12 << 20
+	minFlushSamples       = 16 << 20
 	// From flushAge on, agedSamplesPerSeries are enough. Flushes that far apart cost little CPU time,
 	// and a second chunk would double the memory of a series in the memtable.
 	flushAge             = 20 * time.Minute

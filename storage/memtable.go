@@ -37,6 +37,10 @@ type memtable struct {
 	refsForgotten bool   // An existing series may be appended to without its Ref. See ForgetRefs.
 	pos           uint64 // Log position of the newest entry that may have samples here. Set on freeze.
 
+	// newestPartition is the partition that the samples have reached, or math.MaxInt64 before the
+	// first commit. Only the apply goroutine uses it. See advancePartition.
+	newestPartition int64
+
 	// deletes is guarded by storeState.mu. Each delete is clamped to the time range that the
 	// memtable had when it arrived. The slice is append-only, so readers can keep using their copy.
 	deletes []Deletion
@@ -65,7 +69,7 @@ type memtable struct {
 func (s *storeState) newMemtable() *memtable {
 	m := &memtable{
 		Table: mem.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64,
-		flushTurn: semaphore.NewWeighted(1),
+		newestPartition: math.MaxInt64, flushTurn: semaphore.NewWeighted(1),
 	}
 	m.LimitAppenders(s.pressure.freezeBytes.Load() / appenderDivisor)
 	m.refs.Store(1)

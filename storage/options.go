@@ -32,8 +32,8 @@ type Options struct {
 	// Dir is the directory for the live blocks. Open deletes its contents.
 	Dir string
 
-	// FreezeSamples is the number of samples at which the active memtable is frozen. The default
-	// is 128 Mi. A snapshot or the allowance of memory.Samples usually freezes it earlier.
+	// FreezeSamples is the number of samples at which the active memtable is frozen. By default,
+	// the allowance of memory.Samples decides, or a count of 128 Mi if there is no memory limit.
 	FreezeSamples int64
 
 	// MaxBlockSpan limits the time span of a compacted block. Longer blocks are cheaper to query, but
@@ -80,7 +80,6 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	o.FreezeSamples = cmp.Or(o.FreezeSamples, 128<<20)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.OnWriteError == nil {
 		o.OnWriteError = func(error) {}

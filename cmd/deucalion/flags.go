@@ -245,7 +245,7 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 // truncation to happen within seconds. 0 selects the default of the package that receives the
 // value.
 func (o *options) tuningFlags(app *kingpin.Application) {
-	app.Flag("storage.freeze-samples", "Number of samples after which a memtable is frozen and flushed. 0 means 128 Mi.").
+	app.Flag("storage.freeze-samples", "Number of samples after which a memtable is frozen and flushed. 0 leaves that to the memory limit.").
 		Hidden().Default("0").Int64Var(&o.server.Storage.Options.FreezeSamples)
 	app.Flag("raft.snapshot-entries", "Number of log entries after which a Raft snapshot is taken. 0 means 200000.").
 		Hidden().Default("0").Int64Var(&o.server.Cluster.Node.SnapshotEntries)
