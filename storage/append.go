@@ -30,8 +30,7 @@ type Appender struct {
 	m *memtable
 	// next is created for the first sample that falls under one of m's deletes, and receives that
 	// sample and all later ones. This is necessary because a sample written after a delete must be
-	// visible, even inside the deleted range. A sample from m.endTime on also creates next. Commit
-	// makes next the active memtable.
+	// visible, even inside the deleted range. Commit makes next the active memtable.
 	next  *memtable
 	times journal.Times // Of the appended samples.
 }
@@ -45,7 +44,7 @@ func (s *Store) Appender() Appender {
 // Append adds a sample. The caller must have checked that the series has no sample at that
 // timestamp. The store takes ownership of the sample's histogram.
 func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
-	if a.next == nil && (x.T >= a.m.endTime || a.m.hides(ls, x.T)) {
+	if a.next == nil && a.m.hides(ls, x.T) {
 		a.next = a.s.newMemtable()
 	}
 	m := cmp.Or(a.next, a.m)
@@ -59,7 +58,7 @@ func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 // Float is a fast path of Append for a float without a start timestamp. If it would need the labels
 // of the series, it does nothing and returns false, and the caller must use Append.
 func (a *Appender) Float(r Ref, t int64, v float64) bool {
-	if r.gen != a.m.gen || a.next != nil || t <= a.m.maxDeletedTime || t >= a.m.endTime {
+	if r.gen != a.m.gen || a.next != nil || t <= a.m.maxDeletedTime {
 		return false
 	}
 	a.times.Add(t)

@@ -204,18 +204,11 @@ func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	return t, nil
 }
 
-// loadedRun is what a series with one chunk needs besides the data. A section allocates them all at
-// once.
-type loadedRun struct {
-	runExtra
-	first [1]chunk
-}
-
 func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (err error) {
 	d := encoding.Decbuf{B: index}
 	dec := record.NewDecoder(nil, nil)
 	var id uint64
-	batch := make([]loadedRun, 0, sectionSeries)
+	var inOrder []chunk
 	for d.Len() > 0 && d.Err() == nil {
 		var delta int64
 		if withIDs {
@@ -238,16 +231,11 @@ func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (er
 			}
 		}
 		s := t.at(t.Add(ls))
-		if len(batch) == cap(batch) {
-			batch = make([]loadedRun, 0, sectionSeries)
-		}
-		batch = batch[:len(batch)+1]
-		loaded := &batch[len(batch)-1]
-		if full := t.readChunks(loaded.first[:0], &d, &data); len(full) > 0 {
-			loaded.full = full
-			s.extra, s.maxt = &loaded.runExtra, full[len(full)-1].maxt
+		inOrder = t.readChunks(inOrder[:0], &d, &data)
+		if len(inOrder) > 0 {
+			s.load(inOrder)
 			account := &t.usage.Floats
-			if !chunkenc.CompatibleValues(full[0].encoding, chunkenc.EncXOR) {
+			if !chunkenc.CompatibleValues(inOrder[0].encoding, chunkenc.EncXOR) {
 				account = &t.usage.Histograms
 			}
 			*account += t.settle(&s.run, footprint{bytes: initialChunkBytes})

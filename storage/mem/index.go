@@ -213,7 +213,7 @@ func (t *Table) ranksUnless(canceled *atomic.Bool) []uint32 {
 		return old
 	}
 	sets.canceled = canceled
-	order := extendOrder(invert(old), sets.n, func(fresh []uint32) { sets.sort(fresh, 0) }, sets.compare)
+	order := extendOrder(invert(old), sets.n, sets.sort, sets.compare)
 	if sets.isCanceled() {
 		return nil
 	}

@@ -23,7 +23,7 @@ func (x indexReader) narrowed(mint, maxt int64, newest bool) indexReader {
 
 // newestIsInline reports whether the newest sample is a float without a start timestamp that can be
 // read from s.maxt and s.value.
-func (s *series) newestIsInline() bool { return s.ooo == nil && s.bytes != nil }
+func (s *series) newestIsInline() bool { return s.ooo == nil && s.knowsValue() }
 
 // singleSampleChunk is a read-only chunk with one float sample.
 type singleSampleChunk struct {

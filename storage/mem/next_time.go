@@ -37,7 +37,7 @@ func (t *Table) FloatAt(ref storage.SeriesRef, at int64) (v float64, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := t.at(ref)
-	return math.Float64frombits(s.value), s.maxt == at && s.n > 0 && s.bytes != nil
+	return math.Float64frombits(s.value), s.maxt == at && s.n > 0 && s.knowsValue()
 }
 
 // nextTime is like Table.NextTime for a run. Its chunks may overlap.

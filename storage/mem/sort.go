@@ -5,6 +5,7 @@ package mem
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -26,15 +27,19 @@ func (s labelSets) compare(a, b uint32) int {
 	return labels.Compare(s.at(int(a)), s.at(int(b)))
 }
 
-// sort sorts series, given as ref-1, whose first depth labels are equal. It is a radix sort with
-// one label per digit. That reads a label set a few times, whereas a comparison sort reads it dozens
-// of times, mostly with a cache miss.
-func (s labelSets) sort(series []uint32, depth int) {
+// sort sorts series, given as ref-1. It is a radix sort with one label per digit. That reads a label
+// set a few times, whereas a comparison sort reads it dozens of times, mostly with a cache miss.
+func (s labelSets) sort(series []uint32) { s.sortFrom(0, series, make([]placement, len(series))) }
+
+// placement is a series, given as ref-1, and the number of its bucket.
+type placement struct{ series, bucket uint32 }
+
+// sortFrom sorts series whose first depth labels are equal. scratch must be at least as long.
+func (s labelSets) sortFrom(depth int, series []uint32, scratch []placement) {
 	if len(series) >= minSplitSeries && depth < maxSplitLabels && !s.isCanceled() {
-		if buckets, ok := s.split(series, depth); ok {
+		if buckets, ok := s.split(series, depth, scratch[:len(series)]); ok {
 			for _, b := range buckets {
-				s.sort(b.series, depth+1)
-				series = series[copy(series, b.series):]
+				s.sortFrom(depth+1, series[b.end-b.size:b.end], scratch)
 			}
 			return
 		}
@@ -42,34 +47,47 @@ func (s labelSets) sort(series []uint32, depth int) {
 	slices.SortFunc(series, s.compare)
 }
 
-// bucket holds the series that have the same label at some position.
+// bucket locates the series that have the same label at some position.
 type bucket struct {
-	label  labels.Label
-	series []uint32
+	label     labels.Label
+	size, end int
 }
 
-// split groups series by their label at a position, and returns the buckets in label order. It
-// returns false if there would be too many.
-func (s labelSets) split(series []uint32, position int) (buckets []*bucket, ok bool) {
-	byLabel := map[labels.Label]*bucket{}
-	var b *bucket
-	for _, i := range series {
+// split sorts series by their label at a position, and returns the buckets in any order. It returns
+// false, and leaves series unchanged, if there would be too many.
+func (s labelSets) split(series []uint32, position int, placed []placement) (buckets []bucket, ok bool) {
+	byLabel := map[labels.Label]uint32{}
+	var number uint32
+	for k, i := range series {
 		label := labelAt(s.at(int(i)), position)
-		if b == nil || b.label != label {
-			b = byLabel[label]
+		known := k > 0 && buckets[number].label == label
+		if !known {
+			number, known = byLabel[label]
 		}
-		if b == nil {
+		if !known {
 			if len(buckets) >= len(series)/minSeriesPerBucket {
 				return nil, false
 			}
-			b = &bucket{label: label}
-			byLabel[label], buckets = b, append(buckets, b)
+			number = uint32(len(buckets))
+			byLabel[label], buckets = number, append(buckets, bucket{label: label})
 		}
-		b.series = append(b.series, i)
+		buckets[number].size++
+		placed[k] = placement{i, number}
 	}
-	slices.SortFunc(buckets, func(a, b *bucket) int {
-		return cmp.Or(strings.Compare(a.label.Name, b.label.Name), strings.Compare(a.label.Value, b.label.Value))
+	inOrder := slices.SortedFunc(maps.Values(byLabel), func(a, b uint32) int {
+		x, y := buckets[a].label, buckets[b].label
+		return cmp.Or(strings.Compare(x.Name, y.Name), strings.Compare(x.Value, y.Value))
 	})
+	start := 0
+	for _, n := range inOrder {
+		buckets[n].end = start // It advances as the bucket is filled.
+		start += buckets[n].size
+	}
+	for _, p := range placed {
+		b := &buckets[p.bucket]
+		series[b.end] = p.series
+		b.end++
+	}
 	return buckets, true
 }
 

@@ -20,6 +20,8 @@ const (
 	wordBytes = 8
 	// noWindow is the value of run.leading until the first value change in a chunk.
 	noWindow = 0xff
+	// loadedWindow is the value of run.leading until a chunk from a file is resumed.
+	loadedWindow = 0xfe
 	// windowBits is the number of bits needed to declare a new window. See run.writeChange.
 	windowBits = 11
 )
@@ -41,6 +43,9 @@ func (r *run) addFloat(t int64, v float64) {
 		r.write(value, 64)
 		r.maxt, r.n = t, 1
 	default:
+		if r.leading == loadedWindow {
+			r.resume()
+		}
 		r.writeChange(r.addTime(t), value^r.value)
 	}
 	r.value = value
