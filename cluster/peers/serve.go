@@ -11,65 +11,110 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
+// maxResponseHolds limits the duration of a request, in units of its hold time. The requester dates
+// each report from the start of the request, so the drift of the two clocks adds up meanwhile.
+const maxResponseHolds = 30
+
 // Serve registers the handler for the requests of other nodes. Once running is done, it no longer
 // holds requests open.
 func (t *Table) Serve(running context.Context) {
-	wire.HandleJSON(t.calls, Call, func(ctx context.Context, req watchRequest) (any, error) {
+	wire.HandleSequence(t.calls, Call, func(ctx context.Context, req watchRequest, send func(any) error) {
 		start := time.Now()
-		if published := t.receive(req); published != nil {
-			hold := tick.Until(max(req.Hold, PollInterval/2)) // Aligned, so that all responses share one wakeup.
-			select {
-			case <-published:
-			case <-time.After(hold):
-				if resp, ok := t.briefResponse(req, start, start.Add(hold)); ok {
-					return resp, nil
-				}
-			case <-running.Done():
-			case <-ctx.Done():
-				return nil, ctx.Err()
+		if t.receive(req) {
+			holding, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(running, cancel)()
+			stopped := !t.sendPublished(holding, req, start, send)
+			if !stopped || ctx.Err() != nil {
+				return
 			}
 		}
-		resp := watchResponse{Held: time.Since(start)}
+		resp := watchResponse{Held: time.Since(start), Relayed: t.relay(req.Relay)}
 		// Read the version before the report, so that the requester cannot miss a change.
-		resp.Version, resp.Relayed = t.relay(req.Relay)
-		if running.Err() != nil {
-			resp.Version = 0
+		if running.Err() == nil {
+			resp.Version = t.own().version
 		}
 		resp.Report = t.opts.Report(req.PollRequest)
-		own, _, version := t.own()
-		resp.Exact = version == resp.Version && sameState(own, resp.Report)
-		return resp, nil
+		_ = send(resp) // The requester notices a failure by itself.
 	})
 }
 
-// briefResponse returns the response for a request that was held from start until end, if its sender
-// has the current report. The requests of all peers share one check for changes.
-func (t *Table) briefResponse(req watchRequest, start, end time.Time) (briefResponse, bool) {
-	if req.HasRun == "" || req.HasRun != t.opts.Run || len(req.Relay) > 0 {
-		return briefResponse{}, false
+// sendPublished answers a requester that has the current report, whenever the report changes or the
+// hold time is over. It returns false if ctx was done first.
+func (t *Table) sendPublished(ctx context.Context, req watchRequest, start time.Time, send func(any) error) bool {
+	hold := max(req.Hold, PollInterval/2)
+	for version, isFirst := req.Version, true; ; isFirst = false {
+		p, ok := t.awaitPublication(ctx, version, hold)
+		if !ok {
+			return false
+		}
+		// A response tells the requester that its requests arrive. After the first one, only the reports
+		// in the other direction show that this is still true.
+		hears := t.hears(req.From)
+		if !hears && !isFirst {
+			return true
+		}
+		held := p.builtAt.Sub(start)
+		more := req.Sequence && hears && len(req.Relay) == 0 && held < maxResponseHolds*hold
+		var resp any = briefResponse{Readings: p.report.readings(), Held: held, More: more}
+		if isFirst || p.version != version {
+			resp = watchResponse{Report: p.report, Version: p.version, Held: held, More: more, Relayed: t.relay(req.Relay)}
+		}
+		if err := send(resp); err != nil || !more {
+			return true
+		}
+		version = p.version
 	}
-	t.publishMu.Lock()
-	defer t.publishMu.Unlock()
-	if _, builtAt, _ := t.own(); builtAt.Before(end) {
-		t.publishLocked()
-	}
-	r, builtAt, version := t.own()
-	return briefResponse{Readings: r.readings(), Held: builtAt.Sub(start)}, version == req.Version
 }
 
-// own returns the published report of the local node.
-func (t *Table) own() (r Report, builtAt time.Time, version uint64) {
+// awaitPublication returns the next report that differs from version, or else the first one after
+// the next multiple of hold. All responses thus share the wakeup and the report of the health check.
+func (t *Table) awaitPublication(ctx context.Context, version uint64, hold time.Duration) (publication, bool) {
+	wait := tick.Until(hold)
+	due, overdue := time.Now().Add(wait), time.NewTimer(wait+hold/10)
+	defer overdue.Stop()
+	for {
+		p := t.own()
+		if p.version != version || !p.builtAt.Before(due) {
+			return p, true
+		}
+		select {
+		case <-p.replaced:
+		case <-overdue.C: // The health check has another interval, or waits for a disk.
+			t.Publish()
+		case <-ctx.Done():
+			return p, false
+		}
+	}
+}
+
+// publication is the result of a call of Publish.
+type publication struct {
+	report   Report
+	builtAt  time.Time
+	version  uint64
+	replaced <-chan struct{} // Closed by the next call.
+}
+
+func (t *Table) own() publication {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.memberLocked(t.opts.ID)
-	return m.report, m.reportedAt, t.version
+	return publication{m.report, m.reportedAt, t.version, t.published}
 }
 
-// receive records a request as a sign of life. If the sender already has the current report, it
-// returns a channel that is closed when the report changes.
-func (t *Table) receive(req watchRequest) <-chan struct{} {
+// hears reports whether the reports of node id arrive on time.
+func (t *Table) hears(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.memberLocked(id)
+	return m.stopWatch != nil && m.refusedAt.IsZero() && time.Since(m.reportedAt) <= t.holdTime()+t.maxLag()
+}
+
+// receive records a request as a sign of life, and reports whether its sender has the current report.
+func (t *Table) receive(req watchRequest) bool {
 	if req.From == "" {
-		return nil
+		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,15 +130,12 @@ func (t *Table) receive(req watchRequest) <-chan struct{} {
 		}
 	}
 	t.heardLocked(m, req.Run, t.awake.Now())
-	if req.Version != t.version {
-		return nil
-	}
-	return t.published
+	return req.Version == t.version
 }
 
-// relay returns the version of the local report, and the fresh reports of the given nodes. It passes
-// on only firsthand reports, so that two nodes cannot keep a dead one alive between them.
-func (t *Table) relay(ids []string) (version uint64, reports map[string]relayedReport) {
+// relay returns the fresh reports of the given nodes. It passes on only firsthand reports, so that
+// two nodes cannot keep a dead one alive between them.
+func (t *Table) relay(ids []string) (reports map[string]relayedReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range ids {
@@ -106,7 +148,7 @@ func (t *Table) relay(ids []string) (version uint64, reports map[string]relayedR
 		}
 		reports[id] = relayedReport{m.report, time.Since(m.reportedAt)}
 	}
-	return t.version, reports
+	return reports
 }
 
 // Publish builds the local node's report and stores it like that of any other member, so that the
@@ -115,11 +157,6 @@ func (t *Table) relay(ids []string) (version uint64, reports map[string]relayedR
 func (t *Table) Publish() {
 	t.publishMu.Lock()
 	defer t.publishMu.Unlock()
-	t.publishLocked()
-}
-
-// publishLocked implements Publish. t.publishMu must be held.
-func (t *Table) publishLocked() {
 	builtAt := time.Now()
 	r := t.opts.Report(PollRequest{})
 	r.node, r.observer = t.opts.ID, t.observer
@@ -129,7 +166,7 @@ func (t *Table) publishLocked() {
 	t.respondedLocked(m)
 	if t.storeLocked(m, r, builtAt) {
 		t.version++
-		close(t.published)
-		t.published = make(chan struct{})
 	}
+	close(t.published)
+	t.published = make(chan struct{})
 }

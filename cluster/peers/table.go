@@ -4,11 +4,14 @@
 // Package peers holds the member table, the only source of knowledge about whether the other nodes
 // are alive and what state they are in.
 //
-// Each node keeps one request for a Report open to every other member. The member responds as soon
-// as its report changes, and otherwise after a fifth of the election timeout (watch.go). The request
-// also breaks as soon as the member's process exits. From these exchanges, a Table derives the
-// liveness of each member (liveness.go), whether a quorum is reachable (Quorum), and whose clock is
-// wrong (Clock). A caller that needs current indexes polls again with Table.Poll.
+// Each node keeps one request for a Report open to every other member (watch.go). The member sends
+// its report as soon as it changes, and otherwise only its indexes and its time, five times per
+// election timeout (serve.go). The request breaks as soon as the member's process exits. While any
+// report is overdue, each response ends its request, so that both directions are tested.
+//
+// From these exchanges, a Table derives the liveness of each member (liveness.go), whether a quorum
+// is reachable (Quorum), and whose clock is wrong (Clock). A caller that needs current indexes polls
+// again with Table.Poll.
 package peers
 
 import (
@@ -69,9 +72,8 @@ type Table struct {
 	members   map[string]*member
 	changed   chan struct{} // Closed and replaced to wake the callers of Changed.
 	changedAt time.Time
-	// version counts the changes of the local node's report, and published is closed by the next one.
-	version   uint64
-	published chan struct{}
+	version   uint64        // Counts the changes of the local node's report.
+	published chan struct{} // Closed and replaced by Publish.
 }
 
 // NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
@@ -124,8 +126,12 @@ func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 func (t *Table) PollOne(ctx context.Context, q PollRequest, id string) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(pollTimeout, t.holdTime()))
 	defer cancel()
-	resp, err := t.exchange(ctx, id, watchRequest{PollRequest: q})
-	return resp.Report, err
+	var r Report
+	err := t.exchange(ctx, id, watchRequest{PollRequest: q}, func(resp watchResponse, _ time.Duration) bool {
+		r = resp.Report
+		return true
+	})
+	return r, err
 }
 
 // Get returns the latest report of a node and reports whether it is fresh: it is at most

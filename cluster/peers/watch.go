@@ -31,25 +31,24 @@ type watchRequest struct {
 	Hold    time.Duration `json:"hold,omitempty"`
 	// Relay lists the nodes whose reports the sender cannot get itself.
 	Relay []string `json:"relay,omitempty"`
-	// HasRun is set if the sender has the report of that run with Version. It permits a briefResponse.
-	HasRun string  `json:"has_run,omitempty"`
-	base   *Report // That report.
+	// Sequence permits further responses after the first. 0.7.0 and earlier always send one.
+	Sequence bool `json:"sequence,omitempty"`
 }
 
 type watchResponse struct {
 	Report
-	Version uint64                   `json:"report_version,omitempty"` // 0 if the node holds no requests.
-	Held    time.Duration            `json:"held,omitempty"`
-	Relayed map[string]relayedReport `json:"relayed,omitempty"`
-	// Exact is false if the report may have changes that Version does not count yet.
-	Exact    bool      `json:"exact,omitempty"`
-	Readings *readings `json:"readings,omitempty"` // Only set in a briefResponse.
+	Version  uint64                   `json:"report_version,omitempty"` // 0 if the node holds no requests.
+	Held     time.Duration            `json:"held,omitempty"`
+	Relayed  map[string]relayedReport `json:"relayed,omitempty"`
+	More     bool                     `json:"more,omitempty"`     // Whether another response may follow.
+	Readings *readings                `json:"readings,omitempty"` // Only set in a briefResponse.
 }
 
-// briefResponse replaces a watchResponse if nothing else has changed.
+// briefResponse replaces a watchResponse if nothing else has changed since the previous response.
 type briefResponse struct {
 	Readings readings      `json:"readings"`
 	Held     time.Duration `json:"held,omitempty"`
+	More     bool          `json:"more,omitempty"`
 }
 
 type relayedReport struct {
@@ -59,6 +58,10 @@ type relayedReport struct {
 
 // holdTime returns the longest time between two reports of a healthy node.
 func (t *Table) holdTime() time.Duration { return t.opts.Timeout / 5 }
+
+// maxLag returns the longest round trip for which a request stays open after a response. The delay
+// of a request makes all of its reports seem older.
+func (t *Table) maxLag() time.Duration { return t.holdTime() / 4 }
 
 // Watch makes ids the nodes that the Table watches, and notices those that have fallen silent. It
 // must be called at least once per second. The watches are added to wg and stop when ctx is done.
@@ -97,22 +100,22 @@ func (t *Table) isObsoleteLocked(m *member) bool {
 
 // watch keeps a request to node id open until ctx is done.
 func (t *Table) watch(ctx context.Context, id string, m *member) {
-	var last watchResponse
+	var version uint64
 	for retryDelay := minRetryDelay; ctx.Err() == nil; {
-		resp, err := t.watchOnce(ctx, id, m, &last)
-		last = resp
+		last, err := t.watchOnce(ctx, id, m, version)
+		version = last.Version
+		if err != nil || last.More { // The next report is overdue, so the node must not hold it.
+			version = 0
+		}
+		if err == nil || last.More {
+			retryDelay = minRetryDelay
+		}
 		delay, retry := PollInterval, (<-chan struct{})(nil)
 		if err != nil {
 			delay, retry = retryDelay, m.retry
 			retryDelay = min(2*retryDelay, t.holdTime())
-		} else {
-			retryDelay = minRetryDelay
-			if t.opts.Received != nil {
-				t.opts.Received()
-			}
-			if t.checkDial(ctx, id, m); last.Version != 0 {
-				continue
-			}
+		} else if last.Version != 0 {
+			continue
 		}
 		select {
 		case <-ctx.Done():
@@ -122,23 +125,45 @@ func (t *Table) watch(ctx context.Context, id string, m *member) {
 	}
 }
 
-func (t *Table) watchOnce(ctx context.Context, id string, m *member, last *watchResponse) (watchResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.holdTime()+t.opts.Timeout)
+// watchOnce makes one request, and returns its last response. That has More set if the request has
+// ended while it was waiting for another.
+func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uint64) (last watchResponse, err error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: last.Version, Hold: t.holdTime()}
-	if last.Exact {
-		req.HasRun, req.base = last.Process.Run, &last.Report
-	}
+	timeout := t.holdTime() + t.opts.Timeout
+	silence := time.AfterFunc(timeout, cancel)
+	defer silence.Stop()
 	t.mu.Lock()
 	m.abandon = cancel
-	for otherID, other := range t.members {
+	t.mu.Unlock()
+	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: version, Hold: t.holdTime(), Relay: t.overdueBesides(m), Sequence: true}
+	err = t.exchange(ctx, id, req, func(resp watchResponse, lag time.Duration) bool {
+		silence.Reset(timeout)
+		if t.opts.Received != nil {
+			t.opts.Received()
+		}
+		t.checkDial(ctx, id, m)
+		last = resp
+		if resp.More && (lag > t.maxLag() || len(t.overdueBesides(m)) > 0) {
+			last.More = false
+			return false
+		}
+		return true
+	})
+	return last, err
+}
+
+// overdueBesides returns the watched nodes other than m whose reports do not arrive.
+func (t *Table) overdueBesides(m *member) (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, other := range t.members {
 		overdue := !other.refusedAt.IsZero() || time.Since(other.reportedAt) > 2*t.holdTime()
 		if other != m && other.stopWatch != nil && overdue {
-			req.Relay = append(req.Relay, otherID)
+			ids = append(ids, id)
 		}
 	}
-	t.mu.Unlock()
-	return t.exchange(ctx, id, req)
+	return ids
 }
 
 // checkDial tests whether a node that responds also accepts new connections, if a third node cannot
@@ -163,37 +188,52 @@ func (t *Table) checkDial(ctx context.Context, id string, m *member) {
 	m.rejectsDials = err != nil
 }
 
-// exchange sends one request to node id and records the outcome.
-func (t *Table) exchange(ctx context.Context, id string, req watchRequest) (watchResponse, error) {
+// exchange sends one request to node id and records the outcome. It passes each response and its
+// round-trip time to received, which returns false to end the request.
+func (t *Table) exchange(ctx context.Context, id string, req watchRequest, received func(watchResponse, time.Duration) bool) error {
 	start, awakeStart := time.Now(), t.awake.Now()
-	resp, err := wire.CallJSON[watchResponse](ctx, t.calls, id, Call, req)
-	if err == nil && resp.Readings != nil && req.base != nil {
-		resp.Report, resp.Version, resp.Exact = *req.base, req.Version, true
-		resp.setReadings(*resp.Readings)
-	}
-	if err == nil {
+	isLocal := id == t.opts.ID // Only Publish may store the local report, because it counts the changes.
+	var previous watchResponse
+	err := wire.CallSequence(ctx, t.calls, id, Call, req, func(resp watchResponse) bool {
+		if resp.Readings != nil {
+			resp.Report, resp.Version = previous.Report, previous.Version
+			resp.setReadings(*resp.Readings)
+		}
 		resp.node, resp.observer = id, t.observer
-		t.clock.record(id, resp.Times, time.Since(start)-resp.Held)
-	}
-	if id == t.opts.ID { // Only Publish may store the local report, because it counts the changes.
-		return resp, err
+		previous = resp
+		roundTrip := time.Since(start) - resp.Held
+		t.clock.record(id, resp.Times, roundTrip)
+		if !isLocal {
+			// The clock of the node may be faster than ours.
+			t.storeResponse(id, resp, start.Add(resp.Held+min(roundTrip, 0)))
+		}
+		return received(resp, roundTrip)
+	})
+	if err == nil || isLocal {
+		return err
 	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.memberLocked(id)
 	switch {
-	case err == nil:
-		t.respondedLocked(m)
-		t.storeLocked(m, resp.Report, start.Add(resp.Held))
-		t.storeRelayedLocked(id, resp.Relayed)
 	case errors.Is(err, wire.ErrRemote) && !errors.Is(err, wire.ErrWrongNode):
 		t.respondedLocked(m)
 	case errors.Is(err, syscall.ECONNREFUSED) && m.refusedAt.IsZero() && !m.respondedAt.After(awakeStart):
 		m.refusedAt = t.awake.Now()
 	}
 	t.updateLocked(m)
-	return resp, err
+	return err
+}
+
+func (t *Table) storeResponse(id string, resp watchResponse, builtAt time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.memberLocked(id)
+	t.respondedLocked(m)
+	t.storeLocked(m, resp.Report, builtAt)
+	t.storeRelayedLocked(id, resp.Relayed)
+	t.updateLocked(m)
 }
 
 func (t *Table) respondedLocked(m *member) { m.respondedAt, m.refusedAt = t.awake.Now(), time.Time{} }

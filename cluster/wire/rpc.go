@@ -118,9 +118,14 @@ func (c *RPC) Handle(name string, maxBody int64, h func(ctx context.Context, bod
 			c.writeError(w, err)
 			return
 		}
-		w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // They would cost more than a small body.
+		omitDefaultHeaders(w)
 		_, _ = w.Write(out)
 	})
+}
+
+// omitDefaultHeaders removes the headers that would cost more than a small body.
+func omitDefaultHeaders(w http.ResponseWriter) {
+	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil
 }
 
 // HandleJSON is like RPC.Handle, with requests and responses encoded as JSON.

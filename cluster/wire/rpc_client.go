@@ -107,7 +107,17 @@ func (c *RPC) Call(ctx context.Context, node, name string, body []byte) ([]byte,
 }
 
 func (c *RPC) callAt(ctx context.Context, node, address, name string, body []byte) ([]byte, error) {
-	req, err := c.request(ctx, http.MethodPost, node, address, callPrefix+name, bytes.NewReader(body))
+	response, err := c.post(ctx, node, address, name, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	defer response.Close()
+	return io.ReadAll(io.LimitReader(response, maxReply))
+}
+
+// post invokes the named RPC, and returns the body of a successful response.
+func (c *RPC) post(ctx context.Context, node, address, name string, body io.Reader) (io.ReadCloser, error) {
+	req, err := c.request(ctx, http.MethodPost, node, address, callPrefix+name, body)
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +125,15 @@ func (c *RPC) callAt(ctx context.Context, node, address, name string, body []byt
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
-	out, err := io.ReadAll(io.LimitReader(resp.Body, maxReply))
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("node %s: %w: %s: %s", req.Header.Get(headerTo), ErrRemote, resp.Status, strings.TrimSpace(string(out)))
+	if resp.StatusCode == http.StatusOK {
+		return resp.Body, nil
 	}
-	return out, err
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxReply))
+	if err != nil {
+		return nil, err
+	}
+	return nil, fmt.Errorf("node %s: %w: %s: %s", req.Header.Get(headerTo), ErrRemote, resp.Status, strings.TrimSpace(string(text)))
 }
 
 // CallJSON is like RPC.Call, with the request and response encoded as JSON.
