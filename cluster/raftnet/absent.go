@@ -20,6 +20,15 @@ type followerWatch struct {
 	state func(id string, term uint64) (isFollower, isDown bool)
 }
 
+// has reports whether this node still replicates to id in term.
+func (w *followerWatch) has(id raft.ServerID, term uint64) bool {
+	if w.state == nil {
+		return true
+	}
+	isFollower, _ := w.state(string(id), term)
+	return isFollower
+}
+
 // awaitReturn blocks for as long as the follower of a failed request is down, and reports whether the
 // request should then be sent once more.
 //

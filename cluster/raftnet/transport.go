@@ -53,6 +53,13 @@ type Transport struct {
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
 func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
+// StopIdling ends all current and future pauses of requests and heartbeats. It must be called when
+// Raft starts to shut down, because Raft waits for them.
+func (t Transport) StopIdling() {
+	t.idler.StopIdling()
+	t.heartbeats.stop()
+}
+
 // Close closes the underlying transport and stops the filter.
 func (t Transport) Close() error {
 	err := t.NetworkTransport.Close()
@@ -93,7 +100,8 @@ func (t Transport) withClusterID(peer []byte) []byte {
 func (t Transport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if t.heartbeats.isRedundant(id, args) {
+	if t.heartbeats.awaitNeed(id, args) && !t.followers.has(id, args.Term) {
+		// A heartbeat of a former leader would delay the election. Raft ignores the response by now.
 		resp.Term, resp.Success = args.Term, true
 		return nil
 	}
@@ -178,7 +186,7 @@ func New(c Config) Transport {
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
 	t.filter.commitLimit, t.log, t.followers = c.CommitLimit, c.Log, &followerWatch{c.FollowerState}
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
-	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() / 5}
+	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() * 3 / 10} // Longer than an idle pause.
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }
