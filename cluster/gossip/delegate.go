@@ -22,7 +22,13 @@ func (*delegate) NotifyMsg([]byte) {}
 
 func (*delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-func (*delegate) LocalState(bool) []byte { return nil }
+// LocalState is called for each exchange of state. A join can make this node refute its death.
+func (d *delegate) LocalState(join bool) []byte {
+	if l := d.list.Load(); join && l != nil {
+		l.announce()
+	}
+	return nil
+}
 
 func (*delegate) MergeRemoteState([]byte, bool) {}
 
@@ -56,6 +62,7 @@ type events struct {
 func (e events) NotifyJoin(node *memberlist.Node) { e.NotifyUpdate(node) }
 
 func (e events) NotifyUpdate(node *memberlist.Node) {
+	e.from.announce()
 	m, err := decode(node)
 	if err != nil {
 		return // NotifyAlive has already rejected the node.
@@ -70,6 +77,7 @@ func (e events) NotifyUpdate(node *memberlist.Node) {
 
 // NotifyLeave is called when a node fails or leaves.
 func (e events) NotifyLeave(node *memberlist.Node) {
+	e.from.announce()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	moved := e.known[node.Name].ipPort != node.Address() // See resolveConflict.

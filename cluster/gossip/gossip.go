@@ -187,7 +187,7 @@ func (g *Gossip) Close(leave time.Duration) error {
 				g.config.Logger.Info("Gossip leave was not acknowledged; peers will detect the shutdown on their own", "err", err)
 			}
 		}
-		g.stopErr = errors.Join(l.Shutdown(), g.transport.Shutdown())
+		g.stopErr = errors.Join(l.shutdown(), g.transport.Shutdown())
 		g.wg.Wait()
 	})
 	return g.stopErr

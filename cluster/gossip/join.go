@@ -143,7 +143,8 @@ func (g *Gossip) refreshLoop() {
 		written = g.persistSeen(written)
 		g.expireMoved()
 		sent, _ := g.Member(g.config.ID)
-		if bytes.Equal(sent.encode(memberlist.MetaMaxSize), g.config.Meta().encode(memberlist.MetaMaxSize)) {
+		meta := g.config.Meta()
+		if sent.Meta == meta || bytes.Equal(sent.encode(memberlist.MetaMaxSize), meta.encode(memberlist.MetaMaxSize)) {
 			continue
 		}
 		if err := g.list.Load().UpdateNode(joinIntervalAlone); err != nil {

@@ -43,3 +43,30 @@ func TestPeerThatMakesContactIsNoLongerUnreachable(t *testing.T) {
 		require.Empty(t, problems.List())
 	})
 }
+
+// News does not wait for the next probe or join, even if it concerns a node that has never made contact.
+func TestChangesSpreadAtOnce(t *testing.T) {
+	const delay = 500 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(10 * time.Minute) })
+		n := simnet.New(1, time.Millisecond, 0)
+		start := func(id, ip string, peers ...string) *Gossip {
+			g, _ := startMember(t, id, n.Host(id, ip), ip+":9190", &fakeMachine{prefixes: []string{ip + "/24"}}, peers...)
+			return g
+		}
+		seed, other := start("a", "10.0.0.1"), start("b", "10.0.0.2", "10.0.0.1")
+		time.Sleep(21 * time.Second)
+
+		late := start("c", "10.0.0.3", "10.0.0.1")
+		time.Sleep(delay)
+		require.Len(t, other.Members(), 3)
+
+		time.Sleep(20 * time.Second)
+		leaving := time.Now()
+		require.NoError(t, late.Close(time.Minute))
+		require.Less(t, time.Since(leaving), delay)
+		time.Sleep(10 * time.Millisecond)
+		require.Len(t, seed.Members(), 2)
+		require.Len(t, other.Members(), 2)
+	})
+}

@@ -21,7 +21,15 @@ const moveLeaveTimeout = 2 * time.Second
 // replaces it. To the peers, that looks like a restart at a new address.
 type list struct {
 	*memberlist.Memberlist
-	addr *net.TCPAddr
+	addr    *net.TCPAddr
+	news    chan struct{} // See announce.
+	stopped chan struct{} // Closed by shutdown.
+}
+
+// shutdown stops the instance. It must be called once.
+func (l *list) shutdown() error {
+	close(l.stopped)
+	return l.Shutdown()
 }
 
 // sharedTransport is a transport that outlives its memberlist instance.
@@ -31,7 +39,7 @@ func (sharedTransport) Shutdown() error { return nil }
 
 // startList starts an instance at the advertised address and makes it the current one.
 func (g *Gossip) startList() error {
-	l := &list{addr: g.config.Advertise.ipPort()}
+	l := &list{addr: g.config.Advertise.ipPort(), news: make(chan struct{}, 1), stopped: make(chan struct{})}
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.AdvertiseAddr, conf.AdvertisePort = g.config.ID, l.addr.IP.String(), l.addr.Port
 	conf.TCPTimeout = g.config.Door.MaxDialTime()
@@ -39,7 +47,7 @@ func (g *Gossip) startList() error {
 	// not wait for these intervals, because the join loop synchronizes at once.
 	conf.ProbeInterval = g.config.Door.ElectionTimeout()
 	conf.ProbeTimeout = conf.ProbeInterval / 2
-	conf.GossipInterval = 500 * time.Millisecond
+	conf.GossipInterval = 0             // See sendBroadcasts.
 	conf.PushPullInterval = time.Minute // Each exchange takes a TLS handshake.
 	// Packets already travel over TCP, so the fallback would only add a TLS handshake for a peer that
 	// may be busy, and a warning about UDP.
@@ -63,6 +71,7 @@ func (g *Gossip) startList() error {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	g.list.Store(l)
+	g.wg.Go(func() { g.sendBroadcasts(l) })
 	return nil
 }
 
@@ -101,5 +110,5 @@ func (g *Gossip) followAddress(o others) {
 		g.config.Logger.Error("Cannot gossip at the new address; will retry", "err", err)
 		return
 	}
-	_ = old.Shutdown() // Never fails.
+	_ = old.shutdown() // Never fails.
 }
