@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
@@ -140,7 +141,9 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 		return adminResult{}, apiError{error: errors.New("another preview is running on this node"), code: http.StatusServiceUnavailable, typ: "unavailable"}
 	}
 	defer a.previewing.Store(false)
-	result, err := a.cfg.Retention.Preview(r.Context(), rules)
+	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
+	defer cancel()
+	result, err := a.cfg.Retention.Preview(ctx, rules)
 	if err != nil {
 		return adminResult{}, err
 	}
