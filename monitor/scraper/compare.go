@@ -31,6 +31,8 @@ const (
 
 	// compareInterval batches the changes of the peers, which often discover a target moments apart.
 	compareInterval = 500 * time.Millisecond
+	// recheckInterval covers the only change without a signal: the expiry of a relayed report.
+	recheckInterval = 10 * time.Second
 	// discoveryGrace is how much later than this node a peer may discover a target. After that, the
 	// target is assigned to a node that has discovered it.
 	discoveryGrace = sd.FirstResultTime
@@ -151,13 +153,14 @@ func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load()
 func (s *Scraper) runComparisons() {
 	for s.ctx.Err() == nil {
 		changed := s.cluster.MembersChanged()
-		next := idlePollInterval
+		next := recheckInterval
 		if s.comparer.isOutdated() {
 			changed, next = nil, compareInterval
 		}
 		select {
 		case <-s.ctx.Done():
 		case <-changed:
+		case <-s.newInventory:
 		case <-tick.Next(next):
 			if s.comparer.isOutdated() && s.comparer.compare(s.ctx, time.Now()) {
 				s.wakeUp()

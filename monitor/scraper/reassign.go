@@ -182,6 +182,7 @@ func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover,
 		inv.scraped++
 	}
 	s.inventory.Store(inv)
+	signal(s.newInventory)
 	s.targets.Set(float64(inv.scraped))
 
 	if allJobs {

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -153,6 +154,8 @@ func (s *schedule) run(t *scheduledTarget) {
 		current = next.loop
 		switch {
 		case next.scrape != nil:
+			// The other targets that are due now take their timestamps first, so that those stay regular.
+			runtime.Gosched()
 			done := make(chan struct{})
 			s.scrapes.Go(next.scrape.run, done)
 			<-done

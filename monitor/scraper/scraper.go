@@ -179,6 +179,7 @@ type Scraper struct {
 	participation atomic.Pointer[participation] // Never nil.
 	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
 	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
+	newInventory  chan struct{}                 // Signals a change of inventory.
 	stopping      atomic.Bool
 	discovered    atomic.Bool // Whether discovery has results that are not applied yet.
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
@@ -192,7 +193,7 @@ func New(o Options) (*Scraper, error) {
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
-		turns: newTurns(o.Memory), wake: make(chan struct{}, 1),
+		turns: newTurns(o.Memory), wake: make(chan struct{}, 1), newInventory: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {

@@ -21,6 +21,7 @@ const (
 	maxDelay          = time.Second
 	delaysPerInterval = 15
 	gathersPerPeriod  = 32
+	startsPerPeriod   = 8
 
 	// MaxGather is the longest time after a beat for which the leader waits for the scrapes of the
 	// other nodes.
@@ -36,15 +37,26 @@ type Schedule struct {
 
 // For returns the schedule of work that repeats at the given interval and is ready at the given time.
 func For(ready time.Time, interval time.Duration) Schedule {
-	delay := min(interval/delaysPerInterval, maxDelay)
-	period := maxDelay
-	for period > max(delay, 0) {
-		period /= 2
-	}
+	delay, period := min(interval/delaysPerInterval, maxDelay), periodOf(interval)
 	// Offsets from ready keep its monotonic reading, so a step of the clock cannot prolong a wait.
 	wait := period - ready.Sub(ready.Truncate(period))
 	gathered := min(wait+period/gathersPerPeriod, delay)
 	return Schedule{Beat: ready.Add(wait), Gathered: ready.Add(gathered), Deadline: ready.Add(delay)}
+}
+
+// AlignStart rounds the offset of a scrape down to an eighth of a beat. Waking the process costs
+// more than a small scrape does, and the scrapes that start together share it.
+func AlignStart(offset, interval time.Duration) time.Duration {
+	return offset.Truncate(periodOf(interval) / startsPerPeriod)
+}
+
+// periodOf returns the time between the beats of work that repeats at the given interval.
+func periodOf(interval time.Duration) time.Duration {
+	period := maxDelay
+	for period > max(interval/delaysPerInterval, 0) {
+		period /= 2
+	}
+	return period
 }
 
 type scheduleKey struct{}
