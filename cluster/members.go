@@ -6,6 +6,7 @@ package cluster
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -39,8 +40,9 @@ func (m Member) Attributes() attribute.Set {
 // That needs neither a leader nor a quorum. A node sees its own attributes like those of any other
 // member, so that it acts on a change at about the same time as its peers.
 func (n *Node) Members() []Member {
-	var members []Member
-	for _, id := range slices.Sorted(slices.Values(n.raft.MemberIDs())) {
+	ids := n.raft.MemberIDs()
+	members := slices.Grow([]Member(nil), len(ids))
+	for _, id := range ids {
 		r, relay, live := n.peers.Live(id)
 		if live || id == n.id {
 			a := r.Attributes()
@@ -49,18 +51,20 @@ func (n *Node) Members() []Member {
 			})
 		}
 	}
+	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	return members
 }
 
 // isUnreachable reports whether this node hears from other members, and none of them can reach it.
-func (n *Node) isUnreachable() bool {
-	reports := n.Reports()
-	for _, r := range reports {
-		if !slices.Contains(r.Fitness.CannotReach, n.id) {
+func (n *Node) isUnreachable() (hearsAny bool) {
+	for _, id := range n.raft.OtherMembers() {
+		r, fresh := n.peers.Get(id)
+		if fresh && !slices.Contains(r.Fitness.CannotReach, n.id) {
 			return false
 		}
+		hearsAny = hearsAny || fresh
 	}
-	return len(reports) > 0
+	return hearsAny
 }
 
 // Exited reports whether the process of member id is known to have ended. A silent one may still run.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
@@ -112,4 +113,47 @@ func TestSettledClusterGrowsStaleWithoutLeader(t *testing.T) {
 			require.GreaterOrEqual(t, n.Staleness(), silence)
 		}
 	})
+}
+
+// Reports need no requests, so little more than Raft's idle messages and the probes of gossip is left.
+func TestSettledClusterSendsFewRequests(t *testing.T) {
+	const seconds, requestsPerSecond = 120, 5 // A request for each report would alone be 6.
+	simulate(t, func(t *sim) {
+		var writes atomic.Int64
+		t.hooks = func(_ string, h *cluster.Hooks) { h.Network = countingNetwork{h.Network, &writes} }
+		startCluster(t, func(c *cluster.Config) { c.ElectionTimeout = electionTimeout })
+		time.Sleep(settledTime)
+		before := writes.Load()
+		time.Sleep(seconds * time.Second)
+		require.Less(t, writes.Load()-before, int64(seconds*requestsPerSecond))
+	})
+}
+
+// Both ends notice a path that fails in one direction, although the reports of the other direction
+// would still arrive. The phases cover the life of one request.
+func TestSettledClusterNoticesOneWayFaults(t *testing.T) {
+	faults := map[string]func(*simnet.Net, ...simnet.Flow){
+		"packets":     func(n *simnet.Net, flows ...simnet.Flow) { n.Cut(false, flows...) },
+		"connections": (*simnet.Net).SetFirewall,
+	}
+	for name, inject := range faults {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				c := startSlowCluster(t, 3)
+				from, to := c.rest[0], c.rest[1]
+				for phase := range 5 {
+					time.Sleep(settledTime + time.Duration(phase)*6200*time.Millisecond)
+					require.Empty(t, c.leader.Reports()[from.ID()].Fitness.CannotReach)
+					inject(t.net, simnet.Flow{From: from.ID(), To: to.ID()})
+					time.Sleep(electionTimeout + settledDelay)
+					require.Equal(t, []string{to.ID()}, c.leader.Reports()[from.ID()].Fitness.CannotReach)
+					require.Equal(t, name == "packets", len(c.leader.Reports()[to.ID()].Fitness.CannotReach) > 0)
+					for _, n := range c.nodes {
+						require.Len(t, memberIDs(n), 3, "the leader relays the reports to %s", n.ID())
+					}
+					inject(t.net)
+				}
+			})
+		})
+	}
 }

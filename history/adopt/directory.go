@@ -72,7 +72,7 @@ func (d Directory) remaining(dir string) Directory {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	d.Blocks = slices.DeleteFunc(slices.Clone(d.Blocks), gone)
-	if gone(filepath.Join(dir, headParts[0])) && gone(filepath.Join(dir, headParts[1])) {
+	if d.head != "" && gone(filepath.Join(dir, headParts[0])) && gone(filepath.Join(dir, headParts[1])) {
 		d.head = ""
 	}
 	if len(d.Unreadable) > 0 && len(d.Blocks) == 0 && !d.HasHead() && Scan(dir).empty() {

@@ -84,14 +84,15 @@ func Fsync(own Latency, voters map[string]Report) (_ health.Result, wantsWrite b
 // FileDescriptors checks whether the process can still open files and connections.
 func FileDescriptors() health.Result {
 	for range spareDescriptors {
-		f, err := os.Open(os.DevNull)
+		// os.Open would take several more system calls, and this check runs every second.
+		fd, err := syscall.Open(os.DevNull, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
 		switch {
 		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 			return health.Degradedf("out of file descriptors; raise the limit on open files")
 		case err != nil:
 			return health.Result{}
 		}
-		defer f.Close()
+		defer syscall.Close(fd) //nolint:errcheck // Nothing was written.
 	}
 	return health.OK()
 }
