@@ -12,8 +12,10 @@ import (
 	"net/http/httptest"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Network connects fake nodes in memory. The first node is the leader. Safe for concurrent use.
@@ -76,8 +78,13 @@ func (*Peer) Ready() error { return nil }
 // Machines reports that all nodes share a machine.
 func (*Peer) Machines() (map[string]string, bool) { return nil, false }
 
-// MembersChanged returns a channel that never fires.
-func (*Peer) MembersChanged() <-chan struct{} { return nil }
+// MembersChanged returns a channel that is closed at the next whole second, when a real node would
+// look for changes.
+func (*Peer) MembersChanged() <-chan struct{} {
+	changed := make(chan struct{})
+	time.AfterFunc(tick.Until(time.Second), func() { close(changed) })
+	return changed
+}
 
 // Tell publishes an attribute of the node, or replaces it. A nil value hides the attribute.
 func (p *Peer) Tell(name string, value func() any) {
