@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
@@ -167,7 +168,8 @@ func (i *Island) wasFailover(alive time.Time) bool {
 func (i *Island) runHeartbeats(term context.Context) {
 	every, _ := i.opts.heartbeatTiming()
 	for cluster.Sleep(term, tick.Until(every)); term.Err() == nil; cluster.Sleep(term, tick.Until(every)) {
-		_, err := i.heartbeat(term)
+		// It shares a disk sync with the scrapes of this beat.
+		_, err := i.heartbeat(beat.WithSchedule(term, beat.Schedule{Gathered: time.Now().Add(beat.MaxGather)}))
 		i.reportFailure(term, "Cannot commit a heartbeat to the outage record, will retry", err)
 	}
 }

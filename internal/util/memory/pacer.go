@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -82,11 +84,11 @@ func (p *Pacer) Set(percent int, adaptive bool) {
 func (p *Pacer) Run(ctx context.Context) {
 	collected := make(chan struct{}, 1)
 	collected <- struct{}{}
-	for tick := time.Tick(paceWindow / 5); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-tick.Next(paceWindow / 5):
 		case <-collected: // A burst can cause many collections between two ticks.
 			runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
 		}
