@@ -44,10 +44,12 @@ func For(ready time.Time, interval time.Duration) Schedule {
 	return Schedule{Beat: ready.Add(wait), Gathered: ready.Add(gathered), Deadline: ready.Add(delay)}
 }
 
-// AlignStart rounds the offset of a scrape down to an eighth of a beat. Waking the process costs
-// more than a small scrape does, and the scrapes that start together share it.
+// AlignStart moves the offset of a scrape to the nearest of eight times between two beats. Waking the
+// process costs more than a small scrape does, and the scrapes that start together share it. None
+// starts on the beat, whose work would make its timestamps irregular.
 func AlignStart(offset, interval time.Duration) time.Duration {
-	return offset.Truncate(periodOf(interval) / startsPerPeriod)
+	step := periodOf(interval) / startsPerPeriod
+	return (offset.Truncate(step) + step/2) % interval
 }
 
 // periodOf returns the time between the beats of work that repeats at the given interval.
