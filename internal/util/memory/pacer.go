@@ -31,6 +31,12 @@ const (
 	// CPU quota. The time between collections is then slowCollectionGap times their cost.
 	slowCollection    = 2 * time.Second
 	slowCollectionGap = 10
+	// Headroom beyond ampleBytes, and beyond ampleDivisor's part of the live heap, is only for loads
+	// that would fill it within busyWindow. The garbage of a failover or a restart would otherwise
+	// set the peak memory of a large node, just when its live heap is largest too.
+	ampleBytes   = 256 << 20
+	ampleDivisor = 3
+	busyWindow   = paceWindow / 3
 	// backgroundDiscount divides the allocations during background work.
 	backgroundDiscount = 32
 )
@@ -51,7 +57,8 @@ var loads atomic.Int64
 
 // BeginLoad announces work that fills the heap and leaves little garbage, such as loading a snapshot.
 // Meanwhile an adaptive Pacer collects only at the memory limit, because each collection would mark the
-// whole heap and free nothing. It then treats the heap as live, and resumes once that has grown by GOGC.
+// whole heap and free nothing. It then treats the heap as live, and resumes once that has used up its
+// headroom.
 func BeginLoad() (end func()) {
 	loads.Add(1)
 	return func() { loads.Add(-1) }
@@ -74,7 +81,7 @@ func (p *Pacer) Set(percent int, adaptive bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !adaptive || !p.adaptive || percent != p.pace.maxPercent {
-		p.adaptive, p.pace = adaptive, pace{percent: percent, maxPercent: percent, neededAt: time.Now()}
+		p.adaptive, p.pace = adaptive, pace{percent: percent, maxPercent: percent, headroom: ampleBytes, neededAt: time.Now()}
 		p.paused = false
 		debug.SetGCPercent(percent)
 	}
@@ -99,7 +106,7 @@ func (p *Pacer) Run(ctx context.Context) {
 	}
 }
 
-// adapt updates GOGC, and reports whether it has fallen by a third or more.
+// adapt updates GOGC, and returns the result of pace.observe.
 func (p *Pacer) adapt(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,7 +125,7 @@ func (p *Pacer) adapt(now time.Time) bool {
 	p.pace.observeCollections(s[2].Value.Uint64(), s[3].Value.Float64()+s[4].Value.Float64())
 	before := p.pace.percent
 	p.pace.background, p.ended = backgroundWork.begun.Load() > p.ended, backgroundWork.ended.Load()
-	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
+	burstEnded := p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
 	wasPaused := p.paused
 	p.updatePause(s[5].Value.Uint64(), s[1].Value.Uint64())
 	switch {
@@ -127,7 +134,7 @@ func (p *Pacer) adapt(now time.Time) bool {
 	case !p.paused && (wasPaused || p.pace.percent != before):
 		debug.SetGCPercent(p.pace.percent)
 	}
-	return p.pace.percent <= before*2/3
+	return burstEnded
 }
 
 // updatePause sets p.paused, given the size of the heap and the bytes allocated since the process started.
@@ -136,7 +143,7 @@ func (p *Pacer) updatePause(heap, allocated uint64) {
 	case loads.Load() > 0:
 		p.paused, p.resumeAt = true, 0
 	case p.paused && p.resumeAt == 0:
-		p.resumeAt = allocated + heap/100*uint64(p.pace.maxPercent)
+		p.resumeAt = allocated + min(heap/100*uint64(p.pace.maxPercent), ampleHeadroom(heap))
 	case allocated >= p.resumeAt:
 		p.paused = false
 	}
@@ -145,7 +152,8 @@ func (p *Pacer) updatePause(heap, allocated uint64) {
 // pace derives GOGC from the recent allocations.
 type pace struct {
 	percent, maxPercent int
-	neededAt            time.Time         // When the load last needed the current percent.
+	headroom            uint64            // The bytes from which percent is derived.
+	neededAt            time.Time         // When the load last needed that headroom.
 	recent              []allocationTotal // Oldest first. Covers paceWindow.
 	background          bool              // Background work has run since the last observation.
 	discounted          uint64            // Allocations that recent leaves out.
@@ -169,7 +177,8 @@ type allocationTotal struct {
 }
 
 // observe updates p.percent, given the live heap and the bytes allocated since the process started.
-func (p *pace) observe(now time.Time, live, allocated uint64) {
+// It reports whether the headroom has fallen by a third or more.
+func (p *pace) observe(now time.Time, live, allocated uint64) (burstEnded bool) {
 	isSlow := p.cost >= slowCollection
 	if n := len(p.recent); p.background && !isSlow && n > 0 {
 		fresh := allocated - p.discounted - p.recent[n-1].bytes
@@ -181,12 +190,29 @@ func (p *pace) observe(now time.Time, live, allocated uint64) {
 	for len(p.recent) > 1 && now.Sub(p.recent[1].at) >= paceWindow {
 		p.recent = p.recent[1:]
 	}
-	headroom := max(allocated-p.recent[0].bytes, minHeadroomBytes)
-	if isSlow {
-		headroom = uint64(float64(headroom) * slowCollectionGap * p.cost.Seconds() / paceWindow.Seconds())
+	needed, held := p.neededHeadroom(live, allocated-p.recent[0].bytes), p.percentFor(p.headroom, live)
+	if p.percentFor(needed, live) >= held || now.Sub(p.neededAt) >= paceHold {
+		p.headroom, p.neededAt = needed, now
 	}
-	needed := max(100*headroom/max(live, 1)/gcPercentStep*gcPercentStep, minGCPercent)
-	if percent := int(min(needed, uint64(p.maxPercent))); percent >= p.percent || now.Sub(p.neededAt) >= paceHold {
-		p.percent, p.neededAt = percent, now
+	p.percent = p.percentFor(p.headroom, live)
+	return p.percent <= held*2/3
+}
+
+// neededHeadroom returns the bytes by which the heap should grow between collections, given the bytes
+// allocated during the last paceWindow.
+func (p *pace) neededHeadroom(live, allocated uint64) uint64 {
+	preferred := max(allocated, minHeadroomBytes)
+	if p.cost >= slowCollection {
+		preferred = uint64(float64(preferred) * slowCollectionGap * p.cost.Seconds() / paceWindow.Seconds())
 	}
+	busy := allocated / uint64(paceWindow/busyWindow)
+	return max(min(preferred, ampleHeadroom(live)), busy)
+}
+
+func ampleHeadroom(live uint64) uint64 { return max(ampleBytes, live/ampleDivisor) }
+
+// percentFor returns the GOGC that gives a live heap about that much headroom.
+func (p *pace) percentFor(headroom, live uint64) int {
+	percent := max(100*headroom/max(live, 1)/gcPercentStep*gcPercentStep, minGCPercent)
+	return int(min(percent, uint64(p.maxPercent)))
 }

@@ -38,7 +38,29 @@ func TestPaceFollowsAllocations(t *testing.T) {
 	p.background = true
 	require.Equal(t, 50, run(600, 300, 110), "a steady load keeps its headroom during a compaction")
 	p.observeCollections(2, 20)
-	require.Equal(t, 50, run(120, 2000, 10), "collections that take 10 s are 100 s apart, even during a snapshot")
+	require.Equal(t, 25, run(120, 4000, 10), "collections that take 10 s are 100 s apart, even during a snapshot")
+	require.Equal(t, 30, run(120, 1000, 20), "a failover must not nearly double a large heap")
+	require.Equal(t, 75, run(120, 1000, 200), "a busy node with a large heap")
+}
+
+// The live heap is unknown until the first collection after the snapshot has been loaded.
+func TestPaceAfterLoadingALargeSnapshot(t *testing.T) {
+	const loaded = 900 << 20
+	end := BeginLoad()
+	p := Pacer{pace: pace{maxPercent: 75}}
+	p.updatePause(0, 0)
+	end()
+	p.updatePause(loaded, loaded)
+	p.updatePause(loaded*4/3, loaded*4/3)
+	require.False(t, p.paused)
+
+	now := time.Unix(0, 0)
+	p.pace.observe(now, 10<<20, 0)
+	p.pace.observe(now.Add(10*time.Second), 10<<20, loaded)
+	require.Equal(t, 75, p.pace.percent)
+	burstEnded := p.pace.observe(now.Add(11*time.Second), loaded, loaded)
+	require.Equal(t, 30, p.pace.percent)
+	require.False(t, burstEnded, "a collection has only just run")
 }
 
 func TestPacerKeepsFixedPercent(t *testing.T) {
