@@ -24,7 +24,8 @@ func (*delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // LocalState is called for each exchange of state. A join can make this node refute its death.
 func (d *delegate) LocalState(join bool) []byte {
-	if l := d.list.Load(); join && l != nil {
+	l := d.list.Load()
+	if join && l != nil {
 		l.announce()
 	}
 	return nil
