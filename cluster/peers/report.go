@@ -99,16 +99,17 @@ type readings struct {
 	Last        uint64          `json:"last"`
 	ClockOffset float64         `json:"offset,omitempty"`
 	Fsync       fitness.Latency `json:"fsync,omitzero"`
+	WantsWrite  bool            `json:"wants_write,omitempty"` // Follows each slow write.
 	Times
 }
 
 func (r *Report) readings() readings {
-	return readings{r.AppliedIndex, r.CommitIndex, r.LastIndex, r.ClockOffset, r.Fitness.Fsync, r.Times}
+	return readings{r.AppliedIndex, r.CommitIndex, r.LastIndex, r.ClockOffset, r.Fitness.Fsync, r.Fitness.WantsWrite, r.Times}
 }
 
 func (r *Report) setReadings(x readings) {
 	r.AppliedIndex, r.CommitIndex, r.LastIndex = x.Applied, x.Commit, x.Last
-	r.ClockOffset, r.Fitness.Fsync, r.Times = x.ClockOffset, x.Fsync, x.Times
+	r.ClockOffset, r.Fitness.Fsync, r.Fitness.WantsWrite, r.Times = x.ClockOffset, x.Fsync, x.WantsWrite, x.Times
 }
 
 // sameState reports whether two reports differ at most in their readings.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -23,4 +24,13 @@ func TestRemovedNodesAreForgotten(t *testing.T) {
 	}
 	table.Watch(t.Context(), nil, []string{"down"})
 	require.Equal(t, []string{"down", "joining", "self"}, slices.Sorted(maps.Keys(table.members)))
+}
+
+// A disk with occasional slow writes would otherwise keep the checks of all nodes at their full rate.
+func TestSlowWriteIsOnlyAReading(t *testing.T) {
+	var slow, received Report
+	slow.Fitness.Fsync.Last, slow.Fitness.WantsWrite = time.Second, true
+	require.True(t, sameState(received, slow))
+	received.setReadings(slow.readings())
+	require.Equal(t, slow, received)
 }
