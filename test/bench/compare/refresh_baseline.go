@@ -38,6 +38,9 @@ func RefreshAgainstBaseline(ctx context.Context, o RefreshOptions) error {
 		defer c.Close()
 		b.servers, b.clients = append(b.servers, s), append(b.clients, c)
 	}
+	if err := b.ingestAndFlush(ctx, start); err != nil {
+		return err
+	}
 	var ours, baseline, added []float64
 	for round := range o.Rounds + 1 {
 		now := start.Add(time.Duration(round) * time.Minute)
@@ -54,6 +57,20 @@ func RefreshAgainstBaseline(ctx context.Context, o RefreshOptions) error {
 	}
 	fmt.Fprintf(o.Out, "\nCPU time of a refresh of all dashboards, median of %d: %.1f ms, baseline %.1f ms\nAdded in percent: %s\n",
 		o.Rounds, median(ours), median(baseline), spread(added, "%+.1f"))
+	return nil
+}
+
+// ingestAndFlush writes the history, and has each server flush it. Otherwise a server would flush it
+// at a random time, after which its refreshes cost several percent more than those of the other.
+func (b *refreshBench) ingestAndFlush(ctx context.Context, end time.Time) error {
+	if err := b.ingest(ctx, end); err != nil {
+		return err
+	}
+	for _, c := range b.clients {
+		if _, err := c.Snapshot(ctx); err != nil { // A TSDB snapshot flushes the memtables.
+			return err
+		}
+	}
 	return nil
 }
 
