@@ -21,6 +21,8 @@ func capacityCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd.Flag("nodes", "Number of nodes.").Default("1").IntVar(&o.Nodes)
 	cmd.Flag("memory", "Memory limit of each node in MiB, which needs the permission to create cgroups. 0 means no limit.").
 		Default("0").IntVar(&o.MemoryMiB)
+	cmd.Flag("churn", "Share of the targets that is replaced per hour. If not 0, push three hours of samples, and measure flushes and a compaction.").
+		Default("0").Float64Var(&o.Churn)
 	cmd.Flag("patience", "Maximum time for each start and stop.").Default("30m").DurationVar(&o.Patience)
 	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {

@@ -26,6 +26,9 @@ type CapacityOptions struct {
 	Nodes     int
 	MemoryMiB int           // The memory limit of each node. 0 means none.
 	Patience  time.Duration // How long each start may take.
+	// Churn is the share of the targets that is replaced per hour. If it is not 0, the samples are
+	// pushed, and the run measures flushes and a compaction instead of scrapes and restarts.
+	Churn float64
 }
 
 // Capacity measures what a node needs for each number of series, from its first start through a
@@ -33,6 +36,9 @@ type CapacityOptions struct {
 func Capacity(ctx context.Context, o CapacityOptions) (err error) {
 	if len(o.Series) == 0 || slices.Min(o.Series) < 1 || o.Nodes < 1 || o.Patience <= 0 || o.MemoryMiB < 0 {
 		return fmt.Errorf("%w: --series, --nodes and --patience must be positive, and --memory must not be negative", bench.ErrOptions)
+	}
+	if !(o.Churn >= 0 && o.Churn <= 6) || o.Churn > 0 && o.Nodes > 1 {
+		return fmt.Errorf("%w: --churn must be between 0 and 6, and needs --nodes=1", bench.ErrOptions)
 	}
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
@@ -42,7 +48,7 @@ func Capacity(ctx context.Context, o CapacityOptions) (err error) {
 	for i, series := range o.Series {
 		fmt.Fprintf(o.Out, "\n%s\n", shapes.Large(series).Title)
 		r := newCapacityRun(o, series, filepath.Join(o.Dir, fmt.Sprint("capacity-", i)))
-		err := errors.Join(r.run(ctx), r.close())
+		err := errors.Join(r.run(ctx, o.Churn), r.close())
 		columns = append(columns, r.result)
 		if err != nil {
 			return err
@@ -96,7 +102,10 @@ func newCapacityRun(o CapacityOptions, series int, dir string) *capacityRun {
 	return r
 }
 
-func (r *capacityRun) run(ctx context.Context) error {
+func (r *capacityRun) run(ctx context.Context, churn float64) error {
+	if churn > 0 {
+		return r.runWithChurn(ctx, churn)
+	}
 	return r.runSteps(ctx, r.opts.Bin, r.startAll, r.firstScrapes, r.steadyCosts, r.query, r.kill, r.awaitScrapes, r.restartGracefully, r.diskUsage)
 }
 
