@@ -18,7 +18,7 @@ func dayCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 		"It builds both servers, so it must run in the repository.")
 	var o compare.DayOptions
 	cmd.Flag("series", "Number of series, in targets of 1,000.").Default("30000").IntVar(&o.Series)
-	cmd.Flag("speed", "Factor by which the servers' clocks are faster than the real one.").Default("24").IntVar(&o.Speed)
+	cmd.Flag("speed", "Whole factor, from 1 to 200, by which the servers' clocks are faster than the real one.").Default("24").IntVar(&o.Speed)
 	cmd.Flag("duration", "Simulated time, in whole hours. A run below 24h checks only the samples, rule results and queries.").Default("24h").DurationVar(&o.Duration)
 	cmd.Flag("retention", "Retention time of all servers, from 2h to 12h.").Default("8h").DurationVar(&o.Retention)
 	cmd.Flag("profile-dir", "Directory for CPU profiles of all servers, one per real minute.").StringVar(&o.Profiles)

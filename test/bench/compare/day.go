@@ -45,8 +45,8 @@ type DayOptions struct {
 
 func (o DayOptions) check() error {
 	switch {
-	case o.Series < 1000:
-		return fmt.Errorf("%w: --series must be at least 1000", bench.ErrOptions)
+	case o.Series < 1000 || o.Series%1000 != 0:
+		return fmt.Errorf("%w: --series must be a positive multiple of 1000", bench.ErrOptions)
 	case o.Speed < 1 || o.Speed > 200:
 		return fmt.Errorf("%w: --speed must be from 1 to 200", bench.ErrOptions)
 	case o.Duration <= 0 || o.Duration%time.Hour != 0:
@@ -75,6 +75,11 @@ func Day(ctx context.Context, o DayOptions) (err error) {
 	}
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
+	}
+	if o.Profiles != "" {
+		if err := os.MkdirAll(o.Profiles, 0o750); err != nil {
+			return fmt.Errorf("--profile-dir: %w", err)
+		}
 	}
 	d := &dayRun{DayOptions: o, clock: framework.FastClock(o.Speed)}
 	if err := d.prepare(ctx); err != nil {
