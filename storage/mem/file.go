@@ -153,7 +153,7 @@ type ReadOptions struct {
 	// LabelsOf returns the labels for an ID that Mark.WriteWithIDs has written. If they are empty, the
 	// series is skipped.
 	LabelsOf func(id uint64) (labels.Labels, error)
-	// Spill, if set, receives the Table whenever its samples exceed MaxBytes. Reading then continues
+	// Spill, if set, receives the Table whenever its series exceed MaxBytes. Reading then continues
 	// with an empty Table. Each series is in exactly one Table.
 	Spill    func(*Table) error
 	MaxBytes int64
@@ -177,7 +177,9 @@ func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	}
 	var index []byte
 	for size--; size > 0; {
-		if o.Spill != nil && t.usage.Samples() > o.MaxBytes {
+		// The usage counts only what a chunk has beyond its initial size, and a loaded one can be smaller.
+		held := t.usage.Samples() + int64(t.numSeries())*(int64(unsafe.Sizeof(series{}))+initialChunkBytes)
+		if o.Spill != nil && held > o.MaxBytes {
 			if err := o.Spill(t); err != nil {
 				return nil, err
 			}
