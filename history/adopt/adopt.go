@@ -241,6 +241,7 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 		mg.progress.Store(nil)
 		// The outcome may say that all old files can be deleted, so it must cover them all.
 		if !mg.watcher.hasUnsettled() {
+			mg.recordMissing(ctx, d) // Queries must not call the migration pending after its outcome is logged.
 			mg.reportOutcome(d)
 		}
 	}
