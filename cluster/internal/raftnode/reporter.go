@@ -5,6 +5,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -119,8 +120,9 @@ func (s *Reporter) Report(req peers.PollRequest) peers.Report {
 	if removed != nil {
 		r.Err = removed.Error()
 	}
-	if s.fsm.Err() != nil {
-		r.Err = s.fsm.Err().Error()
+	// A shutdown interrupts an entry that waits. That is no failure, because the next start applies it.
+	if err := s.fsm.Err(); err != nil && !errors.Is(err, ErrStopped) && !errors.Is(err, context.Canceled) {
+		r.Err = err.Error()
 	}
 	return r
 }
