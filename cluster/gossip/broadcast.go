@@ -25,7 +25,7 @@ func (l *list) announce() {
 
 // sendBroadcasts pings the members after each call of announce, until l is shut down. memberlist adds
 // its queued broadcasts to any packet. Its own gossip would look for them at a fixed interval, and
-// cause most of the wakeups of an idle node. Whatever is left in the queue travels with the probes.
+// wake an idle node each time. Whatever is left in the queue is sent with the probes.
 func (g *Gossip) sendBroadcasts(l *list) {
 	var due <-chan time.Time
 	for rounds := 0; ; {

@@ -22,7 +22,8 @@ func (*delegate) NotifyMsg([]byte) {}
 
 func (*delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState is called for each exchange of state. A join can make this node refute its death.
+// LocalState is called for each exchange of state. After a join, this node may have to broadcast that
+// it is alive.
 func (d *delegate) LocalState(join bool) []byte {
 	l := d.list.Load()
 	if join && l != nil {

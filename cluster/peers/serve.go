@@ -48,8 +48,8 @@ func (t *Table) sendPublished(ctx context.Context, req watchRequest, start time.
 		if !ok {
 			return false
 		}
-		// A response tells the requester that its requests arrive. After the first one, only the reports
-		// in the other direction show that this is still true.
+		// The first response proves that the requester can reach this node. Later ones would hide a
+		// failure of that direction, so they are only sent while the requester's own reports arrive.
 		hears := t.hears(req.From)
 		if !hears && !isFirst {
 			return true
