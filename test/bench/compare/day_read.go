@@ -80,13 +80,22 @@ func (s *meteredServer) read(ctx context.Context, began time.Time) (reading, err
 		oldestBlockHour: (oldest - float64(began.UnixMilli())) / float64(time.Hour.Milliseconds()),
 		goroutines:      m.Sum("go_goroutines"),
 		openFiles:       m.Sum("process_open_fds"),
-		// With a retention this short, Prometheus compacts only its head, which is its flush.
-		flushes:      m.Sum("deucalion_storage_flushes_total") + m.Sum("prometheus_tsdb_compactions_total"),
-		compactions:  m.Sum("deucalion_storage_merges_total"),
-		equalChecks:  checksWith(m, "equal"),
-		failedChecks: checksWith(m, "mismatch") + checksWith(m, "error"),
-		raftTerm:     m.Sum("deucalion_raft_term"),
+		flushes:         flushesOf(m),
+		compactions:     m.Sum("deucalion_storage_merges_total"),
+		equalChecks:     checksWith(m, "equal"),
+		failedChecks:    checksWith(m, "mismatch") + checksWith(m, "error"),
+		raftTerm:        m.Sum("deucalion_raft_term"),
 	}, nil
+}
+
+// flushesOf returns the flushes of a node or of Prometheus. With a retention this short, Prometheus
+// compacts only its head. A node has Prometheus's counter too, but it counts each written block.
+func flushesOf(m client.Metrics) float64 {
+	const ofNode = "deucalion_storage_flushes_total"
+	if _, ok := m[ofNode]; ok {
+		return m.Sum(ofNode)
+	}
+	return m.Sum("prometheus_tsdb_compactions_total")
 }
 
 // checksWith returns the number of consistency checks that a node has started and that had a result.
