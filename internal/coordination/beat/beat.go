@@ -21,7 +21,7 @@ const (
 	maxDelay          = time.Second
 	delaysPerInterval = 15
 	gathersPerPeriod  = 32
-	startsPerPeriod   = 8
+	startsPerPeriod   = 2
 
 	// MaxGather is the longest time after a beat for which the leader waits for the scrapes of the
 	// other nodes.
@@ -44,9 +44,10 @@ func For(ready time.Time, interval time.Duration) Schedule {
 	return Schedule{Beat: ready.Add(wait), Gathered: ready.Add(gathered), Deadline: ready.Add(delay)}
 }
 
-// AlignStart moves the offset of a scrape to the nearest of eight times between two beats. Waking the
+// AlignStart moves the offset of a scrape to the nearer of two times between two beats. Waking the
 // process costs more than a small scrape does, and the scrapes that start together share it. None
-// starts on the beat, whose work would make its timestamps irregular.
+// starts on the beat, whose work would make its timestamps irregular. A single time would make the
+// bursts twice as large for an exporter that serves many targets.
 func AlignStart(offset, interval time.Duration) time.Duration {
 	step := periodOf(interval) / startsPerPeriod
 	return (offset.Truncate(step) + step/2) % interval

@@ -84,7 +84,7 @@ func TestWritersShareBatches(t *testing.T) {
 }
 
 func TestStartsStaySpreadOverTheInterval(t *testing.T) {
-	for interval, want := range map[time.Duration]int{time.Second: 128, 10 * time.Second: 160, 15 * time.Second: 120, time.Minute: 480} {
+	for interval, want := range map[time.Duration]int{time.Second: 32, 10 * time.Second: 40, 15 * time.Second: 30, time.Minute: 120} {
 		starts := map[time.Duration]int{}
 		for offset := time.Duration(0); offset < interval; offset += interval / time.Duration(4*want) {
 			starts[AlignStart(offset, interval)]++
