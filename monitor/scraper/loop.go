@@ -12,7 +12,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/socket"
@@ -40,7 +39,6 @@ func newLoop(idle prompatch.IdleLoop) (l *loop, err error) {
 	if err != nil {
 		return nil, err
 	}
-	l.Offset = beat.AlignStart(l.Offset, l.Interval)
 	// The scraper's dialer also replaces the one that Prometheus has for each Unix socket.
 	unixSocket := l.Target.GetValue(scrape.UnixSocketLabel)
 	l.WrapTransport(func(next http.RoundTripper) http.RoundTripper { return socket.TrackRequests(next, unixSocket) })

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -154,8 +153,6 @@ func (s *schedule) run(t *scheduledTarget) {
 		current = next.loop
 		switch {
 		case next.scrape != nil:
-			// The other targets that are due now take their timestamps first, so that those stay regular.
-			runtime.Gosched()
 			done := make(chan struct{})
 			s.scrapes.Go(next.scrape.run, done)
 			<-done

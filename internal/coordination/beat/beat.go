@@ -9,6 +9,9 @@
 // start on it. Timestamps do not change. If the clocks of the nodes differ, each has its own beat,
 // which only costs more syncs. Clocks that differ by less than MaxGather still share them.
 //
+// Scrapes must not start on a beat or any other grid, although they would share a wakeup: an exporter
+// that serves many targets would get their requests at once, and refuse or delay some of them.
+//
 // An interval of 10 s has 2 beats per second, one of 5 s has 4, and one of 1 s has 16.
 package beat
 
@@ -21,7 +24,6 @@ const (
 	maxDelay          = time.Second
 	delaysPerInterval = 15
 	gathersPerPeriod  = 32
-	startsPerPeriod   = 2
 
 	// MaxGather is the longest time after a beat for which the leader waits for the scrapes of the
 	// other nodes.
@@ -37,29 +39,15 @@ type Schedule struct {
 
 // For returns the schedule of work that repeats at the given interval and is ready at the given time.
 func For(ready time.Time, interval time.Duration) Schedule {
-	delay, period := min(interval/delaysPerInterval, maxDelay), periodOf(interval)
+	delay := min(interval/delaysPerInterval, maxDelay)
+	period := maxDelay
+	for period > max(delay, 0) {
+		period /= 2
+	}
 	// Offsets from ready keep its monotonic reading, so a step of the clock cannot prolong a wait.
 	wait := period - ready.Sub(ready.Truncate(period))
 	gathered := min(wait+period/gathersPerPeriod, delay)
 	return Schedule{Beat: ready.Add(wait), Gathered: ready.Add(gathered), Deadline: ready.Add(delay)}
-}
-
-// AlignStart moves the offset of a scrape to the nearer of two times between two beats. Waking the
-// process costs more than a small scrape does, and the scrapes that start together share it. None
-// starts on the beat, whose work would make its timestamps irregular. A single time would make the
-// bursts twice as large for an exporter that serves many targets.
-func AlignStart(offset, interval time.Duration) time.Duration {
-	step := periodOf(interval) / startsPerPeriod
-	return (offset.Truncate(step) + step/2) % interval
-}
-
-// periodOf returns the time between the beats of work that repeats at the given interval.
-func periodOf(interval time.Duration) time.Duration {
-	period := maxDelay
-	for period > max(interval/delaysPerInterval, 0) {
-		period /= 2
-	}
-	return period
 }
 
 type scheduleKey struct{}

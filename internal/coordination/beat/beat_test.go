@@ -82,16 +82,3 @@ func TestWritersShareBatches(t *testing.T) {
 		require.Equal(t, time.Second, time.Since(start), "all waits must end with the deadline")
 	})
 }
-
-func TestStartsStaySpreadOverTheInterval(t *testing.T) {
-	for interval, want := range map[time.Duration]int{time.Second: 32, 10 * time.Second: 40, 15 * time.Second: 30, time.Minute: 120} {
-		starts := map[time.Duration]int{}
-		for offset := time.Duration(0); offset < interval; offset += interval / time.Duration(4*want) {
-			starts[AlignStart(offset, interval)]++
-		}
-		require.Len(t, starts, want, interval)
-		for start, targets := range starts {
-			require.Equal(t, 4, targets, "%v of %v", start, interval)
-		}
-	}
-}

@@ -28,7 +28,6 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
@@ -245,8 +244,7 @@ func (f *fleet) createExporters(global config.GlobalConfig) {
 	for _, idle := range loops {
 		l, err := idle.Control(f, nil)
 		require.NoError(f.w, err)
-		offset := beat.AlignStart(l.Offset, l.Interval)
-		f.exporters[l.Target.GetValue("instance")] = &exporter{fleetJob: jobs[l.Job], offset: offset, exposed: map[fleetSeries]bool{}}
+		f.exporters[l.Target.GetValue("instance")] = &exporter{fleetJob: jobs[l.Job], offset: l.Offset, exposed: map[fleetSeries]bool{}}
 	}
 }
 
