@@ -56,6 +56,9 @@ const (
 	maxRanges = 4
 	// An entry may take 1/maxEntryDivisor of the cache, so that it cannot displace all others.
 	maxEntryDivisor = 4
+	// maxIdle is how long an entry stays without being used. Otherwise the cache of a small node would
+	// grow for weeks, to several times the rest of its heap, with results that nobody asks for again.
+	maxIdle = 6 * time.Hour
 )
 
 // Source reports the changes of the samples that queries read.
@@ -118,7 +121,7 @@ func (c *Cache) Run(ctx context.Context) {
 
 func (c *Cache) limit() int64 { return min(c.MaxBytes, c.Memory.Allowance(memory.ResultCache)) }
 
-// Shrink evicts entries until the cache is within its limits. c may be nil.
+// Shrink drops the idle entries, and evicts others until the cache is within its limits. c may be nil.
 func (c *Cache) Shrink() {
 	if c == nil || c.bytes.Load() == 0 {
 		return
@@ -126,9 +129,15 @@ func (c *Cache) Shrink() {
 	limit := c.limit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.bytes.Load() > limit {
-		c.remove(c.recent.Back().Value.(*entry))
-		c.evictions.Inc()
+	for c.recent.Len() > 0 {
+		oldest := c.recent.Back().Value.(*entry)
+		if time.Since(oldest.usedAt) < maxIdle {
+			if c.bytes.Load() <= limit {
+				return
+			}
+			c.evictions.Inc() // Only these would be avoided by a larger cache.
+		}
+		c.remove(oldest)
 	}
 }
 
@@ -157,6 +166,7 @@ func (c *Cache) find(r Request) (best *entry) {
 	}
 	if best != nil {
 		c.recent.MoveToFront(best.element)
+		best.usedAt = time.Now()
 	}
 	return best
 }
@@ -181,7 +191,7 @@ func (c *Cache) add(e *entry) {
 		c.evictions.Inc()
 	}
 	c.entries[e.Key] = append(c.entries[e.Key], e)
-	e.element = c.recent.PushFront(e)
+	e.element, e.usedAt = c.recent.PushFront(e), time.Now()
 	c.bytes.Add(e.bytes)
 }
 

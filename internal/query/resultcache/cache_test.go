@@ -71,6 +71,23 @@ func TestIdenticalRequestsDoNotWaitForEachOther(t *testing.T) {
 	})
 }
 
+func TestUnusedResultsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(Options{Source: &source{}, MaxBytes: 1 << 20})
+		go c.Run(t.Context())
+		ask(c, "daily", 0)
+		ask(c, "often", 0)
+		both := c.bytes.Load()
+		for range 7 {
+			time.Sleep(time.Hour)
+			require.Zero(t, ask(c, "often", 0))
+		}
+		require.Equal(t, both/2, c.bytes.Load())
+		require.Equal(t, 1000, ask(c, "daily", 0))
+		require.Zero(t, testutil.ToFloat64(c.evictions), "evictions tell the operator to enlarge the cache")
+	})
+}
+
 type emptyHeap int64
 
 func (h emptyHeap) Limit() int64        { return int64(h) }

@@ -70,6 +70,7 @@ type entry struct {
 	version uint64 // The entry reflects all changes up to this version.
 	bytes   int64
 	element *list.Element // Guarded by Cache.mu.
+	usedAt  time.Time     // The same.
 }
 
 // Sizes in memory, in bytes.
