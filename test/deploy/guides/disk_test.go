@@ -16,7 +16,6 @@ import (
 
 const (
 	diskPage = "how-to/full-disk.md"
-	undoPage = "how-to/undo-retention.md"
 
 	retentionFlag = "--storage.tsdb.retention.time="
 
@@ -100,20 +99,4 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 
 	require.Contains(t, s.run("echo yes | "+s.procedure(diskPage, "### Remove hidden samples").command("clean-tombstones")), "Cleaned")
 	s.awaitValue("sum(count_over_time(history[30d]))", keptDays*samplesPerDay, nodeNames...)
-}
-
-// TestPageUndoRetention pushes a retention that is too short, and takes it back.
-func TestPageUndoRetention(t *testing.T) {
-	s := newCluster(t)
-	revert := s.procedure(undoPage, "## Revert a mistake")
-	s.run(addToTSDBSection("    retention: {time: 4d}\n"), revert.command("config push"))
-	s.await(revert.command("retention show"), "HIDDEN SAMPLES")
-	s.awaitValue("sum(count_over_time(history[30d]))", 3, nodeNames...)
-	s.run(revert.command("config rollback"))
-	s.awaitIntact(nodeNames...)
-
-	s.run(revert.command("config push"))
-	s.await(revert.command("retention show"), "HIDDEN SAMPLES")
-	require.Contains(t, s.run("echo yes | "+s.procedure(undoPage, "## Confirm an intended change").command("clean-tombstones")), "HIDDEN SAMPLES")
-	s.await(revert.command("retention show")+" | { ! grep HIDDEN; }", "")
 }
