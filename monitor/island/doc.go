@@ -1,0 +1,50 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package island implements island mode, a degraded mode in which a node without a quorum keeps
+// scraping and alerting.
+//
+// Without a quorum, nothing can be written to the replicated state. A node in island mode (an
+// "island") scrapes all targets, evaluates all rules and notifies Alertmanagers on its own, like
+// one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
+// with the replicated state. Rules need the samples of all targets, so such islands do not share the
+// work. When a majority is gone, every survivor is an island. When a majority is alive but stalled,
+// one island covers for the others, so that they have the CPU time to form a quorum (trigger.go,
+// cover.go).
+//
+// Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
+// wait for: every node that is up to date becomes an island at once, and its store uses memory if the
+// disk is low (package localdb). These nodes stay ready and connected, so they share the targets and copy
+// each other's scrapes (sharing.go).
+//
+// Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
+// merges their rule states and resumes the rules (recovery.go). All readers fetch the gap from the
+// former islands (gap.go). Each of these commits its last writes (handover.go), and then imports the
+// samples that the cluster lacks, one window at a time (the "island merge", merge.go). Package writers
+// selects those samples. If the rest of the cluster kept its quorum while the node was cut off, there
+// is no gap, and only successful scrapes are merged. A heartbeat in the replicated state distinguishes
+// the two cases (outages.go).
+//
+// # Corner cases
+//
+// The limits that matter to operators are in docs/background/island-mode.md. These are the details:
+//
+//   - A majority that is alive but stalled delays island mode to at least three election timeouts.
+//     The island that covers for it takes 90 seconds to notice targets that it has not discovered.
+//   - The rules of an island wait for its first scrapes if it replaces another island, or has had
+//     no samples for over a minute. The wait is the global scrape_timeout plus 5 seconds.
+//   - An island that reaches neither Alertmanager nor another node holds its alerts until 15
+//     seconds after its network returns, and discards them if it rejoins by then.
+//   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one.
+//     A later island adds its samples, but up stays 0.
+//   - Until the merge, readers take a series from the island with the fewest failed scrapes, and from
+//     the others only before and after that.
+//   - A delete that a node had not applied when it became an island also removes the matching samples
+//     of its store, because their order is unknown.
+//   - An island that wins the election with a backlog of scrapes transfers the leadership, because it
+//     must also serve the gap.
+//   - If an island fails before its merge, rules that read the outage fail for up to
+//     recoveryTimeout.
+//   - Series can stay visible for five minutes if their target is removed or relabeled before the
+//     island has scraped it.
+package island
