@@ -5,7 +5,7 @@
 // entries of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The
 // entry point is Node.
 //
-// docs/background/architecture.md gives an overview.
+// docs/contributing/architecture.md gives an overview.
 //
 // # Components
 //

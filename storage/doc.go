@@ -31,6 +31,22 @@
 // flush has finished. A log of any length can therefore be applied in bounded memory. FlushBehind
 // warns of a stall, so that writers can be throttled before their samples are in the log.
 //
+// Close to the series limit, every flush causes a stall. A memtable is also frozen to free the
+// memory of many series that have ended.
+//
+// # Corruption
+//
+// A start verifies the symbols and the postings table of each block, as Prometheus does. Each read
+// verifies the postings, series and chunks that it uses, so their corruption causes an error. The
+// symbols are verified again before a block is compacted, uploaded, exported or hashed, but not for
+// a query. The scrub verifies everything, and continues after a restart.
+//
+// # Format
+//
+// Float samples are stored in standard XOR chunks, which any Prometheus can read. Blocks that share
+// their files with a migrated Prometheus are not compacted until its files are deleted
+// (originals.go).
+//
 // # Background work
 //
 // Only the apply goroutine changes the logical state. The store's own goroutines only change the

@@ -27,7 +27,7 @@
 //
 // # Corner cases
 //
-// The limits that matter to operators are in docs/background/island-mode.md. These are the details:
+// The limits that matter to operators are in docs/background/failures.md. These are the details:
 //
 //   - A majority that is alive but stalled delays island mode to at least three election timeouts.
 //     The island that covers for it takes 90 seconds to notice targets that it has not discovered.
@@ -47,4 +47,25 @@
 //     recoveryTimeout.
 //   - Series can stay visible for five minutes if their target is removed or relabeled before the
 //     island has scraped it.
+//   - The other nodes of a stalled majority copy the alert state of the island, and one of them
+//     takes over if it reaches a target that the island cannot. Alerts about targets that only the
+//     first island reached can then start over. An island that is short of CPU or memory is not
+//     replaced, because the other nodes are too.
+//   - While a stalled majority is alive, its targets move only when island mode starts, because a
+//     move needs a commit. Until then, scrapes wait in memory for at most a minute.
+//   - While the disks are low, a node scrapes all targets itself only if it is not ready, or gets
+//     no copies from a live node for two election timeouts. The merge waits until every other node
+//     that still replicates has space for it.
+//   - If the file "writers" of the store is corrupt or truncated, as it can be after a crash, the
+//     node logs a warning and keeps all samples, but the merge may store some intervals twice.
+//   - The merge adds all samples with exposed timestamps that the cluster lacks. It drops the
+//     samples whose time has not come yet, because the island's clock was ahead.
+//   - The merge works for a fifth of the time, and needs disk space for only one window. An
+//     election repeats at most one window.
+//   - Before the merge, one selector can read maxResponseBytes within readTimeout, or
+//     1/gapMemoryDivisor of the memory limit if that is more. Beyond that, queries get a warning,
+//     and rules and readers of raw samples an error. The same applies, except to rules, if several
+//     islands have different samples of a series. Queries for label names and values always get a
+//     warning until the merge ends.
+//   - A node that has not returned causes a warning only after an outage of at least maxFailover.
 package island

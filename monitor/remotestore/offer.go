@@ -25,6 +25,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
+// An offer is sent with the same labels, relabeling and protocol as the live samples, through a
+// queue of its own with min_shards shards, so that neither the live samples nor the merge wait for
+// it.
+//
+//   - It waits until the endpoint has the log's samples from before the merge, which the endpoint
+//     might otherwise reject. It also waits while the node is not ready, or lacks the agreed
+//     write_relabel_configs.
+//   - It continues after a rejected request, and retries while the endpoint is down or responds
+//     with a 5xx status.
+//   - After status 429, it leaves the rate limit to the live samples: it pauses if
+//     retry_on_http_429 is set, and gives up otherwise.
+//   - It omits deleted samples, and gives up if a tombstone cleanup follows the delete.
+//   - After a crash, the next start counts all samples of a partly sent block as unsent.
+
 const (
 	// offerLifetime is how long an offer waits for an endpoint. Prometheus's write-ahead log covers
 	// about as long a failure.

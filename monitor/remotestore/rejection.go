@@ -9,7 +9,16 @@ import (
 	"time"
 )
 
-// This file has the rules by which a sender decides whether to keep a rejected request.
+// This file has the rules by which a sender decides whether to keep a rejected request. It sends a
+// probe after the rejection, and compares the result with the probes of the other voters:
+//
+//   - If its own probe succeeds, the content was rejected, and the request is dropped.
+//   - If the probes of all voters are rejected, no node could send the request, and it is dropped.
+//   - If only another voter's probe succeeds, the request is kept for the next leader.
+//   - If the only voter that might succeed is down, the request is kept for dropGrace, unless the
+//     probes of that voter got the same status before it went down.
+//
+// Status 429 causes no probe. Without retry_on_http_429, the request is dropped, as in Prometheus.
 
 // verdict is the decision about one rejection.
 type verdict int

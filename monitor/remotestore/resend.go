@@ -26,6 +26,10 @@ import (
 // Requests repeat samples after a failover or a reload, and after a client has retried a write. Most
 // receivers reject those samples and store the others. Prometheus stores nothing of such a request
 // with Remote-Write 1.0, but does with 2.0, so the request is resent in that form.
+//
+// deucalion_remote_storage_repeats_refused_total counts the samples that are rejected while a new
+// queue sends the backlog of its predecessor. A lost request counts as dropped instead, including
+// its repeated samples.
 
 const (
 	// resendPause precedes the second try of a resend. The first follows the original request at once,

@@ -11,7 +11,23 @@
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
 //
-// Rules on pushed series are paused during an outage (outage.go).
+// During an outage, a rule is held if it needs series that clients send with remote write or OTLP
+// (outage.go). The identifiers of this package call such series "pushed", and such rules "paused".
 //
 // Groups come from the rule files and from the replicated state (stored.go).
+//
+// # Corner cases
+//
+//   - A group that needs more than half of its interval does not wait for the beat (beat.go).
+//   - The waits for finished scrapes and for earlier groups are short, so that one slow node or
+//     group cannot delay all alerts. If a wait runs out, the rule reads the previous samples.
+//   - A rule that reads an earlier rule's results needs an extra commit if its expression has a
+//     range or an offset, or if those results include histograms, stale markers or more than
+//     maxPendingSamples samples (pending.go).
+//   - If a reload or a shutdown cancels an evaluation, the remaining rules count as failed
+//     (interrupt.go).
+//   - Before the leader resolves an alert of a former island, it waits for the island merge, and
+//     for the global scrape_interval plus scrape_timeout (island_alerts.go).
+//   - If the other nodes were shut down or lack disk space, a new island resends the firing alerts
+//     once, so that they last another four minutes in Alertmanager.
 package ruler

@@ -16,4 +16,9 @@
 //     degraded alike. With a low disk or a wrong clock, it steps down for any voter that is able to
 //     lead.
 //   - At most one leadership transfer runs at a time.
+//
+// A silent leader is replaced after one election timeout, and one that commits nothing after 1.5. A
+// follower that has used up its own CPU quota waits for up to 13.5, because it would do no better.
+// It logs a warning, and counts the stall in deucalion_cluster_elections_postponed_total. If no
+// node can commit, the last leader stays.
 package failover

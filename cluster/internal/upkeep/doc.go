@@ -24,4 +24,17 @@
 //   - Corrupt Raft state is moved aside only if other nodes have a copy, and the node then does not
 //     vote until it has caught up.
 //   - One node at a time restarts for a repair.
+//
+// A catch-up downloads more than the node has missed in two cases. If the leader has compacted new
+// samples and old ones into one block, that block is fetched whole. If the node has missed more
+// than 1,024 deletes, it cannot bring its own blocks up to date, and downloads all. If the log
+// after the snapshot outgrows the snapshot or the free disk space, the node also fetches the
+// difference to a newer snapshot.
+//
+// A node that has downloaded all blocks then checks only the last hour against its peers, because
+// the checksums prove that it has an exact copy. Package cluster/digest runs that check.
+//
+// Pinned blocks are freed if the disk is low, or if they reach a tenth of the live blocks. If a
+// disk is low only because of pinned blocks or running rewrites, retention waits for up to
+// maxReclaimWait before it deletes hidden samples, or samples that are not uploaded yet.
 package upkeep

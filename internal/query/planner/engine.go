@@ -7,6 +7,11 @@
 // Prometheus's engine sees every query once. It queues it, selects its series, times it out, logs
 // it and counts it. The planner may only take over the evaluation in between: package stream
 // evaluates as much as it can, and a second engine the rest.
+//
+// Prometheus's engine evaluates the whole query if it reads from remote_read or deduplicates HA
+// replicas in the bucket, if the feature promql-delayed-name-removal or query-cost is enabled, or
+// with --query.disable-fast-paths. Otherwise it takes over at the first operation that is not
+// streamed, such as @, quantile, or rate with the feature use-start-timestamps.
 package planner
 
 import (

@@ -9,6 +9,10 @@
 // and reuse.go decides whether values, annotations and the sample limit can be derived from parts.
 // In any doubt, the whole query is evaluated.
 //
+// A cached query can succeed where an evaluation would fail for lack of time, memory or the bucket.
+// If the new steps cannot be combined with the cached ones, both attempts count toward the timeout.
+// A cached point takes 16 bytes, and does not count in prometheus_engine_query_samples_total.
+//
 // # Limits of reuse
 //
 // Nothing is reused for instant queries, stats, info(), remote_read, the feature query-cost, island

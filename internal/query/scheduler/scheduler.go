@@ -13,6 +13,9 @@
 // A slot is a lease. A task that does not call Yield in time continues without its slot, and queues
 // again at its next call. So code that cannot yield, or that blocks without saying so, delays other
 // tasks only briefly, and the scheduler can never be part of a deadlock.
+//
+// The tasks are PromQL queries, label and series calls, and the lists of targets, rules and alerts.
+// Rules go first.
 package scheduler
 
 import (

@@ -14,4 +14,11 @@
 //   - Work in progress, such as a query, waits or fails when it exceeds its allowance.
 //
 // Samples and each kind of work have a guaranteed share, and may also use whatever is free.
+//
+// A query reserves memory for its series, steps and response, and reserves more as it runs. If
+// other work holds that memory, the query drops its intermediate results, waits, and starts again.
+//
+// The blocks of a backup are written like those of a flush: one series at a time, without reserving
+// query memory. A memtable that is flushed meanwhile stays in memory until the block is complete.
+// If the node is about to run out of memory, it aborts the block, and the command retries.
 package memory

@@ -10,6 +10,10 @@
 //	spilled/       copies of the samples in memory (see spill.go)
 //	writers        the target or rule group that has written each series (see package writers)
 //	last-delete-N  the log index of the last delete that the samples reflect (see deletes.go)
+//
+// The tier in memory may take half of the memory for samples, and drops its oldest samples beyond
+// that (upkeep.go). A crash loses it, unless the disk had space for a copy. A graceful shutdown
+// copies it, newest samples first, as far as that leaves half of --storage.min-free.
 package localdb
 
 import (

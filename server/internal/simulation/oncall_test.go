@@ -29,7 +29,7 @@ import (
 //     quorum loss and the 30 seconds after it.
 //   - Over all seeds, the cluster sends no more false notifications than the pair.
 //
-// It logs each differing notification, and the tables for guarantees.md.
+// It logs each differing notification, and the tables for performance.md.
 func TestOnCall(t *testing.T) {
 	events := onCallEvents
 	if testing.Short() {

@@ -63,7 +63,7 @@ var faults = []fault{
 	{name: "Machines replaced", bounds: forAll(promptly), run: (*site).replaceAll},
 }
 
-// TestFaults gives each fault to the leader, and prints the table of docs/background/guarantees.md.
+// TestFaults gives each fault to the leader, and prints a table for docs/background/performance.md.
 // It does not run in parallel, because it measures time.
 func TestFaults(t *testing.T) {
 	s := startSite(t)

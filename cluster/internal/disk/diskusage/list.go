@@ -20,21 +20,36 @@ import (
 // Kind is a use of disk space. Its value is a metric label.
 type Kind string
 
-// The kinds of disk usage.
+// The kinds of disk usage. Hidden and AwaitingUpload are estimated from the blocks' time ranges.
 const (
-	Blocks         Kind = "blocks"
-	Hidden         Kind = "hidden_samples"
+	// Blocks is live/, except for the next two kinds. It includes deleted samples, and those that a
+	// rule of the retention policy hides.
+	Blocks Kind = "blocks"
+	// Hidden is the samples older than a shortened retention, which the undo window keeps.
+	Hidden Kind = "hidden_samples"
+	// AwaitingUpload is the samples from the oldest one that is not in the bucket yet.
 	AwaitingUpload Kind = "awaiting_upload"
-	Prometheus     Kind = "prometheus"
-	UserSnapshots  Kind = "user_snapshots"
+	// Prometheus is the blocks and the write-ahead log of a migrated Prometheus.
+	Prometheus Kind = "prometheus"
+	// UserSnapshots is snapshots/.
+	UserSnapshots Kind = "user_snapshots"
+	// BeforeRecovery is before-recovery-*.
 	BeforeRecovery Kind = "before_recovery"
-	Quarantined    Kind = "quarantined"
-	RaftSnapshots  Kind = "raft_snapshots"
-	Imports        Kind = "imports"
-	Log            Kind = "raft_log"
-	Island         Kind = "island"
-	Cache          Kind = "cache"
-	Other          Kind = "other"
+	// Quarantined is the corrupt files that were moved aside as *.damaged*, and leftover/.
+	Quarantined Kind = "quarantined"
+	// RaftSnapshots is saved memtables, label segments, pinned blocks and a catch-up's download.
+	RaftSnapshots Kind = "raft_snapshots"
+	// Imports is the running imports, and the blocks that finished ones pin.
+	Imports Kind = "imports"
+	// Log is raft/.
+	Log Kind = "raft_log"
+	// Island is the samples that were collected in island mode.
+	Island Kind = "island"
+	// Cache is objstore-cache/.
+	Cache Kind = "cache"
+	// Other is other programs, unknown files, and space that the file system reserves or has no
+	// inodes for.
+	Other Kind = "other"
 )
 
 // Kinds lists all kinds. A file with several hard links counts toward the first kind that has one,
