@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Sleep waits until d has passed or ctx is done.
 func Sleep(ctx context.Context, d time.Duration) {
-	raftnode.Sleep(ctx, d)
+	tick.Sleep(ctx, d)
 }
 
 // WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.

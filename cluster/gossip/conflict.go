@@ -65,7 +65,7 @@ func (d *delegate) checkAddressLocked(m Member) {
 		return
 	}
 	select {
-	case <-d.stop:
+	case <-d.ctx.Done():
 	default:
 		d.checking[m.ID] = true
 		before := d.known[m.ID].Address

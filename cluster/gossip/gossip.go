@@ -103,7 +103,8 @@ type Gossip struct {
 	addressChosen time.Time
 	runs          map[string]string // The latest result of Config.Run, by member ID.
 
-	stop    chan struct{}
+	ctx     context.Context // Canceled by Close.
+	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	once    sync.Once
 	stopErr error
@@ -122,9 +123,10 @@ type Gossip struct {
 // Start starts gossiping and joining peers in the background.
 func Start(c Config) (*Gossip, error) {
 	g := &Gossip{
-		config: c, replacing: make(chan struct{}, 1), stop: make(chan struct{}),
+		config: c, replacing: make(chan struct{}, 1),
 		known: make(map[string]Member), moved: make(map[string]move), checking: make(map[string]bool),
 	}
+	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.metrics = newMetrics(c.Registerer, g)
 	seen, err := ReadSeen(c.SeenFile)
 	if err != nil {
@@ -177,7 +179,7 @@ func (g *Gossip) Address(id string) string {
 func (g *Gossip) Close(leave time.Duration) error {
 	g.once.Do(func() {
 		g.mu.Lock() // NotifyConflict starts goroutines while holding mu.
-		close(g.stop)
+		g.cancel()
 		g.mu.Unlock()
 		g.replacing <- struct{}{}
 		l := g.list.Load()
@@ -191,16 +193,6 @@ func (g *Gossip) Close(leave time.Duration) error {
 		g.wg.Wait()
 	})
 	return g.stopErr
-}
-
-// sleep waits for d. It returns false if gossip was stopped first.
-func (g *Gossip) sleep(d time.Duration) bool {
-	select {
-	case <-g.stop:
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 type metrics struct{ foreign, idConflicts, joinFailures prometheus.Counter }

@@ -97,7 +97,7 @@ func (g *Gossip) followAddress(o others) {
 	select {
 	case g.replacing <- struct{}{}:
 		defer func() { <-g.replacing }()
-	case <-g.stop:
+	case <-g.ctx.Done():
 		return
 	}
 	g.config.Logger.Info("Advertising a new address", "old", old.addr, "new", next)

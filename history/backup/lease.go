@@ -16,6 +16,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Leases keep a prune from removing the blocks of a running backup, without conditional writes:
@@ -62,7 +63,7 @@ func (r *Repository) acquire(ctx context.Context, object string) (*lease, error)
 	ctx, l.cancel = context.WithCancel(ctx)
 	go func() {
 		defer close(l.done)
-		for sleep(ctx, leaseRenewal) == nil {
+		for tick.Sleep(ctx, leaseRenewal) {
 			if err := l.renew(ctx); err != nil && ctx.Err() == nil {
 				r.logger.Warn("Failed to renew lease, will retry", "err", err)
 			}
@@ -157,7 +158,8 @@ func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 	began, name, fewest := time.Now(), prunes[0], math.MaxInt
 	for pause := time.Second; ; pause = min(2*pause, maxPrunePause) {
 		var dirs []string
-		err := sleep(ctx, pause)
+		tick.Sleep(ctx, pause)
+		err := ctx.Err()
 		if err == nil {
 			prunes, _, err = l.others(untracked(ctx), pruningSuffix)
 		}
@@ -206,12 +208,4 @@ func (r *Repository) deleteObject(ctx context.Context, object string) error {
 		return fmt.Errorf("delete %s/%s: %w", folder, object, err)
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -117,7 +118,7 @@ func (u *unitRunner) awaitServices(ctx context.Context) bool {
 		if first {
 			u.logger.Warn("Waiting for the cluster and the object storage to respond", "at_most", stallLimit, "err", err)
 		}
-		if sleep(ctx, outagePause) != nil {
+		if !tick.Sleep(ctx, outagePause) {
 			return false
 		}
 	}

@@ -50,7 +50,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, raftnode.UntilCheck(m.peers)) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, raftnode.UntilCheck(m.peers)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations())
 		m.requests.SetMajorityBehind(m.isMajorityFlushBehind())
@@ -132,7 +132,7 @@ func (m *fitnessMonitor) remeasure(ctx context.Context) {
 
 // remeasureWhileLeading calls remeasure periodically until the term is over.
 func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
-	for ; term.Err() == nil; raftnode.Sleep(term, tick.Until(remeasureInterval)) {
+	for ; term.Err() == nil; tick.Sleep(term, tick.Until(remeasureInterval)) {
 		m.remeasure(term)
 	}
 }

@@ -80,7 +80,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		case <-time.After(cmp.Or(retry, wait)):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
-			raftnode.Sleep(ctx, raftnode.MinBackoff)
+			tick.Sleep(ctx, raftnode.MinBackoff)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // pathMonitor finds the voters to which this node's large packets vanish, as they do on a path with a
@@ -39,7 +40,7 @@ func (p *pathMonitor) run(ctx context.Context) {
 		for _, id := range p.raft.OtherVoters() {
 			probes.Go(func() { p.probe(ctx, id) })
 		}
-		raftnode.Sleep(ctx, p.interval)
+		tick.Sleep(ctx, p.interval)
 		probes.Wait()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -41,7 +42,7 @@ type stepDown struct {
 // run checks this node's fitness whenever it is the leader, until ctx is done. It does not use
 // WhileLeading, because an unfit leader may take long to start its term.
 func (s *stepDown) run(ctx context.Context) {
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
 		if term, ok := s.raft.LeadingTerm(); ok {
 			s.watchTerm(ctx, term)
 		}
@@ -52,7 +53,7 @@ func (s *stepDown) run(ctx context.Context) {
 func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 	failures := make(map[string]int) // By successor.
 	retry, notBefore := minStepDownRetry, time.Now().Add(minTenure)
-	for ; ctx.Err() == nil && s.raft.IsLeader() && s.raft.Term() == term; raftnode.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
+	for ; ctx.Err() == nil && s.raft.IsLeader() && s.raft.Term() == term; tick.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
 		if time.Now().Before(notBefore) {
 			continue
 		}

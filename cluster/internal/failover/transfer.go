@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -68,7 +69,7 @@ func (t *transferrer) transfer(ctx context.Context, id string) error {
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w", raftnode.ErrNoLeader, ctx.Err())
 		}
-		raftnode.Sleep(ctx, 5*time.Millisecond)
+		tick.Sleep(ctx, 5*time.Millisecond)
 	}
 }
 
@@ -120,7 +121,7 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	for err == nil && t.raft.IsLeader() {
 		err = ctx.Err()
 		if err == nil {
-			raftnode.Sleep(ctx, 5*time.Millisecond)
+			tick.Sleep(ctx, 5*time.Millisecond)
 		}
 	}
 	t.raft.EndTransfer()

@@ -27,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -109,7 +110,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 			}
 			b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
 		}
-		raftnode.Sleep(ctx, bootstrapInterval)
+		tick.Sleep(ctx, bootstrapInterval)
 	}
 	b.peers.NotifyChanged() // The first election need not wait for the next periodic check.
 }

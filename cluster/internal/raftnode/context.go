@@ -8,14 +8,6 @@ import (
 	"time"
 )
 
-// Sleep waits until d has passed or ctx is done.
-func Sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.
 func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {

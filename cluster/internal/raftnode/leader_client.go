@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // LeaderClient sends requests to the current leader. On the receiving side, it checks that this
@@ -79,7 +80,7 @@ func (c *LeaderClient) Call(ctx, leaderCtx context.Context, grace time.Duration,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, func() {
-		Sleep(ctx, grace)
+		tick.Sleep(ctx, grace)
 		cancel()
 	})()
 	return c.calls.Call(ctx, leader, name, body)

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Leadership starts the leader's work when this node is elected and cancels it when the node steps
@@ -142,7 +143,7 @@ func (l *Leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
 			return term, true
 		}
 		watchdog.observe(err)
-		Sleep(ctx, MinBackoff)
+		tick.Sleep(ctx, MinBackoff)
 	}
 	return 0, false
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // stuckTransferTimeout is how long Raft may return "leadership transfer in progress" before the
@@ -53,6 +54,6 @@ func (l *Leadership) WatchFailedTransfer(ctx context.Context) {
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return
 		}
-		Sleep(ctx, MaxBackoff)
+		tick.Sleep(ctx, MaxBackoff)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -64,7 +65,7 @@ func (b *backpressure) admit(ctx context.Context, data []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		raftnode.Sleep(ctx, backpressurePoll)
+		tick.Sleep(ctx, backpressurePoll)
 		reason, text := b.check(external)
 		switch {
 		case reason == "":

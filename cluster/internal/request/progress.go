@@ -134,7 +134,7 @@ func (p *Progress) awaitRound(ctx, leaderCtx context.Context, wait time.Duration
 		case <-leaderCtx.Done():
 			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
 			// canceled.
-			raftnode.Sleep(ctx, raftnode.MinBackoff)
+			tick.Sleep(ctx, raftnode.MinBackoff)
 		}
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // MaxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
@@ -122,7 +123,7 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 	res, err := p.checkAndCommit(ctx, mode, data, ticket)
 	// Raft rejects entries during a leadership transfer, whose outcome decides whether they are needed.
 	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && ctx.Err() == nil {
-		raftnode.Sleep(ctx, raftnode.MaxBackoff)
+		tick.Sleep(ctx, raftnode.MaxBackoff)
 		if !p.raft.IsLeader() || p.raft.Term() != term {
 			return fsm.Result{}, raftnode.ErrNotLeader
 		}

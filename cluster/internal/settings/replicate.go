@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -96,13 +97,13 @@ func (s *replicator) initCluster(ctx context.Context) bool {
 		fresh := s.peers.Poll(ctx, s.raft.OtherVoters()...)
 		first, err := s.desired(s.fsm.Settings(), fresh, s.levels.Common())
 		if err != nil {
-			raftnode.Sleep(ctx, raftnode.MinBackoff)
+			tick.Sleep(ctx, raftnode.MinBackoff)
 			continue
 		}
 		first.ClusterID = identity.Random(8)
 		s.logger.Info("Assigning an ID to the new cluster", "cluster_id", first.ClusterID)
 		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
-			raftnode.Sleep(ctx, raftnode.MaxBackoff)
+			tick.Sleep(ctx, raftnode.MaxBackoff)
 		}
 	}
 	return false

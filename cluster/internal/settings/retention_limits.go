@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -97,7 +96,7 @@ func (v *dataVolume) resolvePercentage(configured func() Retention) func() Reten
 // watchVolumeSize records the size of the volume, and warns if it has shrunk, until ctx is done.
 func (m *Manager) watchVolumeSize(ctx context.Context) {
 	var warned bool
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(volumeSizeInterval)) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, tick.Until(volumeSizeInterval)) {
 		current := m.volume.current()
 		largest := m.volume.largestSize.Observe(current.Size)
 		if err := m.volume.largestSize.Save(); err != nil {

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // eraseReaderStall is how long an attempt waits for the next copy to be deleted. It covers the default
@@ -89,6 +89,6 @@ func (e *eraser) awaitCopies(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("%s is still in use by %s, or could not be deleted", held[0].dir, held[0].user)
 		}
-		raftnode.Sleep(ctx, erasePollInterval)
+		tick.Sleep(ctx, erasePollInterval)
 	}
 }

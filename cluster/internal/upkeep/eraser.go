@@ -17,12 +17,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -149,7 +149,7 @@ func (e *eraser) await(ctx context.Context, index uint64) error {
 		if ended {
 			return err
 		}
-		raftnode.Sleep(ctx, erasePollInterval)
+		tick.Sleep(ctx, erasePollInterval)
 	}
 	return ctx.Err()
 }
@@ -256,7 +256,7 @@ func (e *eraser) truncateLog(ctx context.Context) error {
 		return alive && reclaim.NeedsImport(report, alive, e.keepFrom)
 	}
 	var obstacle error
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, erasePollInterval) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, erasePollInterval) {
 		members := r.raft.OtherMembers()
 		i := slices.IndexFunc(members, lags)
 		if i >= 0 {

@@ -8,9 +8,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // leadershipCheckInterval is how often voteWithoutLeading checks whether the node was elected
@@ -57,6 +57,6 @@ func (m *Manager) watchFSM(ctx context.Context) {
 func (m *Manager) voteWithoutLeading(ctx context.Context) {
 	for ctx.Err() == nil && !m.raft.IsLeader() {
 		m.recovery.Yield(time.Now().Add(time.Minute))
-		raftnode.Sleep(ctx, leadershipCheckInterval)
+		tick.Sleep(ctx, leadershipCheckInterval)
 	}
 }

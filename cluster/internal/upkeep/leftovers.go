@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // SettleLeftovers deletes the files of the previous process if the snapshot and the verified log
@@ -71,7 +71,7 @@ func (l *Log) hasImportFiles(first, last uint64) bool {
 }
 
 func (l *Log) discardLeftoversWhenCurrent(ctx context.Context) {
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, time.Second) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, time.Second) {
 		_, caughtUp := l.freshness.Age()
 		if !caughtUp || l.recovery.Active() {
 			continue

@@ -9,7 +9,6 @@ import (
 	"errors"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -41,7 +40,7 @@ func (r *reclaimer) lowFollowers() map[string]uint64 {
 func (m *Manager) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(reclaimInterval)) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, tick.Until(reclaimInterval)) {
 		mayBeCorrupt := m.fsm.Err() != nil || m.fsm.Corruption() != nil
 		if mayBeCorrupt || m.recovery.Active() || m.life.IsStopped() {
 			continue

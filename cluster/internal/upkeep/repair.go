@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -88,7 +89,7 @@ func (r *repairer) repairCorruption(ctx context.Context) {
 		// No checksum reveals the difference, so after any earlier restart the node would serve again.
 		r.requestRepair(mark)
 	}
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairRetryInterval) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, repairRetryInterval) {
 		voters := r.raft.Voters()
 		if len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
@@ -155,7 +156,7 @@ func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 func (r *repairer) takeTurn(
 	ctx context.Context, poll func(context.Context) []peers.Status, safe func(self string, members []peers.Status) bool,
 ) bool {
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairAnnounceDelay) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, repairAnnounceDelay) {
 		members := poll(ctx)
 		other := firstRepairingPeer(members, r.id)
 		otherGoesFirst := other != "" && other < r.id

@@ -117,7 +117,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
-	for raftnode.Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(snapshotCheckInterval)) {
+	for tick.Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; tick.Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
 		_, caughtUp := s.freshness.Age()
@@ -199,7 +199,7 @@ func (s *snapshotter) follow(ctx context.Context) (end func()) {
 // and waits for it. Unlike with snapshot, a caller that gives up and tries again causes no second one.
 func (s *snapshotter) awaitSnapshot(ctx context.Context, index uint64) error {
 	defer s.follow(ctx)()
-	for ; ctx.Err() == nil; raftnode.Sleep(ctx, snapshotCheckInterval) {
+	for ; ctx.Err() == nil; tick.Sleep(ctx, snapshotCheckInterval) {
 		newest, _ := s.store.Newest()
 		if newest >= index {
 			return nil
@@ -219,7 +219,7 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 		if !errors.Is(err, errPostponed) {
 			return err
 		}
-		raftnode.Sleep(ctx, raftnode.MaxBackoff)
+		tick.Sleep(ctx, raftnode.MaxBackoff)
 		if ctx.Err() != nil {
 			return err
 		}

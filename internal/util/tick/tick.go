@@ -5,7 +5,10 @@
 // more CPU than most checks do, and aligned checks share one wakeup.
 package tick
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Until returns the time until the next multiple of interval on the wall clock. The result is at
 // most interval. A step of the clock therefore shortens one wait at worst.
@@ -16,3 +19,13 @@ func Until(interval time.Duration) time.Duration {
 
 // Next returns a channel that receives the time once, at the next multiple of interval.
 func Next(interval time.Duration) <-chan time.Time { return time.After(Until(interval)) }
+
+// Sleep waits until d has passed or ctx is done, and reports whether ctx is still active. It does
+// not align the wait, unless d comes from Until.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

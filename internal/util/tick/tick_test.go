@@ -4,6 +4,7 @@
 package tick
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,5 +23,18 @@ func TestLoopsShareWakeups(t *testing.T) {
 		for _, c := range []<-chan time.Time{early, slow, Next(interval)} {
 			require.Equal(t, 2*interval, (<-c).Sub(start))
 		}
+	})
+}
+
+func TestSleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		start := time.Now()
+		require.True(t, Sleep(ctx, time.Second))
+		require.Equal(t, time.Second, time.Since(start))
+		require.False(t, Sleep(ctx, time.Hour))
+		require.Equal(t, 3*time.Second, time.Since(start))
+		require.False(t, Sleep(ctx, 0))
 	})
 }

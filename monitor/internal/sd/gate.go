@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -100,7 +101,7 @@ func (w *worker) resume(ctx context.Context) {
 	defer w.gate.head.unlock()
 	for {
 		wait := w.gate.tryStart(w)
-		if wait == 0 || !sleep(ctx, wait) {
+		if wait == 0 || !tick.Sleep(ctx, wait) {
 			return
 		}
 	}

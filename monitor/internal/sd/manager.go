@@ -21,6 +21,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/discovery"
+
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // batchTime is how long updates are collected, because many mechanisms deliver a result in parts.
@@ -114,7 +116,7 @@ func (m *Manager) Run(updated func()) {
 			return
 		case <-m.updated:
 		}
-		if !sleep(m.ctx, batchTime) {
+		if !tick.Sleep(m.ctx, batchTime) {
 			return
 		}
 		select {
@@ -144,15 +146,5 @@ func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
-	}
-}
-
-// sleep reports whether d has passed before ctx is done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
