@@ -246,17 +246,12 @@ func union(all ...replicas.Selector) replicas.Selector {
 	}
 }
 
-// openBlocks holds the blocks and queriers that one comparison has opened.
+// openBlocks holds the queriers that one comparison has opened.
 type openBlocks []io.Closer
 
 // block opens the closed range [mint, maxt] of the block in dir.
 func (o *openBlocks) block(dir string, mint, maxt int64) (replicas.Selector, error) {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	*o = append(*o, b)
-	q, err := blockread.NewQuerier(b, mint, maxt)
+	q, err := blockread.OpenQuerier(dir, mint, maxt)
 	if err != nil {
 		return nil, err
 	}
@@ -265,7 +260,7 @@ func (o *openBlocks) block(dir string, mint, maxt int64) (replicas.Selector, err
 }
 
 func (o openBlocks) close() (err error) {
-	for _, c := range slices.Backward(o) { // Closing a block waits for its queriers.
+	for _, c := range o {
 		err = errors.Join(err, c.Close())
 	}
 	return err

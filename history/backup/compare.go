@@ -13,7 +13,6 @@ import (
 	"time"
 
 	promstorage "github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -50,12 +49,7 @@ var (
 func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Range, error) {
 	var qs []promstorage.Querier
 	for _, dir := range dirs {
-		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
-		if err != nil {
-			return digest.Range{}, err
-		}
-		defer b.Close() // Close waits for the querier, so it must run after q.Close.
-		q, err := blockread.NewQuerier(b, x.Mint, x.Maxt)
+		q, err := blockread.OpenQuerier(dir, x.Mint, x.Maxt)
 		if err != nil {
 			return digest.Range{}, err
 		}

@@ -17,7 +17,6 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -157,15 +156,11 @@ func (s *restoreSource) keptFrom(ctx context.Context) (int64, error) {
 }
 
 func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	q, err := blockread.OpenQuerier(dir, mint, maxt)
 	if err != nil {
 		return err
 	}
-	q, err := blockread.NewQuerier(b, mint, maxt)
-	if err == nil {
-		err = errors.Join(f(q), q.Close())
-	}
-	return errors.Join(err, b.Close())
+	return errors.Join(f(q), q.Close())
 }
 
 // checkUnmatched reports the blocks that have the source's labels plus unknown additional ones.

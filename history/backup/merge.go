@@ -143,10 +143,9 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt int64) (found bool, err error) {
 	mint := parts[0].mint
 	var qs []storage.Querier // By rank.
-	var open []io.Closer
 	defer func() {
-		for _, c := range slices.Backward(open) {
-			err = errors.Join(err, c.Close())
+		for _, q := range slices.Backward(qs) {
+			err = errors.Join(err, q.Close())
 		}
 	}()
 	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int {
@@ -155,21 +154,16 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		if p.entry.Replica != "" {
 			continue
 		}
-		b, err := tsdb.OpenBlock(nil, p.stagedDir(m.work), nil, nil)
+		q, err := blockread.OpenQuerier(p.stagedDir(m.work), p.mint, p.maxt)
 		if err != nil {
 			return false, err
 		}
-		open = append(open, b)
-		q, err := blockread.NewQuerier(b, p.mint, p.maxt)
-		if err != nil {
-			return false, err
-		}
-		qs, open = append(qs, q), append(open, q)
+		qs = append(qs, q)
 	}
 	if m.store != nil {
 		stored := borrowedQuerier{rankmerge.Queriers(view.Overlay, qs...)}
 		q := m.store.ReplicaQuerier(m.pairs, storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return stored, nil }), mint, maxt)
-		qs, open = append(qs, q), append(open, q)
+		qs = append(qs, q)
 	}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
 		func() storage.SeriesSet {

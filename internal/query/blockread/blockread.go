@@ -100,6 +100,27 @@ func NewQuerier(b tsdb.BlockReader, mint, maxt int64) (storage.Querier, error) {
 	return querier{o}, nil
 }
 
+// OpenQuerier is like NewQuerier for the block in dir. Closing the querier also closes the block.
+func OpenQuerier(dir string, mint, maxt int64) (storage.Querier, error) {
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	q, err := NewQuerier(b, mint, maxt)
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return owningQuerier{q, b}, nil
+}
+
+type owningQuerier struct {
+	storage.Querier
+	block *tsdb.Block
+}
+
+// Close closes the querier first, because closing a block waits for its queriers.
+func (q owningQuerier) Close() error { return errors.Join(q.Querier.Close(), q.block.Close()) }
+
 // NewChunkQuerier replaces tsdb.NewBlockChunkQuerier.
 func NewChunkQuerier(b tsdb.BlockReader, mint, maxt int64) (storage.ChunkQuerier, error) {
 	o, err := open(b, mint, maxt)

@@ -4,6 +4,7 @@
 package blockread
 
 import (
+	"io/fs"
 	"log/slog"
 	"math"
 	"testing"
@@ -59,6 +60,20 @@ func TestTSDBStillPanics(t *testing.T) {
 	require.NoError(t, err)
 	defer q.Close()
 	require.Panics(t, func() { q.Select(t.Context(), true, nil, metric).Next() }, "TSDB is fixed, so this package is no longer needed")
+}
+
+func TestOpenQuerierOwnsItsBlock(t *testing.T) {
+	db := openWithDeletes(t)
+	require.NoError(t, db.CompactHead(tsdb.NewRangeHead(db.Head(), 0, 9)))
+	q, err := OpenQuerier(db.Blocks()[0].Dir(), 1, 6)
+	require.NoError(t, err)
+	require.Equal(t, []int64{1, 2, 4, 5, 6}, timesOf(t, q.Select(t.Context(), true, nil, metric)))
+	require.NoError(t, q.Close())
+	_, err = q.(owningQuerier).block.Index()
+	require.ErrorIs(t, err, tsdb.ErrClosing)
+
+	_, err = OpenQuerier(t.TempDir(), 1, 6)
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
 func TestHintsNarrowTheRange(t *testing.T) {
