@@ -4,7 +4,6 @@
 package suspects
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -17,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 )
 
 const (
@@ -156,20 +157,17 @@ func (q *Quarantine) applyLift(r liftRequest) error {
 
 // sendLift lifts the quarantine on a peer. The error completes a sentence about the peer.
 func (q *Quarantine) sendLift(ctx context.Context, node string, r liftRequest) error {
-	body, _ := json.Marshal(r) // Never fails.
-	resp, err := q.opts.Cluster.AskPeer(ctx, node, http.MethodPost, liftPath, nil, bytes.NewReader(body))
-	if err != nil {
-		return fmt.Errorf("is unreachable: %w", err)
-	}
-	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
+	err := q.client().Call(ctx, node, liftPath, r, nil)
+	status, hasResponded := errors.AsType[*peerjson.StatusError](err)
+	switch {
+	case err == nil:
 		return nil
-	case http.StatusNotFound:
+	case errors.Is(err, peerjson.ErrUnknownPath):
 		return errors.New("is starting, or runs a version that cannot lift a quarantine")
+	case hasResponded:
+		return errors.New(cmp.Or(status.Text, status.Status))
 	}
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // The status already means failure.
-	return errors.New(cmp.Or(strings.TrimSpace(string(text)), resp.Status))
+	return fmt.Errorf("is unreachable: %w", err)
 }
 
 func (q *Quarantine) serveLift(w http.ResponseWriter, r *http.Request) {

@@ -4,9 +4,7 @@
 package suspects
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"maps"
@@ -18,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/internal/util/inflight"
+	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -253,16 +252,15 @@ func (q *Quarantine) exchange(ctx context.Context, id string, p *peer) {
 func (q *Quarantine) send(ctx context.Context, id string) (response message, err error) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	request, _ := json.Marshal(q.message(nil)) // Never fails.
-	resp, err := q.opts.Cluster.AskPeer(ctx, id, http.MethodPost, workPath, nil, bytes.NewReader(request))
-	if err != nil {
-		return response, err
+	err = q.client().Call(ctx, id, workPath, q.message(nil), &response)
+	if _, ok := errors.AsType[*peerjson.StatusError](err); ok {
+		err = errPeerStopping
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return response, errPeerStopping
-	}
-	return response, json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&response)
+	return response, err
+}
+
+func (q *Quarantine) client() peerjson.Client {
+	return peerjson.Client{AskPeer: q.opts.Cluster.AskPeer, MaxBytes: maxMessage}
 }
 
 // awaitCrash waits until the deadline for proof that a peer whose connection has just broken has
@@ -292,15 +290,12 @@ func (q *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, shutdownNotice, http.StatusServiceUnavailable)
 		return
 	}
-	var request message
-	if err := json.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&request); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	q.handleMessage(&request)
-	response := q.message(&request)
-	response.Busy = q.busy(&request)
-	_ = json.NewEncoder(w).Encode(response) // On failure, the peer retries.
+	peerjson.Handler(maxMessage, func(request message) message {
+		q.handleMessage(&request)
+		response := q.message(&request)
+		response.Busy = q.busy(&request)
+		return response
+	})(w, r)
 }
 
 // message returns this node's current announcement. If it responds to a request, it includes the

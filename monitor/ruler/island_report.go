@@ -6,7 +6,6 @@ package ruler
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 )
 
 // A node that leaves island mode offers its last alerts for failoverTime plus the interval of their
@@ -135,16 +135,9 @@ func (t *term) collectIslandReports(ctx context.Context) {
 func (t *term) fetchIslandReport(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, islandReportTimeout)
 	defer cancel()
-	resp, err := t.ruler.opts.Peers.AskPeer(ctx, node, http.MethodGet, islandReportPath, nil, nil)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("status %s", resp.Status)
-	}
+	client := peerjson.Client{AskPeer: t.ruler.opts.Peers.AskPeer, MaxBytes: maxIslandReportBytes}
 	var report islandReport // Stays empty if the offer has just ended.
-	if err := json.NewDecoder(http.MaxBytesReader(nil, resp.Body, maxIslandReportBytes)).Decode(&report); err != nil {
+	if err := client.Call(ctx, node, islandReportPath, nil, &report); err != nil {
 		return err
 	}
 	return t.islandAlerts.add(node, report)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
@@ -82,7 +83,7 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 		return s.absentMemberWarnings(nodes)
 	}
 	reports, err := s.askShares(ctx, nodes, start, job)
-	if errors.Is(err, errUnknownPath) {
+	if errors.Is(err, peerjson.ErrUnknownPath) {
 		return s.absentMemberWarnings(nodes)
 	}
 	if err != nil {

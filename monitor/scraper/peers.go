@@ -4,12 +4,9 @@
 package scraper
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -21,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 )
 
 const (
@@ -31,9 +29,6 @@ const (
 	// maxResponseBytes limits the size of a peer's response.
 	maxResponseBytes = 64 << 20
 )
-
-// errUnknownPath is the response of a release that lacks an endpoint.
-var errUnknownPath = errors.New("404 Not Found")
 
 // peerClient calls the scrapers of other nodes. Safe for concurrent use.
 type peerClient struct {
@@ -63,24 +58,15 @@ func (c *peerClient) fetchKeys(ctx context.Context, m cluster.Member, path strin
 
 // serveJSON returns the handler for call.
 func serveJSON[Request, Response any](respond func(Request) Response) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var request Request
-		if err := json.NewDecoder(io.LimitReader(r.Body, maxResponseBytes)).Decode(&request); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(respond(request)) // The peer retries on failure.
-	}
+	return peerjson.Handler(maxResponseBytes, respond)
 }
 
 // call posts request to m as JSON, and decodes the result into response.
 func (c *peerClient) call(ctx context.Context, m cluster.Member, path string, request, response any) error {
-	body, _ := json.Marshal(request) // Cannot fail.
-	body, err := c.ask(ctx, m, path, body)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(body, response)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	client, id, uri := c.route(m, path)
+	return client.Call(ctx, id, uri, request, response)
 }
 
 // reportFailure counts and logs the error of a request to m, if any.
@@ -120,28 +106,19 @@ func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ask sends a request to m, through the node that relays its reports if there is one, and returns the
-// response body. It uses POST if there is a request body, and GET otherwise.
-func (c *peerClient) ask(ctx context.Context, m cluster.Member, uri string, body []byte) ([]byte, error) {
-	if m.Relay != "" {
-		uri = relayPath + "?" + url.Values{"node": {m.ID}, "path": {uri}}.Encode()
-	}
+// ask is like call for bodies that are not decoded. body may be empty.
+func (c *peerClient) ask(ctx context.Context, m cluster.Member, path string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	method, reader := http.MethodGet, io.Reader(nil)
-	if len(body) > 0 {
-		method, reader = http.MethodPost, bytes.NewReader(body)
+	client, id, uri := c.route(m, path)
+	return client.Ask(ctx, id, uri, body)
+}
+
+// route returns how to reach a path of m: through the node that relays its reports, if there is one.
+func (c *peerClient) route(m cluster.Member, path string) (client peerjson.Client, id, uri string) {
+	client = peerjson.Client{AskPeer: c.AskPeer, MaxBytes: maxResponseBytes}
+	if m.Relay == "" {
+		return client, m.ID, path
 	}
-	resp, err := c.AskPeer(ctx, cmp.Or(m.Relay, m.ID), method, uri, nil, reader)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound {
-		return nil, errUnknownPath
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, errors.New(resp.Status)
-	}
-	return io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	return client, m.Relay, relayPath + "?" + url.Values{"node": {m.ID}, "path": {path}}.Encode()
 }
