@@ -21,5 +21,38 @@
 // append. This package instead uses the encoded label fields as a lookup key for known series, and
 // parses and validates labels only for new keys. Version 2 builds the same key from its symbol
 // table, so both versions share one cache. OTLP is translated by Prometheus's own code.
-// deltaBatch describes how OTLP deltas become cumulative samples.
+//
+// # OTLP deltas
+//
+// Every node forwards deltas to the leader, which adds each to the newest stored sample of its
+// series. That takes a second commit; see deltaBatch.
+//
+// The timestamp of a delta, in nanoseconds, must be after that of the previous request for the
+// series. A series holds one sample per millisecond, so a delta whose millisecond is taken is
+// stored in the next free one, and is rejected as late_delta if that is more than a second later.
+// All deltas of one request and millisecond are added up, even equal ones. A delta that is rejected
+// as too_old still counts toward the sum if the same request has a newer delta of its series.
+//
+// If the explicit bounds of a classic histogram change, only the new buckets start at zero.
+//
+// If the senders have a replica label, a delta that starts before the newest stored sample is
+// skipped, because a delta that overlaps the stored ones cannot be split. A replica's second
+// request for the same millisecond is rejected.
+//
+// # Retries of deltas
+//
+// A delta counts as a retry if an earlier request had the same series, timestamps and value. The
+// leader remembers up to 50,000 recent deltas. For an older delta, or after a failover, it can only
+// compare with the stored samples. It then never adds a delta that is not newer than the newest
+// sample, and the response depends on the delta's value and interval:
+//
+//   - If the delta does not match the rise of the series at its timestamp, it is rejected as
+//     late_delta.
+//   - If it matches, and starts at the previous sample, it is a retry and succeeds.
+//   - If it matches, and starts after the previous sample, as after a pause, it succeeds with a
+//     warning in partialSuccess that it was taken for a retry.
+//   - If it matches, but starts before the previous sample, the intervals overlap. It is rejected
+//     as late_delta, and the error says that it is lost unless it is a retry.
+//   - If it has no start timestamp, or an interval of less than a millisecond, it is rejected in
+//     the same way.
 package remotewrite

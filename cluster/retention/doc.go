@@ -11,6 +11,31 @@
 // replaced settings during the undo window (undo.go), and removes expired samples before a size limit
 // drops live ones or a disk fills up (purge.go, shortage.go).
 //
+// # The cutoff
+//
+// All nodes hide the samples before the cutoff, and remove the blocks that lie entirely before it.
+// The retention time counts back from the newest sample, or from the current time if that is
+// earlier. Only the leader counts the votes, and all nodes read the result from the log.
+//
+// A longer retention time moves the cutoff back, so that older blocks can be imported or restored.
+// If the size limit has set the cutoff, it moves back only when that limit is raised.
+//
+// Neither a leader change nor a wrong clock alters how long the cutoff waits for stalled uploads.
+// The rules of a policy do not wait for uploads, because their samples have expired in the bucket
+// too.
+//
+// # The undo window
+//
+// During the window, a sample is removed only if the previous settings expire it too. Unless a
+// shortage of space or a tombstone cleanup ends it, the window ends only while a majority confirms
+// the new settings, and one wrong clock cannot end it.
+//
+// One voter that is low on space is enough to remove hidden samples, but its --storage.min-free
+// counts only up to the value that a majority has. A node that would stay low even without any
+// blocks causes no removal, unless a majority is low. A low disk removes the samples that the
+// retention time hides in whole blocks, so a block that also has visible samples stays complete,
+// unless the policy hides samples too.
+//
 // # Where the other parts of retention are
 //
 // This package only decides, and proposes log entries. From the settings to the freed space:

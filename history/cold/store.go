@@ -8,6 +8,11 @@
 //
 //	<dir>/pages, <dir>/index  the page cache; see package pages
 //	<dir>/headers/<ULID>      the index header of each block that has been queried
+//
+// After a query has timed out while downloading index headers, the node keeps all headers for 15
+// minutes, even beyond the cache size, unless it needs the disk space. Each repetition of the query
+// therefore gets further. If the headers of a query do not fit on the disk, they count toward its
+// memory limit.
 package cold
 
 import (

@@ -25,4 +25,64 @@
 //
 // A context parameter named term is canceled when this node loses leadership, and carries the
 // fencing term for writes to the catalog.
+//
+// # Compaction
+//
+// Once two days are uploaded, the leader compacts their blocks. Adopted blocks may span more, so a
+// retention policy rewrites them later. The leader builds each new block on its local disk, so a
+// block is limited to a sixteenth of that disk. If the disk budget is short, it builds blocks for
+// smaller time ranges.
+//
+// Uploads and deletions take precedence over compaction, and wait for at most one block. A new
+// leader repeats only the block that was interrupted. Uploads continue below --storage.min-free,
+// because samples must be uploaded before retention can free their space.
+//
+// If several blocks have a sample of a series at the same timestamp, queries return the sample from
+// the first of these. Adoption, compaction and restores preserve the order; see
+// catalog.ComparePrecedence.
+//
+//  1. Blocks of other programs, by the creation time in their ULID.
+//  2. Uploads of other clusters, and then of this cluster, in the order in which they were written.
+//  3. Imports that went straight to the bucket, in the same order.
+//
+// # Deletion
+//
+// The leader first marks a block with a reason. It then waits for the deletion delay, which is the
+// length of the undo window and at least 48 hours, and deletes the block only if the reason still
+// holds:
+//
+//   - superseded: A verified replacement exists. The mark is revoked if the replacement turns out
+//     to be unreadable.
+//   - deleted: Deletes and the retention policy cover every sample. The mark is never revoked.
+//   - expired: The block is past the retention of a majority of the voters, and past every
+//     retention that was in effect during the undo window. The mark is revoked if the retention is
+//     raised.
+//
+// # The owner record
+//
+// The leader keeps its log position and the cluster's deletes in the object "deucalion/<hash of the
+// labels>-<first cluster ID>.json". This record serves three purposes:
+//
+//   - It detects a wrong bucket or an unmounted directory. The leader uploads only if a majority of
+//     the nodes finds the record.
+//   - It detects a clone or a disk rollback. If the record has a log position that the leader does
+//     not know, compaction and deletion pause for an hour.
+//   - It keeps deleted samples deleted. A replacement cluster with the same external labels
+//     inherits the deletes. It ignores those of a trial cluster, which is one that ran beside
+//     another cluster and ended first.
+//
+// The record is written after each delete, so it can lack the last deletes of a lost cluster. A
+// restore adds them from the backup.
+//
+// After a tombstone cleanup, the leader drops a delete from the catalog and the record once no
+// block in the bucket needs it, and no earlier than the length of the undo window after the delete.
+// The nodes then replace their snapshots and logs again. Blocks that are copied into the bucket
+// after that keep their samples.
+//
+// # Requests
+//
+// By their intervals, the periodic checks make about 20,000 requests a day for a cluster of three
+// nodes, 288 for each block within the local retention, and 48 for each older block. Half of those
+// for a block are listings, and a block needs one more listing per check for each 64 GiB. A new
+// leader and "deucalion bucket ls" also read the meta.json of each block.
 package ship

@@ -21,6 +21,15 @@ import (
 //     is true, and is not resolved before it has expired in Alertmanager (send.go). One that was pending
 //     keeps its start if the senders' backlog shows that it stayed true (recheck.go).
 //
+// For a rule that also reads scraped series, the first point has these results on an island:
+//
+//   - "up == 0" pages for the scraped targets, even if agents push up too.
+//   - "(up == 0) * on (instance) group_left (team) pushed_info" is paused, because one selector has
+//     only pushed series. So is "scraped == 1 or pushed == 1", as a whole.
+//   - A selector that only senders had before the outage is paused until a target exposes it.
+//   - "sum(rate(requests_total[5m])) < 100" over both kinds of series can page falsely, because the
+//     sum lacks the pushed series.
+//
 // A node that takes over first renews the firing alerts, if it is sure that nobody has resolved them.
 //
 // The times count from the replicated record, so an election does not extend them.

@@ -16,10 +16,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// limit is the title of an item under "Limits" in limitsPage.
+// limit is the title of an item under "Limits" in limitsFile.
 type limit string
 
-const limitsPage = "../../../docs/how-to/ha-deduplication.md"
+const limitsFile = "../election/doc.go"
 
 const (
 	newSeries      limit = "New series"
@@ -75,16 +75,16 @@ var knownDeviations = map[uint64]map[string]limit{
 // TestHAKnownDeviations fails if a known deviation disappears or changes, or if its limit is not
 // documented.
 func TestHAKnownDeviations(t *testing.T) {
-	page, err := os.ReadFile(limitsPage)
+	comment, err := os.ReadFile(limitsFile)
 	require.NoError(t, err)
-	_, limits, _ := strings.Cut(string(page), "\n## Limits\n")
-	limits, _, _ = strings.Cut(limits, "\n## ")
+	_, limits, _ := strings.Cut(string(comment), "\n// # Limits\n")
+	limits, _, _ = strings.Cut(limits, "\n// # ")
 
 	for seed, want := range knownDeviations {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			for _, title := range want {
-				require.Contains(t, limits, "\n- **"+string(title)+".** ", "%s lacks the limit", limitsPage)
+				require.Contains(t, limits, "\n//   - "+string(title)+": ", "%s lacks the limit", limitsFile)
 			}
 			r := newRun(t, drawScenario(seed), entry.Level)
 			var got []string

@@ -8,6 +8,12 @@
 // leader replicates it together with a cutoff for each rule (package cluster/retention). Queries
 // hide the samples below the cutoffs, and compactions remove them after the undo window (state.go).
 //
+// A change of the policy can also delay the rewrites for rules that did not change. The labels of
+// expired series can remain in the index of a rewritten local block.
+//
+// A file is rejected if earlier rules provably match all series of a rule. That check must not
+// become stricter, because nodes would then fail to start with files that are valid today.
+//
 // This package deletes nothing. It also has the result of a preview (preview.go), which package
 // server/internal/retentionpreview computes. The comment of package cluster/retention lists all
 // parts of retention.

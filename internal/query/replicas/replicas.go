@@ -13,6 +13,19 @@
 // result therefore depends only on the samples: not on the range or the matchers of a query, nor on
 // the blocks that hold the samples.
 //
+// In a bucket, a replica with stale markers, up == 0 or a pending alert also yields to a replica
+// with better data. The method has these limits:
+//
+//   - If a switch to another replica would make a counter decrease, up to four scrapes are skipped,
+//     because rate would take the decrease for a reset.
+//   - Replicas can have unrelated counters with equal labels, such as their own metrics. A rate
+//     whose range spans both counters is wrong, so a gap of up to an hour in such a series stays
+//     empty. A longer gap is filled except for about 5 minutes at each end.
+//   - Queries cost more where replicas overlap or adjoin, because they read whole histograms, and
+//     more than an hour beyond each end of their range.
+//   - The series and label APIs list the series of all replicas, because choosing a replica would
+//     mean comparing their samples.
+//
 // This package works on stored samples. Package fsm deduplicates HA replicas as they write.
 package replicas
 

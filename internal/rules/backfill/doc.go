@@ -14,4 +14,29 @@
 //
 // Other old samples take other paths: monitor/island merges those of island mode, cluster/imports
 // imports blocks, and history/ship uploads old blocks to the bucket.
+//
+// # Missing history
+//
+// Before it writes a slice, the backfill checks the rules that it reads, directly or indirectly. If
+// a rule that is not selected lacks history from the start on, the backfill stops. Four other cases
+// only cause a warning:
+//
+//   - A range, an offset or a subquery reads missing history before the start. The values are as if
+//     the rule had been added at the start. Before the start, the check can overlook single missing
+//     series.
+//   - Backfilled samples after the end depend on the history that this backfill has added.
+//   - A selector finds no samples and matches no known rule, but its rule still has results.
+//   - A rule reads ALERTS, which lacks history and cannot be backfilled.
+//
+// # The comparison
+//
+// The comparison covers only timestamps that are exact multiples of the group's interval, which
+// live results have only by chance. It skips times without any input, and series that the rule does
+// not return but another known rule may record.
+//
+// Samples do not record where they came from. A repair therefore deletes them without a preview
+// only if their values can be computed again from a shorter history of the rules that they read. In
+// all other cases the operator decides, and the texts in repair.go give the reasons for and
+// against. A rule gets at most maxDeletions selectors. Beyond that, the repair gives the number of
+// series, and the operator writes the selector.
 package backfill

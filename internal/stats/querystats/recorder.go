@@ -3,6 +3,10 @@
 
 // Package querystats lists and cancels the active queries of a node, and ranks its finished queries
 // by their cost. Its state is bounded and only in memory. Package api merges the lists of all nodes.
+//
+// To bound its memory, a node truncates the texts and limits the distinct queries. Beyond that
+// limit, it drops the queries that are not in the top MaxTopN of any ranking. Each measurement of
+// CPU time occupies a thread, so only a limited number of goroutines is measured at once.
 package querystats
 
 import (

@@ -15,6 +15,12 @@
 // resolution. A report merges the committed uses with the recent uses of all nodes. All times are
 // Unix milliseconds.
 //
+// A node commits the first use of a metric within a second, and repeated uses hourly and at
+// shutdown. It loses its uncommitted uses if it crashes, or stops while the cluster cannot commit.
+// The cluster remembers about 100,000 names. Beyond that, it discards the oldest uses, and moves
+// the start of the recording forward. Backups omit the uses, because their released format has no
+// place for them.
+//
 // Package cardinality reports the size of each metric, and querystats the cost of each query.
 package usage
 

@@ -18,18 +18,18 @@ func TestPageCommands(t *testing.T) {
 		`echo 'groups: [{name: availability, rules: [{alert: InstanceDown, expr: up == 0}]}]' >rules/team/db.yml`,
 		`echo 'groups: [{name: history, interval: 5m, rules: [{record: "job:up:sum", expr: sum(up)}]}]' >rules/history.yml`,
 		`echo 'rules: [{match: "{job=\"debug\"}", retention: 2d}]' >operator/retention.yml`,
-		s.procedure("how-to/retention-policy.md", "## Change or remove a policy").command("deucalion apply"))
+		s.procedure(retentionPage, "### Change or remove a policy").command("deucalion apply"))
 
 	for _, c := range []struct{ page, heading, command, want string }{
 		{"monitoring.md", "## Dead man's switch", "config push", "dead-mans-switch.yml"},
-		{"retention-policy.md", "## Set a policy", "retention preview", "debug"},
-		{"retention-policy.md", "## Set a policy", "retention show", "debug"},
+		{"retention.md", "## Keep some series longer than others", "retention preview", "debug"},
+		{"retention.md", "## Keep some series longer than others", "retention show", "debug"},
 		{"snapshots.md", "## List and delete snapshots", "snapshot list", ""},
 		{"delete-series.md", "## Delete", "--dry-run", "Nothing was deleted"},
 		{"delete-series.md", "## Free the disk space", "clean-tombstones", "Cleaned"},
 		{"delete-series.md", "## Use the API", "curl", "success"},
-		{"erase-a-value.md", "## Erase it from the nodes", "match[]", "Nothing was deleted"},
-		{"erase-a-value.md", "## Erase it from the nodes", "clean-tombstones", "Cleaned"},
+		{"delete-series.md", "### Erase it from the nodes", "match[]", "Nothing was deleted"},
+		{"delete-series.md", "### Erase it from the nodes", "clean-tombstones", "Cleaned"},
 		{"find-expensive-queries.md", "## List the active queries", "queries list", ""},
 		{"rules-api.md", "## Sync a directory", "rules diff", "availability"},
 		{"rules-api.md", "## Sync a directory", "rules sync rules", "match the directory"},

@@ -74,7 +74,7 @@ func TestShortRetentionRevertedInTime(t *testing.T) {
 		n := s.clusterWithHistory(1)[0]
 		s.shortenRetention(n)
 		s.write(n)
-		show := section(t, "undo-retention.md", "revert-a-mistake").command("retention show", n.url())
+		show := section(t, "retention.md", "undo-a-change-of-the-retention").command("retention show", n.url())
 		awaitHidden := func(want bool) {
 			s.await("the report of hidden samples", func(context.Context) error {
 				out := s.run(show...)

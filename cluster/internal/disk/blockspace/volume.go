@@ -7,6 +7,10 @@
 // Otherwise another program's files would delete history. Free space only decides when the samples
 // that a majority has already expired are removed, and how much log is kept for remote_write.
 //
+// Volume.Fit reserves space for --storage.min-free, the Raft log (208 MiB with default flags),
+// snapshots and new blocks. The backlog of remote_write gets no space of its own: when space runs
+// short, each node drops its oldest part, so that writes continue.
+//
 // Package cluster/retention enforces the limit, and package cluster/diskspace stops the writes.
 package blockspace
 
