@@ -1,18 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package inherit keeps new nodes from outvoting the settings in effect.
-//
-// A voter whose data directory has never run with the value in effect of a setting is an heir: its
-// vote is replaced with that value. All tallies count the replaced votes, so a majority still means
-// a majority of all voters. An heir gains its own vote, permanently, when it has the value itself or
-// when the last voter that had the value leaves. If the established voters all change the value
-// instead, the heirs follow their majority. A [Guard] restricts both for settings that destroy data.
-//
-// The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
-//
-// This package only decides whose vote counts. Package internal/config/rollout tallies the votes on
-// configuration files, and package cluster/internal/settingsvote those on cluster-wide settings.
 package inherit
 
 import (
