@@ -44,8 +44,8 @@ func TestUnit(t *testing.T) {
 	require.NotContains(t, string(out), dir, "systemd-analyze warned about a unit")
 }
 
-// TestFlagsExist checks that the server has every flag that the deployment files and the
-// installation guide pass to it.
+// TestFlagsExist checks that the server has every flag that the deployment files and the guides
+// for the installation and for load balancers pass to it.
 func TestFlagsExist(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), "--help").CombinedOutput()
 	require.NoError(t, err)
@@ -57,6 +57,7 @@ func TestFlagsExist(t *testing.T) {
 	for _, file := range []string{
 		unitFile, argsFile, kubernetesDir + "/statefulset.yaml", kubernetesDir + "-secure/statefulset-patch.yaml",
 		"../../../deploy/docker/Dockerfile", "../../../docs/how-to/high-availability.md",
+		"../../../docs/how-to/load-balancers.md",
 	} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)

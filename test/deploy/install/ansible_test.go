@@ -17,13 +17,13 @@ const (
 	readyCheck = "curl -fsS localhost:9090/-/ready"
 )
 
-// testAnsible rolls out a valid and then an invalid file with the manual's playbook.
+// testAnsible rolls out a valid and then an invalid file with the shipped playbook.
 func testAnsible(t *testing.T, image string) {
 	const valid, invalid = "global: {scrape_interval: 23s}", "global: {scrape_intervall: 30s}"
 	s := newPlainSite(t, image)
-	recipe := blocks(t, "change-configuration.md", "With Ansible")
-	playbook, rollOut := recipe[0], recipe[1]
-	s.run(t, "cat >rollout.yml <<'END'\n"+playbook+"END", `printf '%s\n' '[deucalion]' node1 node2 node3 >hosts`)
+	rollOut := blocks(t, "change-configuration.md", "With Ansible")[0]
+	s.workstation.upload(t, "../../../deploy/ansible/rollout.yml", "rollout.yml")
+	s.run(t, `printf '%s\n' '[deucalion]' node1 node2 node3 >hosts`)
 	requireValidFile := func() {
 		t.Helper()
 		for _, n := range s.nodes {

@@ -180,7 +180,7 @@ func (s *site) changeFlagsAndUsers(t *testing.T) {
 		applyCommand(t))
 	require.Contains(t, s.run(t, "deucalion peers"), "a restart is pending on node1, node2, node3")
 	s.workstation.await(t, s.profile+blocks(t, "security.md", "Credentials for commands")[0], "leader")
-	s.restartUnnoticed(t, "restart", blocks(t, installGuide, "Rolling restart")...)
+	s.restartUnnoticed(t, "restart", blocks(t, operationsGuide, "Rolling restart")...)
 	for _, n := range s.nodes {
 		require.Contains(t, s.run(t, s.curl()+"https://"+n.name+":9090/api/v1/status/flags"), `"query.max-concurrency":"7"`)
 	}
@@ -188,7 +188,7 @@ func (s *site) changeFlagsAndUsers(t *testing.T) {
 
 func applyCommand(t *testing.T) string {
 	t.Helper()
-	return blocks(t, installGuide, "Change flags, users or certificates")[0]
+	return blocks(t, operationsGuide, "Change flags, users or certificates")[0]
 }
 
 // changeWhileMachineIsOff replaces a leaked password, which node2 must be reported to accept.
@@ -251,7 +251,7 @@ func (s *site) reboot(t *testing.T) {
 		firmware.Go(func() { boots[i] = n.bootAfterShutdown(ctx) })
 	}
 	s.writeDuring(t, "reboot", func() {
-		require.Contains(t, s.run(t, blocks(t, installGuide, "Reboot the machines")...), "Rebooted all 3 nodes")
+		require.Contains(t, s.run(t, blocks(t, operationsGuide, "Reboot the machines")...), "Rebooted all 3 nodes")
 		cancel()
 		firmware.Wait()
 		require.NoError(t, errors.Join(boots...))

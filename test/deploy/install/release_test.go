@@ -28,7 +28,8 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	s := newSite(t, image)
 	s.installRelease(t)
 	const page = "upgrade.md"
-	s.profile = blocks(t, page, "Before you upgrade")[0] + "NODES='node1 node2 node3'\n"
+	withoutInit := blocks(t, page, "Without `deucalion init`")
+	s.profile = withoutInit[0] + "NODES='node1 node2 node3'\n"
 	s.run(t, "cp deucalion.deb deucalion-old.deb")
 	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion-new.deb")
 	version := os.Getenv("DEUCALION_PACKAGE_VERSION")
@@ -39,14 +40,14 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	s.run(t, onWorkstation)
 	install := func(file string) (script string) {
 		for _, n := range s.nodes {
-			script += strings.NewReplacer("node1", n.name, "deucalion-new.deb", file).Replace(commands[1])
+			script += strings.NewReplacer("node1", n.name, "deucalion-new.deb", file).Replace(withoutInit[1])
 		}
 		return script + "deucalion restart"
 	}
 
 	s.restartUnnoticed(t, "upgrade", install("deucalion-new.deb"))
 	s.requireVersion(t, version)
-	s.workstation.await(t, s.profile+blocks(t, page, "Check the result")[0], "confirm-upgrade")
+	s.workstation.await(t, s.profile+commands[1], "confirm-upgrade")
 	written := s.timestamps(t, s.nodes[0], "upgrade")
 
 	s.restartUnnoticed(t, "downgrade", install("deucalion-old.deb"))

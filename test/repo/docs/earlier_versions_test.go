@@ -13,11 +13,11 @@ import (
 )
 
 // TestEarlierVersionsStayOnTheirPages keeps the manual about the current version, so that an
-// operator finds everything about an earlier one in the upgrade guide.
+// operator finds everything about an earlier one in the changelog and the upgrade guide.
 func TestEarlierVersionsStayOnTheirPages(t *testing.T) {
-	const upgradePage = "docs/how-to/upgrade.md"
+	const changelog = "CHANGELOG.md"
 	allowed := []string{
-		upgradePage, releasingPage, "docs/background/status.md", "CHANGELOG.md",
+		changelog, releasingPage, "docs/background/status.md", "docs/how-to/upgrade.md",
 		"docs/background/performance.md", // A figure names the version that was measured.
 	}
 	// Whole dotted words are compared, so neither the address 10.0.1.0 nor a library's v0.4.0
@@ -38,7 +38,7 @@ func TestEarlierVersionsStayOnTheirPages(t *testing.T) {
 			for _, word := range captures(dottedWord, line) {
 				if word != current && slices.Contains(released, word) {
 					t.Errorf("%s:%d names the earlier version %s; move the fact to %s, or write v%[3]s if it is a library's version",
-						page, i+1, word, upgradePage)
+						page, i+1, word, changelog)
 				}
 			}
 		}
