@@ -17,6 +17,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/apply"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
@@ -26,7 +27,7 @@ import (
 // packageFile is the package in a cluster directory, which new machines get.
 const packageFile = "deucalion.deb"
 
-func applyCommand(stdout, stderr io.Writer) job {
+func applyCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion apply", "Bring the flags, users, keys and certificates of a cluster directory to all its machines, through your ssh and sudo. "+
 		"It runs \"deucalion init\", checks all machines, and shows the changes. It then installs and starts new nodes, reloads the others, and updates the load balancer. "+
 		"It changes nothing if a machine has newer files, and fails if it has missed a machine.")
@@ -38,7 +39,7 @@ func applyCommand(stdout, stderr io.Writer) job {
 	app.Flag("dry-run", "Only show what would change on the machines.").BoolVar(&o.DryRun)
 	app.Flag("force", "Replace the files of a machine even if they are newer, were edited there, or belong to another node.").BoolVar(&o.Force)
 	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files. It begins again while the node reports that its start progresses.").Default("1m").Duration()
-	return job{app: app, action: "applying the directory", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Action: "applying the directory", Work: func(ctx context.Context) error {
 		o.Update = func(supersede []nodefiles.Generation) (*clusterdir.Result, error) {
 			result, err := updateDirectory(ctx, clusterdir.Options{Dir: *dir, Supersede: supersede})
 			if err == nil && supersede == nil {

@@ -16,12 +16,13 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-func backupCommand(stdout, stderr io.Writer) job {
+func backupCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier and interrupted backups are reused, and verified in turn. "+
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
 	var o backupOptions
@@ -34,7 +35,7 @@ func backupCommand(stdout, stderr io.Writer) job {
 	app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").BoolVar(&o.selfContained)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "making a backup", work: abandonIfHung(func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "making a backup", Work: abandonIfHung(func(ctx context.Context) error {
 		if o.keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
 		}
@@ -187,12 +188,12 @@ func clusterSelectorFlags(app *kingpin.Application) func() backup.Selector {
 	return func() backup.Selector { return backup.Selector{ClusterID: *id, Labels: labels.FromMap(*external)} }
 }
 
-func backupListCommand(stdout, stderr io.Writer) job {
+func backupListCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion backup list", "List backups, oldest first.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	selector := clusterSelectorFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, action: "listing backups", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Action: "listing backups", Work: func(ctx context.Context) error {
 		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
@@ -210,9 +211,9 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			fmt.Fprintf(stderr, "None of the %d backups at this location matches, and unfinished ones are not listed. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		if asJSON() {
-			return printJSON(stdout, backupsJSON(matching, l.Unreadable))
+			return cli.PrintJSON(stdout, backupsJSON(matching, l.Unreadable))
 		}
-		w := newTable(stdout, "NAME", "CLUSTER", "LABELS", "FROM", "TO", "BLOCKS", "SIZE")
+		w := cli.NewTable(stdout, "NAME", "CLUSTER", "LABELS", "FROM", "TO", "BLOCKS", "SIZE")
 		for _, b := range matching {
 			start, end, ok := backupRange(b)
 			if !ok {
@@ -225,12 +226,12 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			if lacksLongTerm(b) {
 				size += " (without long-term storage)"
 			}
-			w.row(b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
+			w.Row(b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
 		}
 		for _, name := range unreadable {
-			w.row(name, "unreadable", "-", "-", "-", "-", "-")
+			w.Row(name, "unreadable", "-", "-", "-", "-", "-")
 		}
-		return w.flush()
+		return w.Flush()
 	}}
 }
 
@@ -243,7 +244,7 @@ func backupRange(b *backup.Backup) (from, to string, ok bool) {
 	return formatTime(b.Blocks[0].MinTime), formatTime(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli())), true
 }
 
-func backupVerifyCommand(stdout, stderr io.Writer) job {
+func backupVerifyCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion backup verify", "Read a backup and the blocks of long-term storage that it refers to, and compare them with their checksums.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
@@ -251,8 +252,8 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 	acceptGaps := app.Flag("accept-gaps", "Exit with 0 even if blocks of long-term storage are missing or corrupt, or if their bucket is not found.").Bool()
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
-	asJSON := outputFlag(app)
-	return job{app: app, action: "checking the backup", work: abandonIfHung(func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Action: "checking the backup", Work: abandonIfHung(func(ctx context.Context) error {
 		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
@@ -291,7 +292,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 			}
 		}
 		if asJSON() && len(rows) > 0 {
-			return errors.Join(err, printJSON(stdout, rows))
+			return errors.Join(err, cli.PrintJSON(stdout, rows))
 		}
 		return explainDenied(err)
 	})}
@@ -317,11 +318,11 @@ func printGoodBackup(w io.Writer, b *backup.Backup, longTermBlocks int) {
 	fmt.Fprintf(w, "backup %s is good: %s, cluster %s %s\n", b.Name(), size, b.ClusterID, labels.FromMap(b.Labels))
 }
 
-func backupDeleteCommand(stdout, stderr io.Writer) job {
+func backupDeleteCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion backup delete", "Delete one backup of any cluster, and the blocks that no other backup needs.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup.").Required().String()
-	return job{app: app, action: "deleting the backup", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Action: "deleting the backup", Work: func(ctx context.Context) error {
 		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestScheduledBackups(t *testing.T) {
@@ -34,7 +36,7 @@ func TestScheduledBackups(t *testing.T) {
 	}
 
 	_, stderr, code := scheduled(bases[0], filepath.Join(share, "unmounted"))
-	require.Equal(t, exitFailed, code)
+	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, stderr, "mount the share")
 	_, stderr, _ = runCLI(t, "backup", "--if-due", "--to="+share, "--url="+bases[0])
 	require.Contains(t, stderr, "needs --keep")

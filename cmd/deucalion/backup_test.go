@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -71,7 +72,7 @@ func TestTempDirFallback(t *testing.T) {
 // The replacement cluster takes a backup of its own before the lost cluster is restored into it.
 func TestRestoreAfterTotalLoss(t *testing.T) {
 	dir := t.TempDir()
-	cli := func(code int, args ...string) string {
+	execute := func(code int, args ...string) string {
 		t.Helper()
 		var out bytes.Buffer
 		require.Equal(t, code, run(t.Context(), args, &out, &out), "%s", &out)
@@ -79,22 +80,22 @@ func TestRestoreAfterTotalLoss(t *testing.T) {
 	}
 	lost, replacement := launch(t, t.TempDir(), "--web.enable-admin-api"), launch(t, t.TempDir(), "--web.enable-admin-api")
 	write(t, lost.ready(t), "kept", 42)
-	made := regexp.MustCompile(`backup (\S+) of cluster (\S+)`).FindStringSubmatch(cli(exitOK, "backup", "--to="+dir, "--url="+lost.ready(t)))
+	made := regexp.MustCompile(`backup (\S+) of cluster (\S+)`).FindStringSubmatch(execute(cli.ExitOK, "backup", "--to="+dir, "--url="+lost.ready(t)))
 	name, id, url := made[1], made[2], "--url="+replacement.ready(t)
-	cli(exitOK, "backup", "--to="+dir, "--keep=1", url)
+	execute(cli.ExitOK, "backup", "--to="+dir, "--keep=1", url)
 
-	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0\.\d KiB$`, cli(exitOK, "backup", "list", "--from="+dir))
-	require.Contains(t, cli(exitOK, "backup", "verify", "--from="+dir), "backup "+name+" is good")
-	require.Contains(t, cli(exitFailed, "restore", "--from="+dir, url), name)
-	out := cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url)
+	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0\.\d KiB$`, execute(cli.ExitOK, "backup", "list", "--from="+dir))
+	require.Contains(t, execute(cli.ExitOK, "backup", "verify", "--from="+dir), "backup "+name+" is good")
+	require.Contains(t, execute(cli.ExitFailed, "restore", "--from="+dir, url), name)
+	out := execute(cli.ExitOK, "restore", "--from="+dir, "--cluster-id="+id, url)
 	require.Contains(t, out, "restoring backup "+name)
-	require.Contains(t, cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url), "blocks compared and not imported: 1;")
+	require.Contains(t, execute(cli.ExitOK, "restore", "--from="+dir, "--cluster-id="+id, url), "blocks compared and not imported: 1;")
 	_, text, err := get(replacement.ready(t) + "/api/v1/query?query=kept")
 	require.NoError(t, err)
 	require.Contains(t, text, `"42"`)
 
-	cli(exitOK, "backup", "delete", "--from="+dir, "--backup="+name)
-	require.NotContains(t, cli(exitOK, "backup", "list", "--from="+dir), name)
+	execute(cli.ExitOK, "backup", "delete", "--from="+dir, "--backup="+name)
+	require.NotContains(t, execute(cli.ExitOK, "backup", "list", "--from="+dir), name)
 }
 
 func TestHungCommandEnds(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
@@ -24,18 +25,18 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-func bucketListCommand(stdout, stderr io.Writer) job {
+func bucketListCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion bucket ls", "List the blocks in the cluster's object storage. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "listing the bucket", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "listing the bucket", Work: func(ctx context.Context) error {
 		all, err := client.Get[ship.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
 		if err != nil {
 			return err
 		}
-		printWarnings(stderr, all.Warnings)
+		cli.PrintWarnings(stderr, all.Warnings)
 		if asJSON() {
-			return printJSON(stdout, blocksJSON(all.Blocks))
+			return cli.PrintJSON(stdout, blocksJSON(all.Blocks))
 		}
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, blockHeader+"\tOWNER\tSTATE")
@@ -57,19 +58,13 @@ func blockColumns(b ship.BlockInfo) string {
 
 func countBlocks(n int) string { return plural.Count(n, "block") }
 
-func printWarnings(w io.Writer, warnings []string) {
-	for _, text := range warnings {
-		fmt.Fprintln(w, "warning:", printable(text))
-	}
-}
-
-func bucketVerifyCommand(stdout, stderr io.Writer) job {
+func bucketVerifyCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion bucket verify", "Have a node read the blocks in the cluster's long-term storage and compare them with their checksums. "+
 		"Exits with 0 only if all are intact. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	blocks := app.Flag("block", "ULID of a block to verify. Repeatable. Default: all blocks in the cluster's long-term storage.").Strings()
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "verifying the bucket", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "verifying the bucket", Work: func(ctx context.Context) error {
 		if len(*blocks) == 0 {
 			all, err := client.Get[ship.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
 			if err != nil {
@@ -80,7 +75,7 @@ func bucketVerifyCommand(stdout, stderr io.Writer) job {
 					*blocks = append(*blocks, b.ULID.String())
 				}
 			}
-			printWarnings(stderr, all.Warnings)
+			cli.PrintWarnings(stderr, all.Warnings)
 		}
 		if !asJSON() {
 			_, err := verifyBlocks(ctx, node.URL, *blocks, stdout)
@@ -90,7 +85,7 @@ func bucketVerifyCommand(stdout, stderr io.Writer) job {
 		if checks == nil {
 			return err
 		}
-		return errors.Join(err, printJSON(stdout, checks))
+		return errors.Join(err, cli.PrintJSON(stdout, checks))
 	}}
 }
 
@@ -127,12 +122,12 @@ func verifyBlocks(ctx context.Context, node *url.URL, ids []string, w io.Writer)
 	return checks, nil
 }
 
-func bucketForgetCommand(stdout, _ io.Writer) job {
+func bucketForgetCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion bucket forget", "Drop a block whose objects are missing in the bucket from the catalog, so that queries of its range succeed without it. "+
 		"It deletes nothing. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	block := app.Flag("block", "ULID of the block.").Required().String()
-	return job{app: app, node: node, action: "forgetting the block", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "forgetting the block", Work: func(ctx context.Context) error {
 		b, err := client.PostForm[ship.BlockInfo](ctx, node.URL, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
 		if err == nil {
 			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", formatTime(b.MinTime), formatTime(b.MaxTime), b.ULID)
@@ -141,7 +136,7 @@ func bucketForgetCommand(stdout, _ io.Writer) job {
 	}}
 }
 
-func bucketAdoptCommand(stdout, _ io.Writer) job {
+func bucketAdoptCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion bucket adopt", "Let the cluster rewrite and delete blocks that it did not write, so that its deletes and --objstore.retention remove their samples. "+
 		"It shows its plan and asks first. Adoption cannot be undone. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
@@ -151,7 +146,7 @@ func bucketAdoptCommand(stdout, _ io.Writer) job {
 	var matching bool
 	match := app.Flag("match", `Adopt the blocks whose external labels match this selector, for example {cluster="old-name"}.`).IsSetByUser(&matching).String()
 	discard := app.Flag("discard-deletes", "Discard the deletes inherited from earlier clusters with the same labels, instead of confirming them.").Bool()
-	return job{app: app, node: node, action: "adopting blocks", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "adopting blocks", Work: func(ctx context.Context) error {
 		form := url.Values{"block": *blocks, "discard_deletes": {strconv.FormatBool(*discard)}, "dry_run": {"true"}}
 		if matching {
 			form.Set("match", *match)
@@ -215,6 +210,6 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 		}
 		fmt.Fprintf(w, "These deletes of earlier clusters %s:\n  %s\n", decision, strings.Join(plan.Deletes, "\n  "))
 	}
-	printWarnings(w, plan.Warnings)
+	cli.PrintWarnings(w, plan.Warnings)
 	return nil
 }

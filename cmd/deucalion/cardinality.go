@@ -17,6 +17,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 )
@@ -24,7 +25,7 @@ import (
 // cardinalityTimeout exceeds the server's default query timeout, whose error is more specific.
 const cardinalityTimeout = 5 * time.Minute
 
-func cardinalityCommand(stdout, stderr io.Writer) job {
+func cardinalityCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion cardinality", "Show the jobs, metrics and labels that fill the database, with active series, new series per hour and estimated bytes.")
 	match := app.Flag("match", `Series selector, for example {job="node"}. Repeatable. Default: all series.`).Strings()
 	var start, end pastTime
@@ -36,14 +37,14 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 	consistency := app.Flag("consistency", "Read consistency: local, which needs no quorum, bounded or linearizable. Default: that of the node.").
 		Enum("local", "bounded", "linearizable")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
+	asJSON := cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		if *limit < 1 {
 			return errors.New("--limit must be at least 1")
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "counting series", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "counting series", Work: func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, cardinalityTimeout)
 		defer cancel()
 		params := url.Values{
@@ -63,9 +64,9 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
-		printWarnings(stderr, status.Warnings)
+		cli.PrintWarnings(stderr, status.Warnings)
 		if asJSON() {
-			return printJSON(stdout, status)
+			return cli.PrintJSON(stdout, status)
 		}
 		return printCardinality(stdout, status, *by)
 	}}
@@ -90,21 +91,21 @@ func printCardinality(w io.Writer, s *cardinality.Status, by string) error {
 	fmt.Fprintf(w, "%d active series %s, %.1f new per hour, an estimated %s on each node.\n\n",
 		s.TotalSeries, span, s.NewSeriesPerHour, formatBytes(s.EstimatedBytes))
 	err := errors.Join(printSeriesGroups(w, strings.ToUpper(by), s.SeriesCountByFocusLabelValue), printSeriesGroups(w, "METRIC", s.SeriesCountByMetricName))
-	t := newTable(w, "LABEL", "VALUES")
+	t := cli.NewTable(w, "LABEL", "VALUES")
 	for _, label := range s.LabelValueCountByLabelName {
-		t.row(label.Name, label.Value)
+		t.Row(label.Name, label.Value)
 	}
-	return errors.Join(err, t.flush())
+	return errors.Join(err, t.Flush())
 }
 
 func printSeriesGroups(w io.Writer, title string, groups []cardinality.Group) error {
 	if len(groups) == 0 {
 		return nil
 	}
-	t := newTable(w, title, "ACTIVE SERIES", "NEW PER HOUR", "ESTIMATED BYTES")
+	t := cli.NewTable(w, title, "ACTIVE SERIES", "NEW PER HOUR", "ESTIMATED BYTES")
 	for _, g := range groups {
-		t.row(cmp.Or(g.Name, "(none)"), g.Value, fmt.Sprintf("%.1f", g.NewSeriesPerHour), formatBytes(g.EstimatedBytes))
+		t.Row(cmp.Or(g.Name, "(none)"), g.Value, fmt.Sprintf("%.1f", g.NewSeriesPerHour), formatBytes(g.EstimatedBytes))
 	}
-	t.row()
-	return t.flush()
+	t.Row()
+	return t.Flush()
 }

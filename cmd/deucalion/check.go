@@ -15,10 +15,11 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/server"
 )
 
-func checkConfigCommand(stdout, stderr io.Writer) job {
+func checkConfigCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion check config", "Check the files that a node reads, without contacting a server or writing a file. "+
 		"All flags of the server are accepted. Name the other files with --web.config.file, --web.roles.file, --objstore.config-file, "+
 		"--storage.retention.policy-file, --cluster.key-file and --cluster.tls-config.")
@@ -33,7 +34,7 @@ func checkConfigCommand(stdout, stderr io.Writer) job {
 	syntaxOnly := app.Flag("syntax-only", "Skip the files that the configuration refers to, such as rules, targets and secrets.").Bool()
 	report := newCheckReport(app, "duplicate-rules", "too-long-scrape-interval")
 	app.Action(func(*kingpin.ParseContext) error { return o.check() })
-	return job{app: app, action: "checking the configuration", exitCode: report.exitCode, work: func(context.Context) error {
+	return cli.Job{App: app, Action: "checking the configuration", ExitCode: report.exitCode, Work: func(context.Context) error {
 		logger := warningLogger(stderr)
 		warnAboutMonths(app, logger)
 		if err := checkHelmRollback(stderr); err != nil {
@@ -50,12 +51,12 @@ func checkConfigCommand(stdout, stderr io.Writer) job {
 	}}
 }
 
-func checkRulesCommand(stdout, stderr io.Writer) job {
+func checkRulesCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion check rules", "Check files for rule_files, without contacting a server.")
 	paths := app.Arg("file", "Rule files. Default: standard input.").Strings()
 	features := app.Flag("enable-feature", "Comma separated features of the server, such as promql-experimental-functions.").Strings()
 	report := newCheckReport(app, "duplicate-rules")
-	return job{app: app, action: "checking the rules", exitCode: report.exitCode, work: func(ctx context.Context) (err error) {
+	return cli.Job{App: app, Action: "checking the rules", ExitCode: report.exitCode, Work: func(ctx context.Context) (err error) {
 		cfg := server.Config{Logger: warningLogger(stderr)}
 		if cfg.Features, err = server.ParseFeatures(*features, cfg.Logger); err != nil {
 			return err

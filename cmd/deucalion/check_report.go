@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
@@ -42,7 +43,7 @@ type checkReport struct {
 
 // newCheckReport declares the flags of a report. The first of lints is enabled by default.
 func newCheckReport(app *kingpin.Application, lints ...string) *checkReport {
-	r := &checkReport{asJSON: outputFlag(app)}
+	r := &checkReport{asJSON: cli.OutputFlag(app)}
 	choices := strings.Join(lints, ", ") + ", all or none"
 	selected := app.Flag("lint", "Comma separated checks for likely mistakes in valid files: "+choices+".").Default(lints[0]).String()
 	app.Flag("lint-fatal", "Exit with 3 if the files are valid, but --lint has a finding.").BoolVar(&r.lintFatal)
@@ -97,7 +98,7 @@ func (r *checkReport) addLint(check, kind, path, message string) {
 // finish prints the report, and returns an error if the check has failed.
 func (r *checkReport) finish(stdout, stderr io.Writer) (err error) {
 	if r.asJSON() {
-		err = printJSON(stdout, r.files)
+		err = cli.PrintJSON(stdout, r.files)
 	} else {
 		err = printCheckedFiles(stdout, r.files)
 	}
@@ -111,7 +112,7 @@ func (r *checkReport) finish(stdout, stderr io.Writer) (err error) {
 			failed++
 		}
 	}
-	printWarnings(stderr, findings)
+	cli.PrintWarnings(stderr, findings)
 	switch {
 	case failed > 0:
 		return fmt.Errorf("%d of %s failed", failed, plural.Count(len(r.files), "file"))
@@ -130,16 +131,16 @@ func (r *checkReport) exitCode(usual int) int {
 }
 
 func printCheckedFiles(w io.Writer, files checkedFiles) error {
-	t := newTable(w, "RESULT", "KIND", "FILE")
+	t := cli.NewTable(w, "RESULT", "KIND", "FILE")
 	for _, f := range files {
-		t.row(f.Result, f.Kind, f.File)
+		t.Row(f.Result, f.Kind, f.File)
 	}
-	err := t.flush()
+	err := t.Flush()
 	for _, f := range files {
 		if f.Error != "" {
-			fmt.Fprintf(w, "\n%s:\n", printable(f.File))
+			fmt.Fprintf(w, "\n%s:\n", cli.Printable(f.File))
 			for line := range strings.SplitSeq(f.Error, "\n") {
-				fmt.Fprintln(w, " ", printable(line))
+				fmt.Fprintln(w, " ", cli.Printable(line))
 			}
 		}
 	}

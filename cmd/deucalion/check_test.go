@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func writeNodeFiles(t *testing.T, files map[string]string) {
@@ -37,7 +39,7 @@ func checkConfig(t *testing.T, args string) (passed []string, failed map[string]
 			failed[filepath.Base(f.File)] = f.Error
 		}
 	}
-	require.Equal(t, min(len(failed), exitFailed), code)
+	require.Equal(t, min(len(failed), cli.ExitFailed), code)
 	require.NotContains(t, stdout+stderr, "hunter2")
 	return passed, failed
 }
@@ -45,7 +47,7 @@ func checkConfig(t *testing.T, args string) (passed []string, failed map[string]
 func TestCheckConfigReportsEveryFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	_, stderr, code := runCLI(t, "check", "config")
-	require.Equal(t, exitFailed, code)
+	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, stderr, "name the file")
 
 	key, _, _ := runCLI(t, "keygen")
@@ -104,7 +106,7 @@ func TestCheckConfigFindsMistakes(t *testing.T) {
 	} {
 		writeNodeFiles(t, map[string]string{"c.yml": config, "bom.json": "\ufeff[]"})
 		stdout, _, code := runCLI(t, "check", "config", "c.yml")
-		require.Equal(t, exitFailed, code, config)
+		require.Equal(t, cli.ExitFailed, code, config)
 		require.Contains(t, stdout, want)
 		require.NotContains(t, stdout, "hunter2")
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
@@ -30,14 +31,14 @@ type tombstoneCleanup struct {
 	stdout, stderr io.Writer
 }
 
-func cleanTombstonesCommand(stdout, stderr io.Writer) job {
+func cleanTombstonesCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion clean-tombstones", "Remove deleted samples from the disks of all nodes now. "+
 		"This also ends the undo window of a change of the retention, and destroys the samples that the change hides. "+
 		"In that case the command shows those samples, and asks first. The server must run with --web.enable-admin-api.")
 	c := &tombstoneCleanup{stdin: bufio.NewReader(os.Stdin), stdout: stdout, stderr: stderr}
 	app.Flag("yes", "Destroy hidden samples without asking.").BoolVar(&c.yes)
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "cleaning the tombstones", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "cleaning the tombstones", Work: func(ctx context.Context) error {
 		c.node = node.URL
 		return c.run(ctx)
 	}}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
@@ -77,6 +78,6 @@ func TestCleanTombstonesAsks(t *testing.T) {
 func TestCleanTombstonesCommand(t *testing.T) {
 	base := launch(t, t.TempDir(), "--web.enable-admin-api").ready(t)
 	stdout, stderr, code := runCLI(t, "clean-tombstones", "--url="+base)
-	require.Equal(t, exitOK, code, stderr)
+	require.Equal(t, cli.ExitOK, code, stderr)
 	require.Equal(t, "Cleaned the tombstones.\n", stdout)
 }

@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // runWithResponse runs a command against a fake server that sends the given response. It returns a
@@ -58,7 +60,7 @@ warning: 1 of 2 voters are available (unavailable: n3): no quorum, so nothing ca
 	require.Zero(t, code)
 	require.Contains(t, out, "leader unknown")
 	_, out, code = runWithResponse(t, 404, "not found", "peers")
-	require.Equal(t, exitFailed, code)
+	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, out, "404")
 }
 
@@ -70,17 +72,17 @@ func TestMembershipCommands(t *testing.T) {
 		request, output string
 		code            int
 	}{
-		"transfer":          {[]string{"transfer-leader"}, 200, `{"data":{"leader":"n3"}}`, "POST /p/api/v1/admin/cluster/transfer_leader ", "node n3 is now the leader\n", exitOK},
-		"transfer to":       {[]string{"transfer-leader", "--id=n2"}, 200, `{"data":{"leader":"n2"}}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "node n2 is now the leader\n", exitOK},
-		"transfer failed":   {[]string{"transfer-leader", "--id=n2"}, 503, `{"error":"no leader"}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "no leader", exitFailed},
-		"remove":            {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1","n3"]}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "node n2 removed at log index 77; voters now: n1, n3\nBoth voters", exitOK},
-		"remove live":       {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1"],"running":true}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "voters now: n1\nNode n2 is still running", exitOK},
-		"remove rejected":   {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", exitFailed},
-		"quarantine ls":     {[]string{"quarantine", "ls"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up","nodes":["n1","n2"]}]}}`, "GET /p/api/v1/admin/cluster/quarantine ", "0a  read  n1,n2    all", exitOK},
-		"lift":              {[]string{"quarantine", "lift", "--id=0a"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up"}]}}`, "POST /p/api/v1/admin/cluster/quarantine/lift 0a", `lifted 0a: read "up"`, exitOK},
-		"no admin API":      {[]string{"quarantine", "ls"}, 500, `{"error":"admin APIs disabled"}`, "GET /p/api/v1/admin/cluster/quarantine ", "start the server with --web.enable-admin-api", exitFailed},
-		"lift without ID":   {[]string{"quarantine", "lift"}, 200, ``, "", "either --id or --all", exitUsage},
-		"remove without ID": {[]string{"remove-peer"}, 200, ``, "", "--id", exitUsage},
+		"transfer":          {[]string{"transfer-leader"}, 200, `{"data":{"leader":"n3"}}`, "POST /p/api/v1/admin/cluster/transfer_leader ", "node n3 is now the leader\n", cli.ExitOK},
+		"transfer to":       {[]string{"transfer-leader", "--id=n2"}, 200, `{"data":{"leader":"n2"}}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "node n2 is now the leader\n", cli.ExitOK},
+		"transfer failed":   {[]string{"transfer-leader", "--id=n2"}, 503, `{"error":"no leader"}`, "POST /p/api/v1/admin/cluster/transfer_leader n2", "no leader", cli.ExitFailed},
+		"remove":            {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1","n3"]}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "node n2 removed at log index 77; voters now: n1, n3\nBoth voters", cli.ExitOK},
+		"remove live":       {[]string{"remove-peer", "--id=n2"}, 200, `{"data":{"index":77,"voters":["n1"],"running":true}}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "voters now: n1\nNode n2 is still running", cli.ExitOK},
+		"remove rejected":   {[]string{"remove-peer", "--id=n2"}, 409, `{"error":"node n2 is alive"}`, "POST /p/api/v1/admin/cluster/remove_peer n2", "409 Conflict: node n2 is alive", cli.ExitFailed},
+		"quarantine ls":     {[]string{"quarantine", "ls"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up","nodes":["n1","n2"]}]}}`, "GET /p/api/v1/admin/cluster/quarantine ", "0a  read  n1,n2    all", cli.ExitOK},
+		"lift":              {[]string{"quarantine", "lift", "--id=0a"}, 200, `{"data":{"work":[{"id":"0a","kind":"read","name":"up"}]}}`, "POST /p/api/v1/admin/cluster/quarantine/lift 0a", `lifted 0a: read "up"`, cli.ExitOK},
+		"no admin API":      {[]string{"quarantine", "ls"}, 500, `{"error":"admin APIs disabled"}`, "GET /p/api/v1/admin/cluster/quarantine ", "start the server with --web.enable-admin-api", cli.ExitFailed},
+		"lift without ID":   {[]string{"quarantine", "lift"}, 200, ``, "", "either --id or --all", cli.ExitUsage},
+		"remove without ID": {[]string{"remove-peer"}, 200, ``, "", "--id", cli.ExitUsage},
 	} {
 		t.Run(name, func(t *testing.T) {
 			request, out, code := runWithResponse(t, tc.status, tc.response, tc.args...)
@@ -91,10 +93,10 @@ func TestMembershipCommands(t *testing.T) {
 	}
 	for command, args := range map[string][]string{"peers": nil, "transfer-leader": nil, "remove-peer": {"--id=n2"}} {
 		var out bytes.Buffer
-		require.Equal(t, exitOK, run(t.Context(), []string{command, "--help"}, &out, &out))
+		require.Equal(t, cli.ExitOK, run(t.Context(), []string{command, "--help"}, &out, &out))
 		require.Contains(t, out.String(), "--url")
-		require.Equal(t, exitUsage, run(t.Context(), append([]string{command, "--no-such"}, args...), &out, &out))
-		require.Equal(t, exitFailed, run(t.Context(), append([]string{command, "--url=http://" + downAddress(t)}, args...), &out, &out))
+		require.Equal(t, cli.ExitUsage, run(t.Context(), append([]string{command, "--no-such"}, args...), &out, &out))
+		require.Equal(t, cli.ExitFailed, run(t.Context(), append([]string{command, "--url=http://" + downAddress(t)}, args...), &out, &out))
 	}
 }
 

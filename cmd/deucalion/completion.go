@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // completeFlag asks for the completions of the arguments that follow it. It has the name of
@@ -64,10 +66,10 @@ complete -c deucalion -f -a '(__deucalion_complete)'
 `,
 }
 
-func completionCommand(stdout, _ io.Writer) job {
+func completionCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion completion", `Print a shell completion script. Load it with "source <(deucalion completion bash)".`)
 	shell := app.Arg("shell", "bash, zsh or fish.").Required().Enum(slices.Sorted(maps.Keys(completionScripts))...)
-	return job{app: app, action: "printing the script", work: func(context.Context) error {
+	return cli.Job{App: app, Action: "printing the script", Work: func(context.Context) error {
 		_, err := io.WriteString(stdout, completionScripts[*shell])
 		return err
 	}}
@@ -93,15 +95,15 @@ func printCompletions(w io.Writer, words []string) {
 }
 
 func completions(before []string, current string) (candidates []string) {
-	c, rest := findCommand(before)
-	if c.name == "help" {
-		c, rest = findCommand(rest)
-		return c.subcommandNames(rest)
+	c, rest := commands().Find(before)
+	if c.Name == "help" {
+		c, rest = commands().Find(rest)
+		return subcommandNames(c, rest)
 	}
 	app := kingpin.New("", "")
-	if c.define != nil {
-		app = c.define(io.Discard, io.Discard).app
-	} else if c.name == "" {
+	if c.Define != nil {
+		app = c.Define(io.Discard, io.Discard).App
+	} else if c.Name == "" {
 		(&options{}).flags(app.Version(""))
 	}
 	values := func(flag string) (choices []string, takesValue bool) {
@@ -135,21 +137,21 @@ func completions(before []string, current string) (candidates []string) {
 				candidates = append(candidates, "--no-"+f.Name)
 			}
 		}
-	case c.name == "completion" && len(rest) == 0:
+	case c.Name == "completion" && len(rest) == 0:
 		return slices.Sorted(maps.Keys(completionScripts))
 	default:
-		return c.subcommandNames(rest)
+		return subcommandNames(c, rest)
 	}
 	return candidates
 }
 
 // subcommandNames returns the subcommands that can follow the arguments of c.
-func (c command) subcommandNames(args []string) (names []string) {
+func subcommandNames(c cli.Command, args []string) (names []string) {
 	if len(args) > 0 {
 		return nil
 	}
-	for _, sub := range c.subcommands {
-		names = append(names, sub.name)
+	for _, sub := range c.Subcommands {
+		names = append(names, sub.Name)
 	}
 	return names
 }

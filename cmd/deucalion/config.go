@@ -15,6 +15,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/pushlog"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
@@ -28,11 +29,11 @@ func configDirArg(app *kingpin.Application) *string {
 
 func readBundle(dir string, stderr io.Writer) (bundle.Bundle, error) {
 	files, warnings, err := bundle.Read(dir)
-	printWarnings(stderr, warnings)
+	cli.PrintWarnings(stderr, warnings)
 	return files, err
 }
 
-func configPushCommand(stdout, stderr io.Writer) job {
+func configPushCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion config push", "Check prometheus.yml and the files that it names on all live nodes, store them in the cluster, "+
 		"and wait until those nodes run them. Only nodes with --config.source=cluster follow a push. "+configNeedsAdminAPI)
 	dir := configDirArg(app)
@@ -40,7 +41,7 @@ func configPushCommand(stdout, stderr io.Writer) job {
 	withoutQuorum := app.Flag("without-quorum", "During a loss of quorum, run the files on every node in --url that responds, without storing them in the cluster. "+
 		"Those nodes keep the files until the next push.").Bool()
 	c := newConfigClient(app, stderr)
-	return job{app: app, node: c.node, action: "pushing the configuration", work: c.withTimeout(func(ctx context.Context) error {
+	return cli.Job{App: app, Node: c.node, Action: "pushing the configuration", Work: c.withTimeout(func(ctx context.Context) error {
 		files, err := readBundle(*dir, stderr)
 		if err != nil {
 			return err
@@ -87,12 +88,12 @@ func (c *configClient) checkFresh(ctx context.Context, dir string, files bundle.
 }
 
 func printPushResult(stdout, stderr io.Writer, r *bundle.Result) error {
-	printWarnings(stderr, r.Warnings)
+	cli.PrintWarnings(stderr, r.Warnings)
 	switch v := r.Version; {
 	case r.Unchanged:
 		fmt.Fprintf(stdout, "version %d already has these files\n", v.Number)
 	default:
-		fmt.Fprintf(stdout, "stored version %d: %s\n", v.Number, printable(describeChanges(v)))
+		fmt.Fprintf(stdout, "stored version %d: %s\n", v.Number, cli.Printable(describeChanges(v)))
 	}
 	if running := r.In(bundle.Running); len(running) > 0 {
 		fmt.Fprintf(stdout, "running on %s\n", strings.Join(running, ", "))
@@ -120,13 +121,13 @@ func describeChanges(v bundle.Version) string {
 	return text
 }
 
-func configDiffCommand(stdout, stderr io.Writer) job {
+func configDiffCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion config diff", "Show what \"deucalion config push\" would change, and check the files on all live nodes. "+
 		"Secrets are redacted. "+configNeedsAdminAPI)
 	dir := configDirArg(app)
 	check := app.Flag("check", "Fail if there are differences.").Bool()
 	c := newConfigClient(app, stderr)
-	return job{app: app, node: c.node, action: "comparing the configuration", work: c.withTimeout(func(ctx context.Context) error {
+	return cli.Job{App: app, Node: c.node, Action: "comparing the configuration", Work: c.withTimeout(func(ctx context.Context) error {
 		files, err := readBundle(*dir, stderr)
 		if err != nil {
 			return err
@@ -135,7 +136,7 @@ func configDiffCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
-		printWarnings(stderr, comparison.Warnings)
+		cli.PrintWarnings(stderr, comparison.Warnings)
 		printComparison(stdout, comparison)
 		switch {
 		case comparison.Rejection != "":
@@ -150,9 +151,9 @@ func configDiffCommand(stdout, stderr io.Writer) job {
 func printComparison(w io.Writer, c *bundle.Comparison) {
 	for _, f := range c.Files {
 		if f.Note != "" {
-			fmt.Fprintf(w, "%s %s (%s)\n", f.Change, printable(f.Name), f.Note)
+			fmt.Fprintf(w, "%s %s (%s)\n", f.Change, cli.Printable(f.Name), f.Note)
 		} else {
-			fmt.Fprintf(w, "%s %s\n%s", f.Change, printable(f.Name), f.Lines)
+			fmt.Fprintf(w, "%s %s\n%s", f.Change, cli.Printable(f.Name), f.Lines)
 		}
 	}
 	switch {
@@ -165,35 +166,35 @@ func printComparison(w io.Writer, c *bundle.Comparison) {
 	}
 }
 
-func configHistoryCommand(stdout, stderr io.Writer) job {
+func configHistoryCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion config history", "List the stored versions of the pushed configuration, the current one first. "+configNeedsAdminAPI)
-	c, asJSON := newConfigClient(app, stderr), outputFlag(app)
-	return job{app: app, node: c.node, action: "listing the versions", work: c.withTimeout(func(ctx context.Context) error {
+	c, asJSON := newConfigClient(app, stderr), cli.OutputFlag(app)
+	return cli.Job{App: app, Node: c.node, Action: "listing the versions", Work: c.withTimeout(func(ctx context.Context) error {
 		versions, err := c.history(ctx)
 		switch {
 		case err != nil:
 			return err
 		case asJSON():
-			return printJSON(stdout, orEmpty(versions))
+			return cli.PrintJSON(stdout, orEmpty(versions))
 		case len(versions) == 0:
 			fmt.Fprintln(stdout, "no pushed configuration")
 			return nil
 		}
-		t := newTable(stdout, "VERSION", "TIME", "USER", "CHANGES")
+		t := cli.NewTable(stdout, "VERSION", "TIME", "USER", "CHANGES")
 		for _, v := range versions {
-			t.row(v.Number, v.Time.UTC().Format(time.RFC3339), v.User, describeChanges(v))
+			t.Row(v.Number, v.Time.UTC().Format(time.RFC3339), v.User, describeChanges(v))
 		}
-		return t.flush()
+		return t.Flush()
 	})}
 }
 
-func configRollbackCommand(stdout, stderr io.Writer) job {
+func configRollbackCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion config rollback", "Push the files of a stored version again, as a new version. "+configNeedsAdminAPI)
 	var named bool
 	target := app.Arg("version", "Number from \"deucalion config history\". Default: the version before the current one.").
 		Action(func(*kingpin.ParseContext) error { named = true; return nil }).Uint64()
 	c := newConfigClient(app, stderr)
-	return job{app: app, node: c.node, action: "rolling back", work: c.withTimeout(func(ctx context.Context) error {
+	return cli.Job{App: app, Node: c.node, Action: "rolling back", Work: c.withTimeout(func(ctx context.Context) error {
 		versions, err := c.history(ctx)
 		switch {
 		case err != nil:

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/pushlog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
@@ -91,7 +92,7 @@ func (c *configClient) postToEach(ctx context.Context, addresses []*url.URL, rou
 		a, one := &answers[i], *c.node
 		a.address, one.options.URL, one.options.Fallbacks = address, address, nil
 		all.Go(func() {
-			a.err = one.call(ctx, func(ctx context.Context) (err error) {
+			a.err = one.Call(ctx, func(ctx context.Context) (err error) {
 				a.node, err = client.Post[bundle.Override](ctx, one.URL, configRoutes+route, "application/json", body)
 				_, unknownHost := errors.AsType[*net.DNSError](err)
 				a.silent = err != nil && (isTemporary(err) || unknownHost || ctx.Err() != nil)
@@ -131,7 +132,7 @@ func printOverrides(stdout, stderr io.Writer, dir string, answers []overrideAnsw
 			missed = append(missed, id)
 		}
 	}
-	printWarnings(stderr, sortedSet(warnings))
+	cli.PrintWarnings(stderr, sortedSet(warnings))
 	fmt.Fprintf(stdout, "running on %s, but not stored in the cluster\n", strings.Join(sortedSet(reached), ", "))
 	for _, id := range sortedSet(missed) {
 		if alive[id] {

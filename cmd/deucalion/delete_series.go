@@ -16,6 +16,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
 )
@@ -31,7 +32,7 @@ type seriesDeletion struct {
 	stdout, stderr                io.Writer
 }
 
-func deleteSeriesCommand(stdout, stderr io.Writer) job {
+func deleteSeriesCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion delete-series", "Delete series from all nodes and from object storage. It shows the series, samples and time range, and asks first. "+
 		"Only a backup can undo a delete. The server must run with --web.enable-admin-api.")
 	d := &seriesDeletion{stdin: bufio.NewReader(os.Stdin), stdout: stdout, stderr: stderr}
@@ -45,7 +46,7 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 	app.Flag("yes", "Do not ask for confirmation.").BoolVar(&d.yes)
 	app.Flag("allow-all", "With --yes, delete even if the selectors match every series in the time range.").BoolVar(&d.allowAll)
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
+	asJSON := cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		// An unset variable in a script must not widen the range.
 		emptyStart := hasStart && start.param == ""
@@ -59,7 +60,7 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "deleting series", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "deleting series", Work: func(ctx context.Context) error {
 		d.node, d.asJSON = node.URL, asJSON()
 		d.form = url.Values{"match[]": *match, "start": {start.param}, "end": {end.param}}
 		return d.run(ctx)
@@ -152,7 +153,7 @@ func (d *seriesDeletion) commit(ctx context.Context) error {
 
 func (d *seriesDeletion) print(plan *dryrun.Result) error {
 	if d.asJSON {
-		return printJSON(d.stdout, plan)
+		return cli.PrintJSON(d.stdout, plan)
 	}
 	var b strings.Builder
 	for _, series := range plan.Examples {
@@ -166,7 +167,7 @@ func (d *seriesDeletion) print(plan *dryrun.Result) error {
 		fmt.Fprintf(&b, "\nThis would delete %s of %d series, from %s to %s.\n",
 			plan.DescribeSamples(), plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
 	}
-	printWarnings(&b, plan.Warnings)
+	cli.PrintWarnings(&b, plan.Warnings)
 	if plan.MatchesEverything {
 		fmt.Fprintln(&b, "THIS MATCHES EVERYTHING: every series would lose all of its samples in the time range.")
 	}

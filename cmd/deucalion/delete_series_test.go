@@ -23,6 +23,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // whileAsked is an empty input that runs when the command waits for an answer.
@@ -49,7 +51,7 @@ func TestDeleteSeriesCommand(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, samples, strings.Count(text, `"1"]`), text)
 	}
-	cli := func(want int, args ...string) string {
+	execute := func(want int, args ...string) string {
 		t.Helper()
 		stdout, stderr, code := runCLI(t, append([]string{"delete-series", "--url=" + base}, args...)...)
 		require.Equal(t, want, code, stderr)
@@ -66,12 +68,12 @@ func TestDeleteSeriesCommand(t *testing.T) {
 	add("a", 1, 2, 9)
 	add("b", 1)
 
-	require.Contains(t, cli(exitOK, "--match=a", "--dry-run", "--yes"), "3 samples of 1 series, from "+formatTime(start.UnixMilli()+1000))
-	require.Contains(t, cli(exitOK, "--match=a", "--dry-run", "-o", "json"), `"samples": 3`)
-	require.Contains(t, cli(exitOK, "--match=typo", "--yes"), "Nothing was deleted")
-	require.Contains(t, cli(exitUsage, "--match=a", "--yes", "--end", ""), "must not be empty")
-	require.Contains(t, cli(exitUsage, "--match=a", "--yes", "--end=yesterday"), `--end: invalid time "yesterday"`)
-	require.Regexp(t, "(?s)MATCHES EVERYTHING.*--allow-all", cli(exitFailed, "--match="+everything, "--yes"))
+	require.Contains(t, execute(cli.ExitOK, "--match=a", "--dry-run", "--yes"), "3 samples of 1 series, from "+formatTime(start.UnixMilli()+1000))
+	require.Contains(t, execute(cli.ExitOK, "--match=a", "--dry-run", "-o", "json"), `"samples": 3`)
+	require.Contains(t, execute(cli.ExitOK, "--match=typo", "--yes"), "Nothing was deleted")
+	require.Contains(t, execute(cli.ExitUsage, "--match=a", "--yes", "--end", ""), "must not be empty")
+	require.Contains(t, execute(cli.ExitUsage, "--match=a", "--yes", "--end=yesterday"), `--end: invalid time "yesterday"`)
+	require.Regexp(t, "(?s)MATCHES EVERYTHING.*--allow-all", execute(cli.ExitFailed, "--match="+everything, "--yes"))
 	for _, answer := range []string{"", "\n", "no\n"} {
 		require.Contains(t, interact("a", answer, func() {}), "not confirmed")
 	}
@@ -84,17 +86,17 @@ func TestDeleteSeriesCommand(t *testing.T) {
 	require.Regexp(t, "(?s)More samples match.*Deleted 7 samples of 2 series", interact(some, "yes\nyes\n", func() { add("a2", 3, 4, 5, 10) }))
 	requireLeft(2)
 
-	require.Contains(t, cli(exitOK, "--match=b", "--yes"), "Deleted 1 sample of")
+	require.Contains(t, execute(cli.ExitOK, "--match=b", "--yes"), "Deleted 1 sample of")
 	requireLeft(1)
 	require.Contains(t, interact(everything, "delete everything\n", func() { add("c", 11) }), "Deleted 1 sample of")
 	requireLeft(1)
-	cli(exitOK, "--match="+everything, "--yes", "--allow-all")
+	execute(cli.ExitOK, "--match="+everything, "--yes", "--allow-all")
 	requireLeft(0)
 }
 
 func TestDeleteSeriesStopsAtOlderNode(t *testing.T) {
 	request, out, code := runWithResponse(t, http.StatusNotFound, "404 page not found", "delete-series", "--match=a", "--yes")
-	require.Equal(t, exitFailed, code)
+	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, request, "delete_series/preview")
 	require.Regexp(t, "nothing was deleted.*older than this command", out)
 }
@@ -136,6 +138,6 @@ func TestDeleteSeriesCountsBucket(t *testing.T) {
 
 	require.NoError(t, os.RemoveAll(filepath.Join(lost, "chunks")))
 	_, stderr, code := runCLI(t, "delete-series", "--url="+base, "--match=a", "--yes")
-	require.Equal(t, exitFailed, code)
+	require.Equal(t, cli.ExitFailed, code)
 	require.Regexp(t, "nothing was deleted.*cannot be read from object storage", stderr)
 }

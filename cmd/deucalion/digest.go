@@ -13,30 +13,31 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
-// Exit codes of "deucalion digest" in addition to exitOK. They follow diff(1).
+// Exit codes of "deucalion digest" in addition to cli.ExitOK. They follow diff(1).
 const (
 	exitDifferent = 1
 	exitTrouble   = 2
 )
 
-func digestCommand(stdout, stderr io.Writer) job {
+func digestCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion digest", "Check the consistency of a cluster by comparing hashes of each node's data at the same log index. The server must run with --web.enable-admin-api. "+
 		"Exits with 0 if the data is equal, 1 if nodes differ, and 2 if they could not be compared.")
 	node := addNodeFlags(app)
 	start, end := &pastTime{allowSmall: true}, &pastTime{allowSmall: true}
 	app.Flag("start", "Start of the time range to compare: "+pastTimeFormats+". Default: the oldest sample.").SetValue(start)
 	app.Flag("end", "End of the time range to compare, in the same formats. Default: the newest sample.").SetValue(end)
-	code := exitOK
-	asJSON := outputFlag(app)
+	code := cli.ExitOK
+	asJSON := cli.OutputFlag(app)
 	exitCode := func(usual int) int {
-		if usual != exitOK {
+		if usual != cli.ExitOK {
 			return exitTrouble
 		}
 		return code
 	}
-	return job{app: app, node: node, action: "comparing the data", exitCode: exitCode, work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "comparing the data", ExitCode: exitCode, Work: func(ctx context.Context) error {
 		report, err := compareInParts(ctx, node.URL, start.param, end.param, stderr)
 		if err != nil {
 			return err
@@ -49,7 +50,7 @@ func digestCommand(stdout, stderr io.Writer) job {
 			code = exitTrouble
 		}
 		if asJSON() {
-			return printJSON(stdout, newDigestJSON(report))
+			return cli.PrintJSON(stdout, newDigestJSON(report))
 		}
 		printDigest(stdout, report)
 		return nil

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestMisspelledFlagGetsASuggestion(t *testing.T) {
@@ -31,7 +33,7 @@ func TestMisspelledFlagGetsASuggestion(t *testing.T) {
 		"peers --url=http://me:a --ulr hunter2@host": "",
 	} {
 		_, stderr, code := runCLI(t, strings.Fields(args)...)
-		require.Equal(t, exitUsage, code, args)
+		require.Equal(t, cli.ExitUsage, code, args)
 		_, suggestion, _ := strings.Cut(stderr, "; did you mean ")
 		require.Equal(t, want, strings.TrimSuffix(suggestion, "?\n"), stderr)
 		require.NotContains(t, stderr, "hunter2")

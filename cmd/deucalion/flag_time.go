@@ -5,13 +5,11 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"math"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
@@ -41,6 +39,9 @@ type pastTime struct {
 
 // String returns the time as it was written.
 func (p *pastTime) String() string { return p.text }
+
+// Warning says how the text was read if it may have been meant differently, or returns "".
+func (p *pastTime) Warning() string { return p.warning }
 
 func (p *pastTime) Set(text string) error {
 	*p = pastTime{allowSmall: p.allowSmall, text: text, param: text}
@@ -104,13 +105,3 @@ func (p *pastTime) setNumber(seconds float64) error {
 }
 
 func isThisCentury(t time.Time) bool { return t.UTC().Year()/100 == 20 }
-
-// warnAboutTimes prints a warning for each time flag that may have been meant differently.
-func warnAboutTimes(app *kingpin.Application, stderr io.Writer) {
-	for _, f := range app.Model().Flags {
-		p, isTime := f.Value.(*pastTime)
-		if isTime && p.warning != "" {
-			printWarnings(stderr, []string{"--" + f.Name + "=" + p.warning})
-		}
-	}
-}

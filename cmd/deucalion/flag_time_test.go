@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestTimeFormats(t *testing.T) {
@@ -56,11 +58,11 @@ func TestTimeFormats(t *testing.T) {
 }
 
 func TestAllTimeFlagsShareOneParser(t *testing.T) {
-	eachCommand(commands(), nil, func(path []string, c command) {
-		if c.define == nil {
+	eachCommand(commands(), nil, func(path []string, c cli.Command) {
+		if c.Define == nil {
 			return
 		}
-		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
+		for _, f := range c.Define(io.Discard, io.Discard).App.Model().Flags {
 			if slices.Contains([]string{"start", "end", "until"}, f.Name) {
 				require.IsType(t, &pastTime{}, f.Value, "%s --%s", path, f.Name)
 			}

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/server"
@@ -74,7 +75,7 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	app.Terminate(func(code int) { exit = &code })
 	useGroupedHelp(app)
 	o.flags(app)
-	if err := parseArgs(app, args); err != nil || exit != nil {
+	if err := cli.ParseArgs(app, args); err != nil || exit != nil {
 		return nil, exit, err
 	}
 	if err := o.check(); err != nil {

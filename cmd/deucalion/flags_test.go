@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func parse(t *testing.T, args ...string) (*options, error) {
@@ -56,7 +58,7 @@ func TestBadFlags(t *testing.T) {
 		_, err := parse(t, args...)
 		require.Error(t, err, "%v", args)
 		var stderr bytes.Buffer
-		require.Equal(t, exitUsage, run(context.Background(), args, &stderr, &stderr))
+		require.Equal(t, cli.ExitUsage, run(context.Background(), args, &stderr, &stderr))
 		require.Contains(t, stderr.String(), "Error parsing command line arguments: ")
 	}
 }
@@ -68,7 +70,7 @@ func TestVersionAndHelp(t *testing.T) {
 		"-h":        "--storage.tsdb.path",
 	} {
 		var stdout, stderr bytes.Buffer
-		require.Equal(t, exitOK, run(context.Background(), []string{flag}, &stdout, &stderr))
+		require.Equal(t, cli.ExitOK, run(context.Background(), []string{flag}, &stdout, &stderr))
 		require.Contains(t, stdout.String()+stderr.String(), want)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -19,7 +20,7 @@ const readyPath = "/-/ready"
 
 // healthcheckCommand is the health check for containers without a shell. It exits with 0 if the
 // response has status 200, and with 1 otherwise. It never exits with 2, which Docker reserves.
-func healthcheckCommand(_, _ io.Writer) job {
+func healthcheckCommand(_, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion healthcheck", "Check whether a server is ready. Exits with 0 if it responds with status 200, and with 1 otherwise.")
 	// Proxy environment variables are ignored, because the server runs in the same container.
 	node := &nodeFlags{oneNode: true}
@@ -27,10 +28,10 @@ func healthcheckCommand(_, _ io.Writer) job {
 	node.add(app, "URL to request. Use the path /-/ready for readiness, which is the default, or /-/healthy for liveness.", "localhost:9090"+readyPath)
 	timeout := app.Flag("timeout", "Timeout for the request.").Default("2s").Duration()
 	app.Flag("insecure", "Skip verification of the server's TLS certificate, which is usually not valid for localhost.").BoolVar(&node.options.Insecure)
-	return job{
-		app: app, node: node, action: "checking health",
-		exitCode: func(usual int) int { return min(usual, exitFailed) },
-		work: func(ctx context.Context) error {
+	return cli.Job{
+		App: app, Node: node, Action: "checking health",
+		ExitCode: func(usual int) int { return min(usual, cli.ExitFailed) },
+		Work: func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, *timeout)
 			defer cancel()
 			return checkHealth(ctx, node.Client, *node.URL)

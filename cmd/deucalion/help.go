@@ -7,50 +7,35 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/version"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func commandsHelp() string {
 	var b strings.Builder
 	b.WriteString("Without a command, deucalion runs the server. Commands (each has its own --help):")
-	for _, c := range commands().subcommands {
-		fmt.Fprintf(&b, "\n  deucalion %-17s %s", c.name, c.help)
+	for _, c := range commands().Subcommands {
+		fmt.Fprintf(&b, "\n  deucalion %-17s %s", c.Name, c.Help)
 	}
 	return b.String()
 }
 
-// serverFlag finds the server flag that the help of a command asks for.
-var serverFlag = regexp.MustCompile(`--web\.enable-[a-z-]+`)
-
-func (c command) printGroupHelp(w io.Writer) {
-	fmt.Fprintf(w, "usage: deucalion %s <command> [<flags>]\n\n%s%s.\n\nCommands (each has its own --help):\n",
-		c.name, strings.ToUpper(c.help[:1]), c.help[1:])
-	for _, sub := range c.subcommands {
-		text := sub.help
-		flag := serverFlag.FindString(sub.define(io.Discard, io.Discard).app.Help)
-		if flag != "" {
-			text += " (the server needs " + flag + ")"
-		}
-		fmt.Fprintf(w, "  %-7s %s\n", sub.name, text)
-	}
-}
-
-func helpCommand(stdout, stderr io.Writer) job {
+func helpCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion help", "Show the help of a command, or list the commands.")
 	words := app.Arg("command", `A command, such as "peers" or "backup list".`).Strings()
 	app.Action(func(*kingpin.ParseContext) error {
-		if c, rest := findCommand(*words); len(rest) > 0 {
-			return c.unknownCommand(rest[0])
+		if c, rest := commands().Find(*words); len(rest) > 0 {
+			return c.UnknownCommand(rest[0])
 		}
 		return nil
 	})
-	return job{app: app, action: "showing the help", work: func(ctx context.Context) error {
-		if c, _ := findCommand(*words); c.name != "" {
-			c.run(ctx, []string{"--help"}, stdout, stderr)
+	return cli.Job{App: app, Action: "showing the help", Work: func(ctx context.Context) error {
+		if c, _ := commands().Find(*words); c.Name != "" {
+			c.Run(ctx, []string{"--help"}, stdout, stderr)
 			return nil
 		}
 		_, err := fmt.Fprintf(stdout, "usage: deucalion [<command>] [<flags>]\n\n%s\n\n\"deucalion --help\" lists the flags of the server.\n", commandsHelp())
@@ -58,12 +43,12 @@ func helpCommand(stdout, stderr io.Writer) job {
 	}}
 }
 
-func versionCommand(stdout, _ io.Writer) job {
+func versionCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion version", "Show the version of this program.")
-	asJSON := outputFlag(app)
-	return job{app: app, action: "showing the version", work: func(context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Action: "showing the version", Work: func(context.Context) error {
 		if asJSON() {
-			return printJSON(stdout, map[string]string{
+			return cli.PrintJSON(stdout, map[string]string{
 				"version": version.Version, "revision": version.GetRevision(), "branch": version.Branch,
 				"build_date": version.BuildDate, "go_version": version.GoVersion, "platform": version.GoOS + "/" + version.GoArch,
 			})

@@ -12,12 +12,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestHelpAndVersionCommands(t *testing.T) {
 	overview, _, code := runCLI(t, "help")
 	require.Zero(t, code)
-	eachCommand(commands(), nil, func(path []string, _ command) {
+	eachCommand(commands(), nil, func(path []string, _ cli.Command) {
 		require.Contains(t, overview, "deucalion "+path[0])
 		want, _, code := runCLI(t, append(slices.Clone(path), "--help")...)
 		require.Zero(t, code)
@@ -35,28 +37,28 @@ func TestHelpAndVersionCommands(t *testing.T) {
 // Each command runs against a server without optional APIs, whose error names the missing flag.
 func TestHelpNamesRequiredServerFlag(t *testing.T) {
 	base, required := launch(t, t.TempDir()).ready(t), requiredArgs(t)
-	eachCommand(commands(), nil, func(path []string, c command) {
-		if c.define == nil {
+	eachCommand(commands(), nil, func(path []string, c cli.Command) {
+		if c.Define == nil {
 			return
 		}
 		var needed []string
-		if c.define(io.Discard, io.Discard).node != nil {
+		if c.Define(io.Discard, io.Discard).Node != nil {
 			args := append(slices.Clone(path), "--url="+base)
 			if arg, ok := required[strings.Join(path, " ")]; ok {
 				args = append(args, strings.Split(arg, "\n")...)
 			}
 			_, stderr, code := runCLI(t, args...)
-			needed = serverFlag.FindAllString(stderr, 1)
-			require.Equal(t, needed == nil, code == exitOK, "%s: %s", path, stderr)
+			needed = cli.ServerFlag.FindAllString(stderr, 1)
+			require.Equal(t, needed == nil, code == cli.ExitOK, "%s: %s", path, stderr)
 		}
 		help, _, _ := runCLI(t, append([]string{"help"}, path...)...)
-		require.Equal(t, needed, serverFlag.FindAllString(help, -1), path)
+		require.Equal(t, needed, cli.ServerFlag.FindAllString(help, -1), path)
 
-		if group, _ := findCommand(path[:1]); group.define == nil {
-			help, _, _ = runCLI(t, "help", group.name)
+		if group, _ := commands().Find(path[:1]); group.Define == nil {
+			help, _, _ = runCLI(t, "help", group.Name)
 			introduction, _, _ := strings.Cut(help, "Commands")
-			line := regexp.MustCompile(`(?m)^  ` + c.name + ` .*`).FindString(help)
-			require.Equal(t, needed, serverFlag.FindAllString(introduction+line, -1), path)
+			line := regexp.MustCompile(`(?m)^  ` + c.Name + ` .*`).FindString(help)
+			require.Equal(t, needed, cli.ServerFlag.FindAllString(introduction+line, -1), path)
 		}
 	})
 }
@@ -64,12 +66,12 @@ func TestHelpNamesRequiredServerFlag(t *testing.T) {
 func TestCommandsReference(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/commands.md")
 	require.NoError(t, err)
-	eachCommand(commands(), nil, func(path []string, c command) {
+	eachCommand(commands(), nil, func(path []string, c cli.Command) {
 		require.Contains(t, string(page), "deucalion "+strings.Join(path, " "))
-		if c.define == nil {
+		if c.Define == nil {
 			return
 		}
-		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
+		for _, f := range c.Define(io.Discard, io.Discard).App.Model().Flags {
 			require.True(t, f.Hidden || strings.Contains(string(page), "`--"+f.Name), "%s --%s is not documented", path, f.Name)
 		}
 	})

@@ -15,18 +15,19 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
-func importCommand(stdout, stderr io.Writer) job {
+func importCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
 		"Existing samples are not overwritten. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
 	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
-	return job{app: app, node: node, action: "importing blocks", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "importing blocks", Work: func(ctx context.Context) error {
 		var set importSet
 		defer set.removeTempDir()
 		if err := set.collect(ctx, *dir, stderr); err != nil {

@@ -15,10 +15,11 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/argfile"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
 )
 
-func initCommand(stdout, _ io.Writer) job {
+func initCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion init", "Write the keys, certificates, passwords and flags of a cluster, into one directory for each machine and one for you. "+
 		"It contacts no machine: \"deucalion apply\" copies the files. Run again, it takes up your changes to operator/roles.yml and operator/extra.args, "+
 		"and renews the certificates that expire within 180 days. It never replaces a secret.")
@@ -41,7 +42,7 @@ func initCommand(stdout, _ io.Writer) job {
 		PlaceHolder("<host>").StringsVar(&o.Remove)
 	app.Flag("renew", "Renew the certificates of all machines, even if they are not due. Certificates that you supplied are never replaced.").
 		BoolVar(&o.Renew)
-	return job{app: app, action: "writing the cluster's files", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Action: "writing the cluster's files", Work: func(ctx context.Context) error {
 		if balancerSet {
 			o.Balancer = balancer
 		}
@@ -72,7 +73,7 @@ func checkServerFlags(args []string) error {
 		return errors.New("with --help or --version, a node would exit instead of starting")
 	}
 	if err != nil {
-		return commands().usageError(err, args)
+		return commands().UsageError(err, args)
 	}
 	return nil
 }

@@ -13,12 +13,14 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func mustInit(t *testing.T, args string) string {
 	t.Helper()
 	stdout, stderr, code := runCLI(t, strings.Fields("init cluster "+args)...)
-	require.Equal(t, exitOK, code, stderr)
+	require.Equal(t, cli.ExitOK, code, stderr)
 	return stdout
 }
 
@@ -62,8 +64,8 @@ func TestInitWritesFilesThatTheNodesAccept(t *testing.T) {
 		require.Equal(t, "https://metrics:9090", o.server.Web.ExternalURL)
 
 		backup := backupCommand(io.Discard, io.Discard)
-		require.NoError(t, parseArgs(backup.app, []string{"--if-due", installed(t, node, "backup.args")}))
-		require.NoError(t, backup.node.parse(io.Discard))
+		require.NoError(t, cli.ParseArgs(backup.App, []string{"--if-due", installed(t, node, "backup.args")}))
+		require.NoError(t, backup.Node.Parse(io.Discard))
 	}
 }
 
@@ -81,7 +83,7 @@ func TestInitRejectsFlagsThatWouldStopTheNodes(t *testing.T) {
 	} {
 		writeNodeFiles(t, map[string]string{"cluster/operator/extra.args": "# Mine.\n" + text})
 		_, stderr, code := runCLI(t, "init", "cluster", "node2")
-		require.Equal(t, exitFailed, code, text)
+		require.Equal(t, cli.ExitFailed, code, text)
 		require.Contains(t, stderr, want)
 		require.NoDirExists(t, "cluster/node2")
 	}

@@ -13,13 +13,14 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-func keygenCommand(stdout, _ io.Writer) job {
+func keygenCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion keygen", "Generate a key for --cluster.key-file. All nodes of a cluster share the same key.")
 	file := app.Arg("file", "File to write the key to, with mode 0600. An existing file is not overwritten. Default: standard output.").String()
-	return job{app: app, action: "writing the key", work: func(context.Context) error {
+	return cli.Job{App: app, Action: "writing the key", Work: func(context.Context) error {
 		if *file == "" {
 			fmt.Fprintln(stdout, wire.NewKey())
 			return nil

@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/common/version"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/volumeowner"
 	"github.com/deucaliondb/deucalion/internal/config/defaults"
 )
@@ -28,7 +29,7 @@ func main() {
 	// Subcommands are checked too, because some of them change the data directory.
 	if err := volumeowner.ClaimFromEnvironment(); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
-		os.Exit(exitFailed)
+		os.Exit(cli.ExitFailed)
 	}
 	environment := os.Environ() // The server sets GOGC, which must not look like the user's choice.
 	code := run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)
@@ -42,7 +43,7 @@ func main() {
 			err = syscall.Exec(name, os.Args, environment)
 		}
 		fmt.Fprintln(os.Stderr, "Failed to restart the process:", err)
-		code = exitFailed
+		code = cli.ExitFailed
 	}
 	os.Exit(code)
 }

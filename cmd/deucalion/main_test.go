@@ -22,6 +22,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // runMainEnv makes the test binary run main, so that tests can start real processes without
@@ -271,6 +273,6 @@ func TestInvalidConfigExitCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	require.NoError(t, os.WriteFile(file, []byte("global: {scrape_interval: x}"), 0o600))
 	var out bytes.Buffer
-	require.Equal(t, exitUsage, run(context.Background(), []string{"--config.file=" + file}, &out, &out))
+	require.Equal(t, cli.ExitUsage, run(context.Background(), []string{"--config.file=" + file}, &out, &out))
 	require.Contains(t, out.String(), "Error loading config (--config.file="+file)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/rolling"
@@ -19,7 +20,7 @@ import (
 
 const needsSSH = "It logs in with your ssh and sudo, and uses the node ID as the host name. The server must run with --web.enable-admin-api."
 
-func rebootCommand(stdout, _ io.Writer) job {
+func rebootCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion reboot", "Reboot the machines of the nodes one at a time, the leader last. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
 	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
@@ -43,7 +44,7 @@ func rebootCommand(stdout, _ io.Writer) job {
 	})
 }
 
-func rebuildCommand(stdout, _ io.Writer) job {
+func rebuildCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion rebuild", "Move the data of a node aside, start the node empty, and wait until it has copied the data of the others. "+
 		"The node may be running or not. Refuses unless the other nodes have a quorum without it. "+needsSSH)
 	node := app.Arg("node", "Node to rebuild.").Required().String()

@@ -11,6 +11,8 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/version"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // manualFlag has the name of kingpin's hidden flag, whose page omits our subcommands, because they
@@ -68,10 +70,10 @@ func printManual(w io.Writer) {
 	fmt.Fprint(w, manualEnding)
 }
 
-func printManualCommands(w io.Writer, parent command) {
-	for _, c := range parent.subcommands {
-		if c.define != nil {
-			app := c.define(io.Discard, io.Discard).app.Model()
+func printManualCommands(w io.Writer, parent cli.Command) {
+	for _, c := range parent.Subcommands {
+		if c.Define != nil {
+			app := c.Define(io.Discard, io.Discard).App.Model()
 			usage := app.Name + " " + app.FlagSummary()
 			if len(app.Args) > 0 { // ArgSummary panics otherwise.
 				usage += " " + app.ArgSummary()

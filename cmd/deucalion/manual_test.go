@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestManualCoversServerAndCommands(t *testing.T) {
@@ -17,17 +19,17 @@ func TestManualCoversServerAndCommands(t *testing.T) {
 	require.Regexp(t, `^\.TH DEUCALION 1 "" "Deucalion \S+" "User Commands"\n`, page)
 	serverPart, _, _ := strings.Cut(page, ".SH COMMANDS")
 	require.Contains(t, serverPart, `\fB\-\-storage.tsdb.path=`)
-	eachCommand(commands(), nil, func(path []string, c command) {
+	eachCommand(commands(), nil, func(path []string, c cli.Command) {
 		same, _, code := runCLI(t, append(path[:len(path):len(path)], "--help-man")...)
 		require.Zero(t, code)
 		require.Equal(t, page, same)
-		if c.define == nil {
+		if c.Define == nil {
 			return
 		}
 		_, section, found := strings.Cut(page, ".SS deucalion "+roff(strings.Join(path, " "))+"\n")
 		require.True(t, found, path)
 		section, _, _ = strings.Cut(section, "\n.S")
-		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
+		for _, f := range c.Define(io.Discard, io.Discard).App.Model().Flags {
 			if !f.Hidden && f.Name != "help" {
 				require.Contains(t, section, roff(f.Name), path)
 			}

@@ -17,17 +17,18 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/util/dirlock"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-func moveDataCommand(stdout, _ io.Writer) job {
+func moveDataCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion move-data", "Rename a data directory of Prometheus or of a node, and give its files to another user, as for a migration. "+
 		"Refuses while a server uses the directory, or if the destination is not empty. Run it on that machine, as root.")
 	from := app.Arg("from", "Data directory.").Required().String()
 	to := app.Arg("to", "New path, on the same file system.").Required().String()
 	owner := app.Flag("owner", "User who gets the files.").Default("deucalion").String()
-	return job{app: app, action: "moving the data", work: func(context.Context) error {
+	return cli.Job{App: app, Action: "moving the data", Work: func(context.Context) error {
 		u, err := user.Lookup(*owner)
 		if err != nil {
 			return fmt.Errorf("--owner: %w", err)

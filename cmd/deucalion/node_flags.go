@@ -14,6 +14,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
@@ -63,7 +64,8 @@ func (n *nodeFlags) add(app *kingpin.Application, urlHelp, defaultURL string) {
 		PlaceHolder("<file>").IsSetByUser(&n.configFileSet).StringVar(&n.options.ConfigFile)
 }
 
-func (n *nodeFlags) parse(stderr io.Writer) (err error) {
+// Parse implements cli.Connection.
+func (n *nodeFlags) Parse(stderr io.Writer) (err error) {
 	if n.oneNode {
 		if n.options.URL, err = connect.ParseURL(n.address); err != nil {
 			return fmt.Errorf("--url: %w", err)
@@ -88,7 +90,7 @@ func (n *nodeFlags) parse(stderr io.Writer) (err error) {
 		}
 	}
 	n.options.URL, n.options.Fallbacks = urls[0], urls[1:]
-	n.options.Warn = func(err error) { fmt.Fprintln(stderr, "warning:", printable(redact.Error(err).Error())) }
+	n.options.Warn = func(err error) { fmt.Fprintln(stderr, "warning:", cli.Printable(redact.Error(err).Error())) }
 	if n.addressSet && !n.configFileSet {
 		n.warnAboutCredentials()
 	}
@@ -108,8 +110,8 @@ func (n *nodeFlags) warnAboutCredentials() {
 		configFileVariable, strings.Join(recipients, ", "), urlVariable))
 }
 
-// call runs work with a context in which package client uses the configured HTTP client.
-func (n *nodeFlags) call(ctx context.Context, work func(context.Context) error) (err error) {
+// Call runs work with a context in which package client uses the configured HTTP client.
+func (n *nodeFlags) Call(ctx context.Context, work func(context.Context) error) (err error) {
 	if n.Server, err = connect.New(n.options); err != nil {
 		if n.options.ConfigFile != "" && !n.configFileSet {
 			err = fmt.Errorf("%w (%s names the file)", err, configFileVariable)
@@ -126,7 +128,7 @@ func (n *nodeFlags) callEach(ctx context.Context, work func(context.Context, *no
 	for _, address := range append([]*url.URL{n.options.URL}, n.options.Fallbacks...) {
 		one := *n
 		one.options.URL, one.options.Fallbacks = address, nil
-		err := one.call(ctx, func(ctx context.Context) error { return work(ctx, &one) })
+		err := one.Call(ctx, func(ctx context.Context) error { return work(ctx, &one) })
 		if err == nil {
 			return nil
 		}

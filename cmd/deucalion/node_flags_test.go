@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func runCLI(t *testing.T, args ...string) (stdout, stderr string, code int) {
@@ -27,9 +29,9 @@ func runCLI(t *testing.T, args ...string) (stdout, stderr string, code int) {
 }
 
 // eachCommand calls f for every subcommand, with the words that select it.
-func eachCommand(c command, path []string, f func(path []string, c command)) {
-	for _, sub := range c.subcommands {
-		path := append(slices.Clone(path), sub.name)
+func eachCommand(c cli.Command, path []string, f func(path []string, c cli.Command)) {
+	for _, sub := range c.Subcommands {
+		path := append(slices.Clone(path), sub.Name)
 		f(path, sub)
 		eachCommand(sub, path, f)
 	}
@@ -89,8 +91,8 @@ func TestEveryCommandUsesHTTPConfig(t *testing.T) {
 	})
 	config := httpConfigFlag(t, dir, clientTLS+"basic_auth: {username: me, password: hunter2}")
 	tested := 0
-	eachCommand(commands(), nil, func(path []string, c command) {
-		if c.define == nil || c.define(io.Discard, io.Discard).app.GetFlag("url") == nil {
+	eachCommand(commands(), nil, func(path []string, c cli.Command) {
+		if c.Define == nil || c.Define(io.Discard, io.Discard).App.GetFlag("url") == nil {
 			return
 		}
 		tested++
@@ -128,7 +130,7 @@ func TestConnectionErrorsNameRemedy(t *testing.T) {
 	} {
 		for _, name := range []string{"peers", "healthcheck"} {
 			_, stderr, code := runCLI(t, name, "--url="+tc.url, httpConfigFlag(t, dir, tc.config))
-			require.Equal(t, exitFailed, code)
+			require.Equal(t, cli.ExitFailed, code)
 			require.Contains(t, stderr, tc.want)
 			require.NotContains(t, stderr, "hunter2")
 		}
@@ -188,7 +190,7 @@ func TestHealthcheckFindsReadinessEndpoint(t *testing.T) {
 	defer s.Close()
 	for path, ready := range map[string]bool{"": true, "/": true, "/-/ready/": true, "/p": false, "/p/": false} {
 		_, stderr, code := runCLI(t, "healthcheck", "--url="+s.Listener.Addr().String()+path)
-		require.Equal(t, ready, code == exitOK, "%s: %s", path, stderr)
+		require.Equal(t, ready, code == cli.ExitOK, "%s: %s", path, stderr)
 		require.Equal(t, !ready, strings.Contains(stderr, "no leader"), "%s: %s", path, stderr)
 	}
 }
@@ -225,9 +227,9 @@ func TestEnvironmentVariables(t *testing.T) {
 	require.NotContains(t, stderr, "warning")
 
 	health := healthcheckCommand(nil, nil)
-	require.NoError(t, parseArgs(health.app, nil))
-	require.NoError(t, health.node.parse(io.Discard))
-	require.Equal(t, "localhost:9090", health.node.options.URL.Host)
+	require.NoError(t, cli.ParseArgs(health.App, nil))
+	require.NoError(t, health.Node.Parse(io.Discard))
+	require.Equal(t, "localhost:9090", health.Node.(*nodeFlags).options.URL.Host)
 
 	for _, name := range []string{configFileVariable, urlVariable} {
 		t.Setenv(name, "me:hunter#2@"+host)

@@ -13,23 +13,9 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/alecthomas/kingpin/v2"
-
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
-
-// outputFlag adds --output, and returns a function that reports whether it selects JSON.
-func outputFlag(app *kingpin.Application) (asJSON func() bool) {
-	format := app.Flag("output", "Output format: text or json.").Short('o').Default("text").Enum("text", "json")
-	return func() bool { return *format == "json" }
-}
-
-func printJSON(w io.Writer, value any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	e.SetEscapeHTML(false)
-	return e.Encode(value)
-}
 
 // orEmpty returns a slice that JSON encodes as [] rather than null.
 func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
@@ -76,6 +62,6 @@ func callAndWarn[T any](ctx context.Context, base *url.URL, method, path string,
 	if body.Data == nil {
 		return nil, fmt.Errorf("the response of %s has no data; check --url", path)
 	}
-	printWarnings(stderr, body.Warnings)
+	cli.PrintWarnings(stderr, body.Warnings)
 	return body.Data, nil
 }

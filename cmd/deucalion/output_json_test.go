@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // The expected documents are a released interface: add fields, but do not change any.
@@ -21,10 +23,10 @@ func TestJSONOutput(t *testing.T) {
 		command, response, want string
 		code                    int
 	}{
-		{"peers", `{}`, `[]`, exitOK},
-		{"bucket ls", `{"warnings":["w"]}`, `[]`, exitOK},
-		{"bucket verify", `{}`, `[]`, exitOK},
-		{"quarantine ls", `{}`, `[]`, exitOK},
+		{"peers", `{}`, `[]`, cli.ExitOK},
+		{"bucket ls", `{"warnings":["w"]}`, `[]`, cli.ExitOK},
+		{"bucket verify", `{}`, `[]`, cli.ExitOK},
+		{"quarantine ls", `{}`, `[]`, cli.ExitOK},
 		{
 			"peers",
 			`{"cluster_id":"c","nodes":[{"id":"n1","role":"leader","raft_address":"h:1","http_address":"h:2","applied_index":7,"voter":true,"alive":true},
@@ -34,16 +36,16 @@ func TestJSONOutput(t *testing.T) {
 			"configuration":{"state":"differs","in_effect":"ab","differences":["rule_files"]}},
 			{"id":"n2","cluster_id":"c","role":"unreachable","voter":true,"alive":false,"raft_address":"","http_address":"","applied_index":null,"lag":null,"notes":"down",
 			"configuration":{"state":"unreachable","in_effect":"ab","differences":[]}}]`,
-			exitOK,
+			cli.ExitOK,
 		},
 		{
 			"bucket ls", `{"blocks":[{"ulid":"` + id + `","max_time":1000,"bytes":5,"labels":"{}","owner":"own","state":"s"}]}`,
-			`[{"ulid":"` + id + `","from":"1970-01-01T00:00:00Z","to":"1970-01-01T00:00:01Z","bytes":5,"labels":"{}","owner":"own","state":"s"}]`, exitOK,
+			`[{"ulid":"` + id + `","from":"1970-01-01T00:00:00Z","to":"1970-01-01T00:00:01Z","bytes":5,"labels":"{}","owner":"own","state":"s"}]`, cli.ExitOK,
 		},
-		{"bucket verify --block=b", `{"fault":"checksum"}`, `[{"ulid":"b","result":"failed","error":"checksum"}]`, exitFailed},
+		{"bucket verify --block=b", `{"fault":"checksum"}`, `[{"ulid":"b","result":"failed","error":"checksum"}]`, cli.ExitFailed},
 		{
 			"quarantine ls", `{"work":[{"id":"0a","kind":"read","name":"up","nodes":["n1"],"until":"2026-01-02T03:04:05Z"}]}`,
-			`[{"id":"0a","kind":"read","name":"up","crashed":["n1"],"rejected_by":[],"until":"2026-01-02T03:04:05Z"}]`, exitOK,
+			`[{"id":"0a","kind":"read","name":"up","crashed":["n1"],"rejected_by":[],"until":"2026-01-02T03:04:05Z"}]`, cli.ExitOK,
 		},
 		{
 			"digest",

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
@@ -33,13 +34,13 @@ var (
 	historyField  = attribute.NewField[ship.Status]("history")
 )
 
-func peersCommand(stdout, stderr io.Writer) job {
+func peersCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them, and show which configuration is in effect. This also works without a leader.")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
+	asJSON := cli.OutputFlag(app)
 	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable, are voters, have the configuration that is in effect, and run with the same files. Exits with 1 if they do not within --timeout.").Bool()
 	timeout := app.Flag("timeout", "How long --wait-for-agreement waits. 0 checks once.").Default("1m").Duration()
-	return job{app: app, node: node, action: "checking the nodes", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "checking the nodes", Work: func(ctx context.Context) error {
 		get := func(ctx context.Context) (*api.ClusterStatus, error) {
 			return client.Get[api.ClusterStatus](ctx, node.URL, "api/v1/cluster", nil)
 		}
@@ -54,7 +55,7 @@ func peersCommand(stdout, stderr io.Writer) job {
 		case result == nil:
 		case asJSON():
 			printClusterWarnings(stderr, result)
-			err = errors.Join(err, printJSON(stdout, peersJSON(result)))
+			err = errors.Join(err, cli.PrintJSON(stdout, peersJSON(result)))
 		default:
 			printClusterStatus(stdout, result)
 		}
@@ -103,7 +104,7 @@ func lacksLeader(n peers.Status, leader string) bool {
 }
 
 func printPeers(w io.Writer, a *api.ClusterStatus) {
-	t := newTable(w, "NODE", "ROLE", "VOTER", "ALIVE", "ADDRESS", "HTTP", "APPLIED", "LAG", "NOTES")
+	t := cli.NewTable(w, "NODE", "ROLE", "VOTER", "ALIVE", "ADDRESS", "HTTP", "APPLIED", "LAG", "NOTES")
 	for _, n := range a.Nodes {
 		applied, lag := fmt.Sprint(n.AppliedIndex), fmt.Sprint(n.Lag)
 		alive := fmt.Sprint(n.Alive)
@@ -113,9 +114,9 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 				alive = "suspect"
 			}
 		}
-		t.row(n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
+		t.Row(n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
 	}
-	_ = t.flush() // A failed write to stdout cannot be reported.
+	_ = t.Flush() // A failed write to stdout cannot be reported.
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(respondingLeader(a), "unknown"), cmp.Or(a.ClusterID, "unknown"))
 }
 
@@ -212,11 +213,11 @@ func catchUpNote(p snapshots.Progress) string {
 	return note
 }
 
-func transferLeaderCommand(stdout, _ io.Writer) job {
+func transferLeaderCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion transfer-leader", "Transfer leadership to another node. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the new leader, which must be a live voter that has caught up. Default: the best candidate.").String()
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "transferring leadership", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "transferring leadership", Work: func(ctx context.Context) error {
 		result, err := client.PostForm[struct {
 			Leader string `json:"leader"`
 		}](ctx, node.URL, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
@@ -227,13 +228,13 @@ func transferLeaderCommand(stdout, _ io.Writer) job {
 	}}
 }
 
-func removePeerCommand(stdout, _ io.Writer) job {
+func removePeerCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion remove-peer", "Remove a live or dead node from the cluster, so that it no longer counts toward the quorum. To shrink a cluster, first remove the node and then stop it. "+
 		"A removed node joins again only with an empty data directory. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the node to remove, as shown by \"deucalion peers\".").Required().String()
 	force := app.Flag("force", "Remove the node even if it is the last voter that has a setting in effect. The other nodes' own values then take effect, which can delete samples.").Bool()
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "removing the node", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "removing the node", Work: func(ctx context.Context) error {
 		form := url.Values{"id": {*id}}
 		if *force {
 			form.Set("force", "true")

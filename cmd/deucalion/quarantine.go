@@ -17,20 +17,21 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-func quarantineListCommand(stdout, _ io.Writer) job {
+func quarantineListCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion quarantine ls", "List the quarantined work of a cluster. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "listing the quarantined work", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "listing the quarantined work", Work: func(ctx context.Context) error {
 		list, err := client.Get[api.QuarantineList](ctx, node.URL, "api/v1/admin/cluster/quarantine", nil)
 		if err != nil {
 			return err
 		}
 		if asJSON() {
-			return printJSON(stdout, quarantinesJSON(list))
+			return cli.PrintJSON(stdout, quarantinesJSON(list))
 		}
 		if len(list.Work) == 0 {
 			fmt.Fprintln(stdout, "nothing is quarantined")
@@ -46,7 +47,7 @@ func quarantineListCommand(stdout, _ io.Writer) job {
 	}}
 }
 
-func quarantineLiftCommand(stdout, _ io.Writer) job {
+func quarantineLiftCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion quarantine lift", "Let quarantined work run again on all nodes. If it did cause the crashes, it can crash two more nodes. "+
 		"The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the work, as shown by \"deucalion quarantine ls\".").String()
@@ -58,7 +59,7 @@ func quarantineLiftCommand(stdout, _ io.Writer) job {
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "lifting the quarantine", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "lifting the quarantine", Work: func(ctx context.Context) error {
 		lifted, err := client.PostForm[api.QuarantineList](ctx, node.URL, "api/v1/admin/cluster/quarantine/lift",
 			url.Values{"id": {*id}, "all": {strconv.FormatBool(*all)}})
 		if err != nil {

@@ -16,44 +16,45 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
-func queriesListCommand(stdout, stderr io.Writer) job {
+func queriesListCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion queries list", "List the running and waiting queries of all nodes.")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "listing the active queries", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "listing the active queries", Work: func(ctx context.Context) error {
 		active, err := getAndWarn[[]querystats.Active](ctx, node.URL, "api/v1/status/active_queries", nil, stderr)
 		if err != nil {
 			return err
 		}
 		if asJSON() {
-			return printJSON(stdout, orEmpty(*active))
+			return cli.PrintJSON(stdout, orEmpty(*active))
 		}
 		if len(*active) == 0 {
 			fmt.Fprintln(stdout, "no active queries")
 			return nil
 		}
-		t := newTable(stdout, "ID", "STATE", "AGE", "MEMORY", "KIND", "CALLER", "QUERY")
+		t := cli.NewTable(stdout, "ID", "STATE", "AGE", "MEMORY", "KIND", "CALLER", "QUERY")
 		for _, q := range *active {
 			if q.WaitingFor != "" {
 				q.State += " for " + q.WaitingFor
 			}
-			t.row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
+			t.Row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
-		return t.flush()
+		return t.Flush()
 	}}
 }
 
-func queriesTopCommand(stdout, stderr io.Writer) job {
+func queriesTopCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion queries top", "Rank the queries and rules that have recently finished on any node.")
 	by := app.Flag("by", "Ranking: cpu (total CPU time), memory (peak) or count.").Default("cpu").Enum("cpu", "memory", "count")
 	since := app.Flag("since", "Period to cover, at most 1h.").Default("10m").Duration()
 	limit := app.Flag("limit", "Number of queries, at most 100.").Default("20").Int()
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
+	asJSON := cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		if *since < time.Second || *since > querystats.MaxLifetime {
 			return fmt.Errorf("--since must be between 1s and %s", model.Duration(querystats.MaxLifetime))
@@ -63,7 +64,7 @@ func queriesTopCommand(stdout, stderr io.Writer) job {
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "ranking the queries", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "ranking the queries", Work: func(ctx context.Context) error {
 		params := url.Values{"topN": {strconv.Itoa(*limit)}, "maxLifetime": {model.Duration(*since).String()}}
 		top, err := getAndWarn[querystats.Rankings](ctx, node.URL, "api/v1/status/top_queries", params, stderr)
 		if err != nil {
@@ -71,39 +72,39 @@ func queriesTopCommand(stdout, stderr io.Writer) job {
 		}
 		ranking := map[string][]querystats.Total{"cpu": top.ByCPU, "memory": top.ByMemory, "count": top.ByCount}[*by]
 		if asJSON() {
-			return printJSON(stdout, orEmpty(ranking))
+			return cli.PrintJSON(stdout, orEmpty(ranking))
 		}
 		if len(ranking) == 0 {
 			fmt.Fprintln(stdout, "no queries have finished in the last", model.Duration(*since))
 			return nil
 		}
-		t := newTable(stdout, "TOTAL CPU", "PEAK MEMORY", "COUNT", "RANGE", "KIND", "LAST CALLER", "QUERY")
+		t := cli.NewTable(stdout, "TOTAL CPU", "PEAK MEMORY", "COUNT", "RANGE", "KIND", "LAST CALLER", "QUERY")
 		for _, q := range ranking {
 			span := "-"
 			if q.TimeRangeSeconds > 0 {
 				span = model.Duration(time.Duration(q.TimeRangeSeconds) * time.Second).String()
 			}
-			t.row(fmt.Sprintf("%.3fs", q.CPUSeconds), formatBytes(q.PeakMemoryBytes), q.Count, span,
+			t.Row(fmt.Sprintf("%.3fs", q.CPUSeconds), formatBytes(q.PeakMemoryBytes), q.Count, span,
 				q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
-		return t.flush()
+		return t.Flush()
 	}}
 }
 
-func queriesCancelCommand(stdout, _ io.Writer) job {
+func queriesCancelCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion queries cancel", "Cancel a query on any node. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", `ID of the query, as shown by "deucalion queries list".`).Required().String()
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "canceling the query", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "canceling the query", Work: func(ctx context.Context) error {
 		q, err := client.PostForm[querystats.Active](ctx, node.URL, "api/v1/admin/queries/cancel", url.Values{"id": {*id}})
 		if err != nil {
 			return err
 		}
 		if asJSON() {
-			return printJSON(stdout, q)
+			return cli.PrintJSON(stdout, q)
 		}
-		fmt.Fprintf(stdout, "canceled %s: %s\n", printable(q.ID), printable(cmp.Or(q.Query, q.Kind)))
+		fmt.Fprintf(stdout, "canceled %s: %s\n", cli.Printable(q.ID), cli.Printable(cmp.Or(q.Query, q.Kind)))
 		return nil
 	}}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestQueryCostLimits(t *testing.T) {
@@ -42,6 +44,6 @@ func TestDisableFastPathsTurnsOffTheResultCache(t *testing.T) {
 
 func TestQueriesCancelNamesIDFlag(t *testing.T) {
 	_, stderr, code := runCLI(t, "queries", "cancel", "abc")
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cli.ExitUsage, code)
 	require.Contains(t, stderr, "--id=ID")
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/survivor"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/util/dirlock"
 	"github.com/deucaliondb/deucalion/storage"
@@ -36,7 +37,7 @@ type recoverOptions struct {
 	clone, cloneSet bool
 }
 
-func recoverCommand(stdout, stderr io.Writer) job {
+func recoverCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion recover", "Force a new single-node cluster from the data directory of a stopped node, after a permanent loss of quorum or corruption that no other node can repair. "+
 		"The command shows what each directory holds and has lost, and asks before it changes anything. Pass all surviving directories, with the one to recover first; the command fails if another has more data. "+
 		"Afterwards, start the recovered node as usual. Move the data directories of the other nodes aside, and start them so that they join it.")
@@ -47,7 +48,7 @@ func recoverCommand(stdout, stderr io.Writer) job {
 	app.Flag("force", "Recover this node even if another has a newer log or has lost less. The data that only the other has is lost.").BoolVar(&r.force)
 	app.Flag("expect-index", "Fail if the node's last log index is lower than this. Use the highest index that you have seen on any node. 0 disables the check.").Uint64Var(&r.expectIndex)
 	app.Arg("dir", "Data directory (--storage.tsdb.path) of the node to recover, followed by those of the other surviving nodes.").Required().ExistingDirsVar(&r.dirs)
-	return job{app: app, action: "recovering the node", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Action: "recovering the node", Work: func(ctx context.Context) error {
 		return r.run(ctx, os.Stdin, stdout, stderr)
 	}}
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // killedNodeDir returns the data directory of a node that was killed after it accepted the given
@@ -45,8 +47,8 @@ func TestRecoverCommand(t *testing.T) {
 	var help bytes.Buffer
 	require.Zero(t, run(t.Context(), []string{"recover", "--help"}, &help, &help))
 	require.Contains(t, help.String(), "--expect-index")
-	require.Equal(t, exitUsage, run(t.Context(), []string{"recover"}, &help, &help))
-	require.Equal(t, exitFailed, run(t.Context(), []string{"recover", "--yes", t.TempDir()}, &help, &help))
+	require.Equal(t, cli.ExitUsage, run(t.Context(), []string{"recover"}, &help, &help))
+	require.Equal(t, cli.ExitFailed, run(t.Context(), []string{"recover", "--yes", t.TempDir()}, &help, &help))
 	require.Contains(t, help.String(), "is not the data directory of a node")
 
 	less, more := killedNodeDir(t, "n1", 1), killedNodeDir(t, "n2", 5)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/rolling"
 )
@@ -36,7 +37,7 @@ func restartsInPlace() (bool, error) {
 	return false, fmt.Errorf("%s must be exec or exit", restartVariable)
 }
 
-func restartCommand(stdout, _ io.Writer) job {
+func restartCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion restart", "Restart all nodes one at a time, the leader last, to apply new flags or another version. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a restart would cost the quorum. "+
 		"The server must run with --web.enable-admin-api.")
@@ -46,7 +47,7 @@ func restartCommand(stdout, _ io.Writer) job {
 }
 
 // rollingJob adds the flags of a command that takes nodes down.
-func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, rolling.Limit) error) job {
+func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, rolling.Limit) error) cli.Job {
 	var timeout rolling.Limit
 	app.Flag("timeout", "How long to wait for each node. The default only limits the time in which no node makes progress.").
 		Default(defaultTimeout).IsSetByUser(&timeout.Total).DurationVar(&timeout.Time)
@@ -57,7 +58,7 @@ func rollingJob(app *kingpin.Application, action, defaultTimeout string, work fu
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: action, work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: action, Work: func(ctx context.Context) error {
 		// Each address gets its own client, because some requests are for one particular node.
 		var addresses []rolling.Address
 		for _, u := range append([]*url.URL{node.options.URL}, node.options.Fallbacks...) {

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 )
@@ -142,6 +143,6 @@ func TestRestartVariable(t *testing.T) {
 	}
 	t.Setenv(restartVariable, "always")
 	_, stderr, code := runCLI(t, "--storage.tsdb.path="+t.TempDir())
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cli.ExitUsage, code)
 	require.Contains(t, stderr, "DEUCALION_RESTART must be exec or exit")
 }

@@ -16,12 +16,13 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/mattn/go-isatty"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
-func restoreCommand(stdout, stderr io.Writer) job {
+func restoreCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion restore", "Fill a new cluster, or return lost or deleted samples to a running one, from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr)}
@@ -32,7 +33,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 		plan = p
 		printRestorePlan(stdout, p)
 		if p.Config != "" {
-			fmt.Fprintf(stdout, "pushed configuration: %s\n", printable(p.Config))
+			fmt.Fprintf(stdout, "pushed configuration: %s\n", cli.Printable(p.Config))
 		}
 		if r.IgnoreLaterDeletes && p.LaterDeletes > 0 {
 			fmt.Fprintf(stdout, "ignoring the deletes in long-term storage after the backup: %d\n", p.LaterDeletes)
@@ -57,7 +58,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "restoring", work: abandonIfHung(func(ctx context.Context) (err error) {
+	return cli.Job{App: app, Node: node, Action: "restoring", Work: abandonIfHung(func(ctx context.Context) (err error) {
 		r.Until = until.at
 		if r.From, err = openRoot(ctx, openSource, *from); err != nil {
 			return err

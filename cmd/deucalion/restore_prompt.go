@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -31,7 +32,7 @@ type receiverPrompt struct {
 func (p *receiverPrompt) confirm(ctx context.Context, receivers []string) bool {
 	fmt.Fprintln(p.out, "The configuration in the backup sends alerts or samples to:")
 	for _, name := range receivers {
-		fmt.Fprintf(p.out, "  %s\n", printable(name))
+		fmt.Fprintf(p.out, "  %s\n", cli.Printable(name))
 	}
 	switch {
 	case p.yes:

@@ -80,7 +80,7 @@ func TestRestoreWithholdsReceivers(t *testing.T) {
 storage: {tsdb: {retention: {time: 1y}}}
 alerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}
 `, address), 0o600))
-	cli := func(base string, args ...string) string {
+	execute := func(base string, args ...string) string {
 		t.Helper()
 		stdout, stderr, code := runCLI(t, append(args, "--url="+base)...)
 		require.Zero(t, code, stderr)
@@ -95,22 +95,22 @@ alerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}
 		require.NoError(t, err)
 		return text
 	}
-	cli(source, "config", "push", config)
+	execute(source, "config", "push", config)
 	require.Equal(t, http.StatusNoContent, writeAt(t, source, "kept", time.Now().Add(-30*24*time.Hour), 1))
 	write(t, source, "kept", 2)
-	require.NotContains(t, cli(source, "backup", "--to="+backups), "warning")
-	require.NotContains(t, cli(source, "restore", "--from="+backups), address, "the source already has the receivers")
+	require.NotContains(t, execute(source, "backup", "--to="+backups), "warning")
+	require.NotContains(t, execute(source, "restore", "--from="+backups), address, "the source already has the receivers")
 
 	for range 2 {
-		out := cli(target, "restore", "--from="+backups)
+		out := execute(target, "restore", "--from="+backups)
 		require.Contains(t, out, "Alertmanager http://"+address)
 		require.Contains(t, out, "SENDS NO ALERTS")
 		require.Contains(t, out, "serves every sample of the source.")
 		require.NotContains(t, running(), address)
 	}
-	require.NotContains(t, cli(target, "restore", "--from="+backups, "--yes"), "SENDS NO ALERTS")
+	require.NotContains(t, execute(target, "restore", "--from="+backups, "--yes"), "SENDS NO ALERTS")
 	require.Contains(t, running(), address)
-	cli(target, "config", "push", config)
+	execute(target, "config", "push", config)
 
 	require.NoError(t, errors.Join(os.Chmod(backups, 0o755), os.Chmod(filepath.Join(backups, "backup"), 0o755)))
 	manifest := &backup.Backup{Config: &bundle.Stored{}}

@@ -17,22 +17,23 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/lowdisk"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
-func retentionShowCommand(stdout, _ io.Writer) job {
+func retentionShowCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion retention show", "Show the retention that is in effect, and the samples that a recent change has hidden.")
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
-	return job{app: app, node: node, action: "reading the retention policy", work: func(ctx context.Context) error {
+	asJSON := cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "reading the retention policy", Work: func(ctx context.Context) error {
 		s, err := client.Get[api.RetentionStatus](ctx, node.URL, "api/v1/status/retention", nil)
 		if err != nil {
 			return err
 		}
 		if asJSON() {
-			return printJSON(stdout, s)
+			return cli.PrintJSON(stdout, s)
 		}
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, "RETENTION\tEXPIRED BEFORE\tSERIES")
@@ -48,18 +49,18 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 		if s.Hidden != nil && len(s.Hidden.Rules) > 0 {
 			fmt.Fprintln(t, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, run deucalion clean-tombstones.")
 		}
-		printWarnings(t, s.Warnings)
+		cli.PrintWarnings(t, s.Warnings)
 		return t.Flush()
 	}}
 }
 
-func retentionPreviewCommand(stdout, _ io.Writer) job {
+func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion retention preview", "Check a retention policy file, and estimate how many series and bytes each rule would remove now. "+
 		"For that, the server must run with --web.enable-admin-api. Nothing is changed.")
 	path := app.Arg("file", "Retention policy file.").String()
 	freeSpace := app.Flag("free-space", "Instead of checking a file, print the retention time and the size limit that free enough space on the nodes whose disks are low.").Bool()
 	node := addNodeFlags(app)
-	asJSON := outputFlag(app)
+	asJSON := cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		hasFile := *path != ""
 		if hasFile == *freeSpace {
@@ -67,7 +68,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "previewing the retention policy", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "previewing the retention policy", Work: func(ctx context.Context) error {
 		if *freeSpace {
 			return previewFreeSpace(ctx, node.URL, stdout, asJSON())
 		}
@@ -83,7 +84,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 			return err
 		}
 		if asJSON() {
-			return printJSON(stdout, result)
+			return cli.PrintJSON(stdout, result)
 		}
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, "RETENTION\tREMOVES BEFORE\tMATCHES\tSERIES\tPER NODE\tIN BUCKET\tRULE")
@@ -97,7 +98,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 		}
 		fmt.Fprintln(t, "\nMATCHES counts the series under each rule, and SERIES those that would lose samples now. Nothing was changed.")
 		printLimits(t, result.Limits)
-		printWarnings(t, result.Warnings)
+		cli.PrintWarnings(t, result.Warnings)
 		return t.Flush()
 	}}
 }
@@ -109,25 +110,25 @@ func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bo
 		return err
 	}
 	if asJSON {
-		return printJSON(w, advice)
+		return cli.PrintJSON(w, advice)
 	}
 	if len(advice.Needs) == 0 {
 		fmt.Fprintln(w, "No voter asks for a shorter retention.")
-		printWarnings(w, advice.Warnings)
+		cli.PrintWarnings(w, advice.Warnings)
 		return nil
 	}
-	t := newTable(w, "NODE", "BLOCKS", "MUST SHRINK TO", "REMOVES BEFORE")
+	t := cli.NewTable(w, "NODE", "BLOCKS", "MUST SHRINK TO", "REMOVES BEFORE")
 	for _, n := range advice.Needs {
-		t.row(n.ID, formatBytes(n.BlocksBytes), formatBytes(n.MaxBlocksBytes), formatTime(n.RemovesBefore.UnixMilli()))
+		t.Row(n.ID, formatBytes(n.BlocksBytes), formatBytes(n.MaxBlocksBytes), formatTime(n.RemovesBefore.UnixMilli()))
 	}
-	err = t.flush()
+	err = t.Flush()
 	if advice.Time != "" {
 		fmt.Fprintf(w, "\nThis retention frees enough space on these nodes. Nothing was changed.\n  --storage.tsdb.retention.time=%s\n", advice.Time)
 	}
 	if advice.Size != "" {
 		fmt.Fprintf(w, "So does this size limit, which has no undo window:\n  --storage.tsdb.retention.size=%s\n", advice.Size)
 	}
-	printWarnings(w, advice.Warnings)
+	cli.PrintWarnings(w, advice.Warnings)
 	return err
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestPreviewPrintsFlagsThatFreeSpace(t *testing.T) {
@@ -21,7 +23,7 @@ func TestPreviewPrintsFlagsThatFreeSpace(t *testing.T) {
 	}))
 	defer s.Close()
 	stdout, stderr, code := runCLI(t, "retention", "preview", "--free-space", "--url="+s.URL)
-	require.Equal(t, exitOK, code, stderr)
+	require.Equal(t, cli.ExitOK, code, stderr)
 	o, err := parse(t, regexp.MustCompile(`--storage\S+`).FindAllString(stdout, -1)...)
 	require.NoError(t, err)
 	require.Equal(t, 99*time.Hour, o.server.Storage.RetentionTime)
@@ -29,7 +31,7 @@ func TestPreviewPrintsFlagsThatFreeSpace(t *testing.T) {
 
 	for _, args := range [][]string{nil, {"--free-space", "retention.yml"}} {
 		_, stderr, code = runCLI(t, append([]string{"retention", "preview", "--url=" + s.URL}, args...)...)
-		require.Equal(t, exitUsage, code)
+		require.Equal(t, cli.ExitUsage, code)
 		require.Contains(t, stderr, "either a retention policy file or --free-space")
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
@@ -141,7 +142,7 @@ scrape_configs:
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 			stdout, stderr, code := wait("0")
-			require.Equal(t, exitFailed, code, stdout)
+			require.Equal(t, cli.ExitFailed, code, stdout)
 			if strings.HasSuffix(stderr, ": "+text+"\n") {
 				return
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/pmezard/go-difflib/difflib"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
@@ -51,29 +52,29 @@ func (s ruleScope) fetch(ctx context.Context, node *nodeFlags) ([]rulegroups.Gro
 	return s.filter(*groups), nil
 }
 
-func rulesListCommand(stdout, _ io.Writer) job {
+func rulesListCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion rules list", "List the rule groups that are stored in the cluster. Groups from rule_files are not included. "+needsRulesAPI)
-	scope, node, asJSON := ruleScopeFlag(app), addNodeFlags(app), outputFlag(app)
-	return job{app: app, node: node, action: "listing the rule groups", work: func(ctx context.Context) error {
+	scope, node, asJSON := ruleScopeFlag(app), addNodeFlags(app), cli.OutputFlag(app)
+	return cli.Job{App: app, Node: node, Action: "listing the rule groups", Work: func(ctx context.Context) error {
 		groups, err := scope.fetch(ctx, node)
 		switch {
 		case err != nil:
 			return err
 		case asJSON():
-			return printJSON(stdout, ruleGroupsJSON(groups))
+			return cli.PrintJSON(stdout, ruleGroupsJSON(groups))
 		case len(groups) == 0:
 			fmt.Fprintln(stdout, "no stored rule groups")
 			return nil
 		}
-		t := newTable(stdout, "NAMESPACE", "GROUP", "INTERVAL", "RULES")
+		t := cli.NewTable(stdout, "NAMESPACE", "GROUP", "INTERVAL", "RULES")
 		for _, g := range groups {
 			interval := "default"
 			if g.Interval != 0 {
 				interval = g.Interval.String()
 			}
-			t.row(g.Namespace, g.Name, interval, len(g.Rules))
+			t.Row(g.Namespace, g.Name, interval, len(g.Rules))
 		}
-		return t.flush()
+		return t.Flush()
 	}}
 }
 
@@ -101,7 +102,7 @@ func printSkippedFiles(stderr io.Writer, contents *ruledir.Contents) {
 		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(ruledir.Extensions, ", "))
 	}
 	for _, file := range slices.Sorted(maps.Keys(contents.Tests)) {
-		fmt.Fprintf(stderr, skippedTestFormat, printable(file))
+		fmt.Fprintf(stderr, skippedTestFormat, cli.Printable(file))
 	}
 }
 
@@ -177,11 +178,11 @@ func (c *ruleComparison) print(w io.Writer, withLines bool) (summary string) {
 		created, len(c.change.Set)-created, len(c.change.Delete), len(c.want)-len(c.change.Set))
 }
 
-func rulesDiffCommand(stdout, stderr io.Writer) job {
+func rulesDiffCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion rules diff", "Show the changes that \"deucalion rules sync\" would make. "+needsRulesAPI)
 	c := newRuleComparison(app)
 	check := app.Flag("check", "Fail if there are differences.").Bool()
-	return job{app: app, node: c.node, action: "comparing the rule groups", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: c.node, Action: "comparing the rule groups", Work: func(ctx context.Context) error {
 		if err := c.load(ctx, stderr); err != nil {
 			return err
 		}
@@ -196,12 +197,12 @@ func rulesDiffCommand(stdout, stderr io.Writer) job {
 	}}
 }
 
-func rulesSyncCommand(stdout, stderr io.Writer) job {
+func rulesSyncCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion rules sync", "Make the stored rule groups equal to a directory of rule files, in one atomic change. "+
 		"Groups that the directory lacks are deleted. "+needsRulesAPI)
 	c := newRuleComparison(app)
 	force := app.Flag("force", "Sync even if the directory or a subdirectory has no rule files, or there is none for any stored namespace.").Bool()
-	return job{app: app, node: c.node, action: "syncing the rule groups", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: c.node, Action: "syncing the rule groups", Work: func(ctx context.Context) error {
 		if err := c.load(ctx, stderr); err != nil {
 			return err
 		}

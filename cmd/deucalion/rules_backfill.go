@@ -17,6 +17,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
@@ -35,7 +36,7 @@ type ruleBackfill struct {
 	shownPercent int64
 }
 
-func rulesBackfillCommand(stdout, stderr io.Writer) job {
+func rulesBackfillCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it explains how to repair them and exits with 1. "+
 		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
 	files := app.Arg("file", "Rule files or directories. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFilesOrDirs()
@@ -44,14 +45,14 @@ func rulesBackfillCommand(stdout, stderr io.Writer) job {
 	app.Flag("end", "End of the time range, inclusive, in the same formats.").Default("now").SetValue(&end)
 	namespaces := app.Flag("namespace", "Only backfill the groups of this namespace. Repeatable.").Strings()
 	groups := app.Flag("group", "Only backfill the groups with this name. Repeatable.").Strings()
-	node, asJSON := addNodeFlags(app), outputFlag(app)
+	node, asJSON := addNodeFlags(app), cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		if len(*files) == 0 && cmp.Or(*namespaces...) == "" && cmp.Or(*groups...) == "" {
 			return errors.New("name a rule file, or select groups of the cluster with --namespace or --group")
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "backfilling rules", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "backfilling rules", Work: func(ctx context.Context) error {
 		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
 		b.form = url.Values{"start": {start.param}, "end": {end.param}, "namespace": *namespaces, "group": *groups}
 		for _, file := range *files {
@@ -93,7 +94,7 @@ func (b *ruleBackfill) addPath(path string) error {
 			return err
 		}
 		if ruledir.IsTestFile(text) {
-			fmt.Fprintf(b.stderr, skippedTestFormat, printable(files[namespace]))
+			fmt.Fprintf(b.stderr, skippedTestFormat, cli.Printable(files[namespace]))
 			continue
 		}
 		b.form.Add("filename", namespace)
@@ -192,7 +193,7 @@ func (b *ruleBackfill) samples() (written, existing int64) {
 func (b *ruleBackfill) warn(text string) {
 	if !slices.Contains(b.total.Warnings, text) {
 		b.total.Warnings = append(b.total.Warnings, text)
-		fmt.Fprintf(b.stderr, "warning: %s\n", printable(text))
+		fmt.Fprintf(b.stderr, "warning: %s\n", cli.Printable(text))
 	}
 }
 
@@ -224,11 +225,11 @@ func (b *ruleBackfill) print(w io.Writer, asJSON bool) error {
 		}
 	}
 	if asJSON {
-		return errors.Join(printJSON(w, b.total), failure, differing)
+		return errors.Join(cli.PrintJSON(w, b.total), failure, differing)
 	}
-	t := newTable(w, "GROUP", "RULE", "WRITTEN", "EXISTING", "EXPIRED", "FAILED")
+	t := cli.NewTable(w, "GROUP", "RULE", "WRITTEN", "EXISTING", "EXPIRED", "FAILED")
 	for _, r := range b.total.Rules {
-		t.row(r.Group, r.Record, r.Written, r.Existing, r.Expired, r.Failed)
+		t.Row(r.Group, r.Record, r.Written, r.Existing, r.Expired, r.Failed)
 	}
-	return errors.Join(t.flush(), failure, differing)
+	return errors.Join(t.Flush(), failure, differing)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 )
 
@@ -24,12 +25,12 @@ func (b *ruleBackfill) printRepair(node *nodeFlags, files []string) {
 			fmt.Fprintf(b.stderr, "\n%s\n", heading)
 		}
 		for _, command := range commands {
-			fmt.Fprintf(b.stderr, "  %s%s\n", printable(command), connection)
+			fmt.Fprintf(b.stderr, "  %s%s\n", cli.Printable(command), connection)
 		}
 	}
 	printDeletes("These samples were computed from incomplete history. To repair them, delete them. Live results are not selected.", repair.Deletes)
 	for _, decision := range repair.Decisions {
-		printDeletes("warning: "+printable(decision.Text)+"\nPreview the samples. If you decide to delete them, remove --dry-run:", decision.Previews)
+		printDeletes("warning: "+cli.Printable(decision.Text)+"\nPreview the samples. If you decide to delete them, remove --dry-run:", decision.Previews)
 	}
 	fmt.Fprintf(b.stderr, "\nAfter deleting, backfill again, followed by any other rules that read these:\n  deucalion rules backfill %s%s%s\n",
 		backfill.RangeFlags(repair.Start, b.total.End), connection, b.selectionArgs(files))

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -32,7 +33,7 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	writeNodeFiles(t, map[string]string{dir + "/slo.yml": `groups:
 - {name: "it's $HOME", interval: 1h, rules: [{record: hours, expr: 'sum_over_time(one[3d]) or vector(0)', labels: {"a.b": "'\"\\ $x\n"}}]}
 - {name: input, interval: 1h, rules: [{record: one, expr: vector(1)}]}`})
-	cli := func(want int, args ...string) string {
+	execute := func(want int, args ...string) string {
 		t.Helper()
 		_, stderr, code := runCLI(t, args...)
 		require.Equal(t, want, code, stderr)
@@ -40,26 +41,26 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	}
 	fill := func(want int, hours int64, args ...string) string {
 		t.Helper()
-		return cli(want, append([]string{"rules", "backfill", "--url=" + base, fmt.Sprint("--start=", end-hours*3600), fmt.Sprint("--end=", end)}, args...)...)
+		return execute(want, append([]string{"rules", "backfill", "--url=" + base, fmt.Sprint("--start=", end-hours*3600), fmt.Sprint("--end=", end)}, args...)...)
 	}
-	cli(exitOK, "rules", "sync", "--url="+base, dir)
-	require.Contains(t, fill(exitFailed, 60, "--group=input", "--group=typo"), `no rule group "typo"`)
+	execute(cli.ExitOK, "rules", "sync", "--url="+base, dir)
+	require.Contains(t, fill(cli.ExitFailed, 60, "--group=input", "--group=typo"), `no rule group "typo"`)
 
-	refusal := fill(exitFailed, 60, "--group=it's $HOME")
+	refusal := fill(cli.ExitFailed, 60, "--group=it's $HOME")
 	_, flags, found := strings.Cut(refusal, "together: ")
 	require.True(t, found, refusal)
 	groups := shellWords(t, flags)
-	trial := fill(exitOK, 60, groups...)
+	trial := fill(cli.ExitOK, 60, groups...)
 	require.Contains(t, trial, `warning: rule "hours" depends on results of rule "one"`)
 	require.NotContains(t, trial, "differ")
 
-	out := fill(exitFailed, 140, groups...)
+	out := fill(cli.ExitFailed, 140, groups...)
 	require.Contains(t, out, `rule "hours" differ from 61 existing samples`)
 	require.Contains(t, out, "Error backfilling rules: some existing samples differ")
 	commands := regexp.MustCompile(`(?m)^  deucalion (.*)$`).FindAllStringSubmatch(out, -1)
 	require.Len(t, commands, 2, out)
-	cli(exitOK, shellWords(t, commands[0][1]+" --yes")...)
-	require.NotContains(t, cli(exitOK, shellWords(t, commands[1][1])...), "warning")
+	execute(cli.ExitOK, shellWords(t, commands[0][1]+" --yes")...)
+	require.NotContains(t, execute(cli.ExitOK, shellWords(t, commands[1][1])...), "warning")
 
 	node, err := url.Parse(base)
 	require.NoError(t, err)
@@ -70,5 +71,5 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	require.EqualValues(t, 61*72, sum.Result[0].Value)
 
 	writeNodeFiles(t, map[string]string{dir + "/large.yml": "[" + strings.Repeat("a", 1<<20)})
-	require.Contains(t, fill(exitFailed, 1, dir+"/large.yml"), "large.yml exceeds the limit")
+	require.Contains(t, fill(cli.ExitFailed, 1, dir+"/large.yml"), "large.yml exceeds the limit")
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestBackfillReadsDirectoriesAndSkipsTestFiles(t *testing.T) {
@@ -18,20 +20,20 @@ func TestBackfillReadsDirectoriesAndSkipsTestFiles(t *testing.T) {
 		rules: "groups: [{name: g, rules: [{record: 'job:one', expr: vector(1)}]}]",
 		test:  "{rule_files: [team.yml], tests: []}",
 	})
-	cli := func(want int, args ...string) string {
+	execute := func(want int, args ...string) string {
 		t.Helper()
 		stdout, stderr, code := runCLI(t, append([]string{"rules", "backfill", "--start=10m", "--url=" + base}, args...)...)
 		require.Equal(t, want, code, stderr)
 		require.Contains(t, stderr, "skipping "+test)
 		return stdout + stderr
 	}
-	require.Contains(t, cli(exitOK, dir, "--namespace=team"), "job:one")
-	require.Contains(t, cli(exitOK, rules, test), "job:one")
-	require.Contains(t, cli(exitFailed, test, "--group=g"), "found no rule files")
+	require.Contains(t, execute(cli.ExitOK, dir, "--namespace=team"), "job:one")
+	require.Contains(t, execute(cli.ExitOK, rules, test), "job:one")
+	require.Contains(t, execute(cli.ExitFailed, test, "--group=g"), "found no rule files")
 }
 
 func TestRulesBackfillRejectsAgeWithoutUnit(t *testing.T) {
 	_, stderr, code := runCLI(t, "rules", "backfill", "--group=g", "--start=30")
-	require.Equal(t, exitUsage, code)
+	require.Equal(t, cli.ExitUsage, code)
 	require.Contains(t, stderr, "lacks a unit")
 }

@@ -13,25 +13,26 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
-func rulesGetCommand(stdout, stderr io.Writer) job {
+func rulesGetCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion rules get", "Print stored rule groups as one rule file for each namespace, "+
 		"or save them in a directory for \"deucalion rules sync\". "+needsRulesAPI)
 	namespace := app.Arg("namespace", "Only get this namespace.").String()
 	name := app.Arg("group", "Only get this group.").String()
 	dir := app.Flag("dir", "Write the files to this directory, which must be new or empty.").PlaceHolder("<dir>").String()
-	scope, node, asJSON := ruleScopeFlag(app), addNodeFlags(app), outputFlag(app)
+	scope, node, asJSON := ruleScopeFlag(app), addNodeFlags(app), cli.OutputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		if *dir != "" && asJSON() {
 			return errors.New("--dir writes YAML files, so it cannot be combined with --output=json")
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "getting the rule groups", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "getting the rule groups", Work: func(ctx context.Context) error {
 		if *namespace != "" {
 			*scope = append(*scope, *namespace)
 		}
@@ -39,7 +40,7 @@ func rulesGetCommand(stdout, stderr io.Writer) job {
 		switch {
 		case err != nil:
 		case asJSON():
-			err = printJSON(stdout, orEmpty(groups))
+			err = cli.PrintJSON(stdout, orEmpty(groups))
 		case *dir != "":
 			if err = ruledir.Write(*dir, groups); err == nil {
 				fmt.Fprintf(stdout, "Wrote %s to %s.\n", plural.Count(len(groups), "group"), *dir)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestRulesGetSelectsGroups(t *testing.T) {
@@ -22,6 +24,6 @@ func TestRulesGetSelectsGroups(t *testing.T) {
 	} {
 		_, out, code := runWithResponse(t, http.StatusOK, response, strings.Fields("rules get "+args)...)
 		require.Contains(t, out, want)
-		require.Equal(t, strings.HasPrefix(want, "no stored"), code != exitOK, args)
+		require.Equal(t, strings.HasPrefix(want, "no stored"), code != cli.ExitOK, args)
 	}
 }

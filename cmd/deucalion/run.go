@@ -16,20 +16,14 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server"
 )
 
-// Exit codes. They match those of Prometheus.
-const (
-	exitOK     = 0
-	exitFailed = 1
-	exitUsage  = 2
-	// exitRestart is not a real exit code. It makes main re-execute the program in the same
-	// process.
-	exitRestart = -1
-)
+// exitRestart is not a real exit code. It makes main re-execute the program in the same process.
+const exitRestart = -1
 
 // run runs a subcommand or the server, and returns the exit code. The server runs until ctx is
 // canceled, a signal arrives or a fatal error occurs.
@@ -38,18 +32,18 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		switch args[0] {
 		case completeFlag:
 			printCompletions(stdout, args[1:])
-			return exitOK
+			return cli.ExitOK
 		case "--completion-script-bash", "--completion-script-zsh": // as in promtool
 			args = []string{"completion", strings.TrimPrefix(args[0], "--completion-script-")}
 		}
 	}
-	c, rest := findCommand(args)
+	c, rest := commands().Find(args)
 	if len(rest) == 1 && rest[0] == manualFlag {
 		printManual(stdout)
-		return exitOK
+		return cli.ExitOK
 	}
-	if c.name != "" {
-		return c.run(ctx, rest, stdout, stderr)
+	if c.Name != "" {
+		return c.Run(ctx, rest, stdout, stderr)
 	}
 	return runServer(ctx, args, stdout, stderr)
 }
@@ -57,8 +51,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	opts, code, err := parseFlags(args, stdout, stderr)
 	if err != nil {
-		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", commands().usageError(err, args))
-		return exitUsage
+		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", commands().UsageError(err, args))
+		return cli.ExitUsage
 	}
 	if code != nil { // --help or --version
 		return *code
@@ -75,7 +69,7 @@ func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	cfg.Logger, cfg.ApplyRuntime = logger, opts.applyRuntime
 	if cfg.Features, err = server.ParseFeatures(opts.featureList, logger); err != nil {
 		fmt.Fprintf(stderr, "Error parsing feature list: %s\n", err)
-		return exitFailed
+		return cli.ExitFailed
 	}
 	opts.ignored.warn(logger)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -83,25 +77,25 @@ func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	cfg.Restart.Begin = func() { cancel(errRestartRequested) }
 	if cfg.Restart.InPlace, err = restartsInPlace(); err != nil {
 		logger.Error("Invalid environment variable", "err", err)
-		return exitUsage
+		return cli.ExitUsage
 	}
 	srv, err := server.New(cfg)
 	if errors.Is(err, server.ErrRolesFile) {
 		logger.Error("Error loading the roles", "err", err)
-		return exitUsage
+		return cli.ExitUsage
 	}
 	if err != nil {
 		logger.Error(fmt.Sprintf("Error loading config (--config.file=%s)", cfg.File.Path), "err", err)
-		return exitUsage
+		return cli.ExitUsage
 	}
 	opts.process.apply(logger)
 	if err := checkMemoryLimit(memory.Limit()); err != nil {
 		logger.Error("Invalid memory limit", "err", err)
-		return exitUsage
+		return cli.ExitUsage
 	}
 	if err := opts.applyRuntime(srv.RuntimeConfig()); err != nil {
 		logger.Error("Error applying the runtime section of the config", "err", err)
-		return exitUsage
+		return cli.ExitUsage
 	}
 	go gcPacer.Run(ctx)
 	logger.Info("Starting Deucalion", "version", version.Info(), "build_context", version.BuildContext())
@@ -123,8 +117,8 @@ func serverExitCode(err error, execAgain bool, logger *slog.Logger) int {
 	case errors.Is(err, fsm.ErrDiverged):
 		return exitRestart
 	case err != nil:
-		return exitFailed
+		return cli.ExitFailed
 	}
 	logger.Info("See you next time!")
-	return exitOK
+	return cli.ExitOK
 }

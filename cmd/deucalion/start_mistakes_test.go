@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // machinePair has the flags of a new cluster for two machines, of which each expects both.
@@ -49,7 +51,7 @@ func (p *process) terminate(t *testing.T) {
 
 func (p *process) requireRefusal(t *testing.T, cause string) {
 	t.Helper()
-	require.Equal(t, exitFailed, p.exitCode(t))
+	require.Equal(t, cli.ExitFailed, p.exitCode(t))
 	require.Contains(t, p.log.String(), cause)
 	require.NotContains(t, p.log.String(), "deucalion recover")
 }
@@ -139,7 +141,7 @@ func TestSeparateClustersDoNotAgree(t *testing.T) {
 			return strings.Contains(metrics, `deucalion_node_degraded{reason="other_cluster"} 1`)
 		}, time.Minute, 50*time.Millisecond)
 		stdout, stderr, code := runCLI(t, "peers", "--url="+base, "--wait-for-agreement", "--timeout=0s")
-		require.Equal(t, exitFailed, code)
+		require.Equal(t, cli.ExitFailed, code)
 		require.Contains(t, stdout, "degraded: other_cluster")
 		require.Contains(t, stderr, "belongs to another cluster")
 	}

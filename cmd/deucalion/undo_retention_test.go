@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // Reverting a shorter retention brings back neither the samples that were deleted before the change,
@@ -39,12 +41,12 @@ func TestUndoKeepsDeletes(t *testing.T) {
 		stdout, stderr, code := runCLI(t, append([]string{"delete-series"}, args...)...)
 		require.Equal(t, want, code, stdout+stderr)
 	}
-	deleteHour(8, exitOK, "--allow-all")
+	deleteHour(8, cli.ExitOK, "--allow-all")
 	setRetention("2h")
 	awaitLogLine(t, p, "older than the retention are left out")
-	deleteHour(5, exitFailed) // No other series exists.
+	deleteHour(5, cli.ExitFailed) // No other series exists.
 	write(t, base, "other", 1)
-	deleteHour(5, exitOK)
+	deleteHour(5, cli.ExitOK)
 
 	setRetention("15d")
 	require.Eventually(t, func() bool { return strings.Count(p.log.String(), migrationDoneMessage) == 2 }, 30*time.Second, 20*time.Millisecond)

@@ -16,15 +16,16 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
-func confirmUpgradeCommand(stdout, _ io.Writer) job {
+func confirmUpgradeCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion confirm-upgrade", "Raise the log format level of an upgraded cluster, which turns on the features that need it. "+
 		"The previous version then refuses the data directories, so the upgrade can no longer be undone. "+
 		"All nodes must be up and upgraded. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "confirming the upgrade", work: func(ctx context.Context) error {
+	return cli.Job{App: app, Node: node, Action: "confirming the upgrade", Work: func(ctx context.Context) error {
 		result, err := client.PostForm[cluster.Confirmation](ctx, node.URL, "api/v1/admin/cluster/confirm_upgrade", nil)
 		switch {
 		case err != nil:

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 func TestMistakesNameTheFlag(t *testing.T) {
@@ -44,7 +46,7 @@ func TestMistakesNameTheFlag(t *testing.T) {
 			args = append(args, "--config.file="+t.TempDir()+"/missing.yml")
 		}
 		_, stderr, code := runCLI(t, args...)
-		require.Equal(t, exitUsage, code, line)
+		require.Equal(t, cli.ExitUsage, code, line)
 		require.Contains(t, stderr, want, line)
 		require.NotContains(t, stderr, "hunter", line)
 	}

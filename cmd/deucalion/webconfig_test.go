@@ -33,6 +33,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
 // makeCertificate writes a self-signed certificate for 127.0.0.1 to cert.pem and key.pem, and
@@ -136,7 +137,7 @@ basic_auth_users: {me: '`+string(hash)+`'}
 	require.NotEmpty(t, snapshot.Name)
 
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM))
-	require.Equal(t, exitOK, p.exitCode(t), "%s", p.log)
+	require.Equal(t, cli.ExitOK, p.exitCode(t), "%s", p.log)
 	require.NotContains(t, p.log.String(), "Aborted in-flight HTTP requests")
 }
 
@@ -177,7 +178,7 @@ func TestInvalidWebConfigIsRejected(t *testing.T) {
 			"--web.config.file=" + webFile(t, dir, text), "--storage.tsdb.path=" + t.TempDir(),
 			"--web.listen-address=127.0.0.1:0", "--cluster.listen-address=127.0.0.1:0",
 		}, &out, &out)
-		require.Equal(t, exitFailed, code, text)
+		require.Equal(t, cli.ExitFailed, code, text)
 		require.Contains(t, strings.ReplaceAll(out.String(), `\"`, `"`), why, text)
 		require.Contains(t, out.String(), "web configuration file "+filepath.Join(dir, "web.yml"))
 	}

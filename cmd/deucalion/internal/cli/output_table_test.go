@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package cli
 
 import (
 	"strings"
@@ -12,8 +12,8 @@ import (
 
 func TestTableEscapesControlCharacters(t *testing.T) {
 	var out strings.Builder
-	table := newTable(&out, "N", "NAME")
-	table.row(12, "'ü\"\t\n\x1b[2J\u202e")
-	require.NoError(t, table.flush())
+	table := NewTable(&out, "N", "NAME")
+	table.Row(12, "'ü\"\t\n\x1b[2J\u202e")
+	require.NoError(t, table.Flush())
 	require.Equal(t, "N   NAME\n"+`12  'ü"\t\n\x1b[2J\u202e`+"\n", out.String())
 }

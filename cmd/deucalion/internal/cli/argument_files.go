@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package cli
 
 import (
 	"errors"
@@ -25,8 +25,8 @@ type argFileError struct {
 	args []argfile.Arg
 }
 
-// parseArgs is like app.Parse, but reads each @FILE with package argfile.
-func parseArgs(app *kingpin.Application, args []string) error {
+// ParseArgs is like app.Parse, but reads each @FILE with package argfile.
+func ParseArgs(app *kingpin.Application, args []string) error {
 	expanded, err := argfile.Expand(args, app)
 	if err != nil {
 		return argFileError{error: err}
@@ -40,12 +40,12 @@ func parseArgs(app *kingpin.Application, args []string) error {
 
 func isFromFile(arg argfile.Arg) bool { return arg.File != "" }
 
-// explainArgFile is like usageError, but adds the file and line of the offending argument.
-func (c command) explainArgFile(e argFileError) error {
+// explainArgFile is like UsageError, but adds the file and line of the offending argument.
+func (c Command) explainArgFile(e argFileError) error {
 	if e.args == nil {
 		return e.error
 	}
-	err := c.usageError(e.error, argfile.Texts(e.args))
+	err := c.UsageError(e.error, argfile.Texts(e.args))
 	culprits := e.culprits()
 	if !slices.ContainsFunc(culprits, isFromFile) {
 		return err

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package cli
 
 import (
 	"errors"
@@ -55,10 +55,10 @@ func parseExpanded(app *kingpin.Application, args []string) error {
 	return err
 }
 
-// usageError rewrites an error from kingpin, which quotes the offending argument. That argument may
+// UsageError rewrites an error from kingpin, which quotes the offending argument. That argument may
 // be a URL whose flag was forgotten, or a piece of a password that the shell split at a space.
 // It matches texts, because kingpin has no types for these errors.
-func (c command) usageError(err error, args []string) error {
+func (c Command) UsageError(err error, args []string) error {
 	if inFile, ok := errors.AsType[argFileError](err); ok {
 		return c.explainArgFile(inFile)
 	}
@@ -70,9 +70,9 @@ func (c command) usageError(err error, args []string) error {
 		if !flagName.MatchString(m[2]) || withinPassword(m[2], args) {
 			return fmt.Errorf("unknown %s flag (%s)", m[1], notShown)
 		}
-		for _, sub := range c.subcommands {
-			if slices.Contains(args, sub.name) {
-				return fmt.Errorf("%w; the command %q must come before all flags", err, sub.name)
+		for _, sub := range c.Subcommands {
+			if slices.Contains(args, sub.Name) {
+				return fmt.Errorf("%w; the command %q must come before all flags", err, sub.Name)
 			}
 		}
 		if syntax, ok := errors.AsType[syntaxError](err); ok {
@@ -81,7 +81,7 @@ func (c command) usageError(err error, args []string) error {
 		return err
 	}
 	switch {
-	case message == "flag 'url' cannot be repeated" && c.name != "healthcheck":
+	case message == "flag 'url' cannot be repeated" && c.Name != "healthcheck":
 		return fmt.Errorf("%w; separate several addresses with commas", err)
 	case !urlOrLogin.MatchString(message):
 		return err
@@ -107,15 +107,15 @@ func withinPassword(prefix string, args []string) bool {
 	return strings.Contains(strings.Join(args[:i], " "), ":") && strings.Contains(name+strings.Join(args[i+1:], " "), "@")
 }
 
-func (c command) strayArgument(stray string, args []string) error {
+func (c Command) strayArgument(stray string, args []string) error {
 	for i, arg := range args {
 		name, value, hasValue := strings.Cut(arg, "=")
 		switch {
-		case i == 0 && arg == stray && len(c.subcommands) > 0 && c.define != nil:
-			return fmt.Errorf("%w; to run %q itself, %s", c.unknownCommand(arg), c.name, c.strayAdvice(args))
-		case i == 0 && arg == stray && len(c.subcommands) > 0:
-			return c.unknownCommand(arg)
-		case arg == stray && slices.ContainsFunc(c.subcommands, func(sub command) bool { return sub.name == arg }):
+		case i == 0 && arg == stray && len(c.Subcommands) > 0 && c.Define != nil:
+			return fmt.Errorf("%w; to run %q itself, %s", c.UnknownCommand(arg), c.Name, c.strayAdvice(args))
+		case i == 0 && arg == stray && len(c.Subcommands) > 0:
+			return c.UnknownCommand(arg)
+		case arg == stray && slices.ContainsFunc(c.Subcommands, func(sub Command) bool { return sub.Name == arg }):
 			return fmt.Errorf("the command %q must come before all flags", arg)
 		case arg == stray:
 			return fmt.Errorf("unexpected argument at position %d (%s); %s", i+1, notShown, c.strayAdvice(args))
@@ -128,15 +128,15 @@ func (c command) strayArgument(stray string, args []string) error {
 
 // strayAdvice names the flag for which an argument without one was probably meant: a required flag
 // that args lack, or else the flag that selects what the command acts on.
-func (c command) strayAdvice(args []string) string {
+func (c Command) strayAdvice(args []string) string {
 	const general = "write flags as --name=value, and quote values with spaces"
-	if c.define == nil {
+	if c.Define == nil {
 		return general
 	}
-	if c.name == "restart" {
+	if c.Name == "restart" {
 		return "the command restarts all nodes, and takes their address from --url"
 	}
-	app := c.define(io.Discard, io.Discard).app
+	app := c.Define(io.Discard, io.Discard).App
 	var candidates []string
 	for _, f := range app.Model().Flags {
 		if f.Required {
@@ -157,16 +157,16 @@ func (c command) strayAdvice(args []string) string {
 	return general
 }
 
-// unknownCommand returns the error for a word that is not a subcommand of c.
-func (c command) unknownCommand(word string) error {
+// UnknownCommand returns the error for a word that is not a subcommand of c.
+func (c Command) UnknownCommand(word string) error {
 	var similar []string
-	for _, sub := range c.subcommands {
-		if len(word) >= 3 && strings.HasPrefix(sub.name, strings.ToLower(word[:3])) {
-			similar = append(similar, fmt.Sprintf("%q", sub.name))
+	for _, sub := range c.Subcommands {
+		if len(word) >= 3 && strings.HasPrefix(sub.Name, strings.ToLower(word[:3])) {
+			similar = append(similar, fmt.Sprintf("%q", sub.Name))
 		}
 	}
 	if len(similar) > 0 {
 		return fmt.Errorf("unknown command; did you mean %s?", strings.Join(similar, " or "))
 	}
-	return fmt.Errorf("unknown command; %q lists the commands", strings.TrimSpace("deucalion help "+c.name))
+	return fmt.Errorf("unknown command; %q lists the commands", strings.TrimSpace("deucalion help "+c.Name))
 }
