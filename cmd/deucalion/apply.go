@@ -9,16 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/apply"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ctl"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -57,13 +56,14 @@ func applyCommand(stdout, stderr io.Writer) cli.Job {
 		}
 		if o.DryRun {
 			fmt.Fprintln(stdout, "No machine was changed.")
-			return describeMissed(r.Missed)
+			return r.MissedError()
 		}
 		var saveErr error
 		if newPackage != nil {
 			saveErr = durable.ReplaceFile(filepath.Join(*dir, packageFile), newPackage)
 		}
-		return errors.Join(activation{r, *dir, o.Reinstall, *timeout, stdout, stderr}.run(ctx), saveErr)
+		activation := ctl.Activation{Result: r, Dir: *dir, NewPackage: o.Reinstall, Timeout: *timeout, Stdout: stdout, Stderr: stderr}
+		return errors.Join(activation.Run(ctx), saveErr)
 	}}
 }
 
@@ -79,15 +79,4 @@ func choosePackage(o *apply.Options, dir string) ([]byte, error) {
 		err = fmt.Errorf("%s is not a Debian package; install any other kind on the nodes yourself", o.Package)
 	}
 	return content, err
-}
-
-func describeMissed(missed map[string]error) error {
-	if len(missed) == 0 {
-		return nil
-	}
-	text := "not all machines have the files; run the command again once you have removed the cause"
-	for _, machine := range slices.Sorted(maps.Keys(missed)) {
-		text += fmt.Sprintf("\n  %s: %s", machine, missed[machine])
-	}
-	return errors.New(text)
 }

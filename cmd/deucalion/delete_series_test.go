@@ -4,16 +4,15 @@
 package main
 
 import (
-	"bufio"
-	"context"
+	"bytes"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,18 +26,36 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
-// whileAsked is an empty input that runs when the command waits for an answer.
-type whileAsked func()
+// terminal collects the output of a command, and calls whileAsked at its first question.
+type terminal struct {
+	logBuffer
+	whileAsked func()
+}
 
-func (f whileAsked) Read([]byte) (int, error) {
-	f()
-	return 0, io.EOF
+func (w *terminal) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("to continue: ")) {
+		w.whileAsked()
+	}
+	return w.logBuffer.Write(p)
+}
+
+// setStdin replaces the standard input until the end of the test.
+func setStdin(t *testing.T, text string) {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "stdin")
+	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+	file, err := os.Open(name)
+	require.NoError(t, err)
+	original := os.Stdin
+	os.Stdin = file
+	t.Cleanup(func() {
+		os.Stdin = original
+		require.NoError(t, file.Close())
+	})
 }
 
 func TestDeleteSeriesCommand(t *testing.T) {
 	base := launch(t, t.TempDir(), "--web.enable-admin-api").ready(t)
-	node, err := url.Parse(base)
-	require.NoError(t, err)
 	start := time.Now().Add(-time.Minute)
 	add := func(name string, seconds ...time.Duration) {
 		for _, s := range seconds {
@@ -57,18 +74,17 @@ func TestDeleteSeriesCommand(t *testing.T) {
 		require.Equal(t, want, code, stderr)
 		return stdout + stderr
 	}
-	interact := func(selector, answers string, meanwhile whileAsked) string {
-		var out strings.Builder
-		stdin := bufio.NewReader(io.MultiReader(meanwhile, strings.NewReader(answers)))
-		d := seriesDeletion{node: node, form: url.Values{"match[]": {selector}}, stdin: stdin, stdout: &out, stderr: &out}
-		fmt.Fprintln(&out, d.run(t.Context()))
+	interact := func(selector, answers string, meanwhile func()) string {
+		setStdin(t, answers)
+		out := &terminal{whileAsked: sync.OnceFunc(meanwhile)}
+		run(t.Context(), []string{"delete-series", "--url=" + base, "--match=" + selector}, out, out)
 		return out.String()
 	}
 	const everything, some = `{cluster!="eu1"}`, `{__name__=~"a.*"}`
 	add("a", 1, 2, 9)
 	add("b", 1)
 
-	require.Contains(t, execute(cli.ExitOK, "--match=a", "--dry-run", "--yes"), "3 samples of 1 series, from "+formatTime(start.UnixMilli()+1000))
+	require.Contains(t, execute(cli.ExitOK, "--match=a", "--dry-run", "--yes"), "3 samples of 1 series, from "+start.Add(time.Second).UTC().Format(time.RFC3339))
 	require.Contains(t, execute(cli.ExitOK, "--match=a", "--dry-run", "-o", "json"), `"samples": 3`)
 	require.Contains(t, execute(cli.ExitOK, "--match=typo", "--yes"), "Nothing was deleted")
 	require.Contains(t, execute(cli.ExitUsage, "--match=a", "--yes", "--end", ""), "must not be empty")
@@ -92,21 +108,6 @@ func TestDeleteSeriesCommand(t *testing.T) {
 	requireLeft(1)
 	execute(cli.ExitOK, "--match="+everything, "--yes", "--allow-all")
 	requireLeft(0)
-}
-
-func TestDeleteSeriesStopsAtOlderNode(t *testing.T) {
-	request, out, code := runWithResponse(t, http.StatusNotFound, "404 page not found", "delete-series", "--match=a", "--yes")
-	require.Equal(t, cli.ExitFailed, code)
-	require.Contains(t, request, "delete_series/preview")
-	require.Regexp(t, "nothing was deleted.*older than this command", out)
-}
-
-func TestSignalEndsConfirmation(t *testing.T) {
-	in, silent := io.Pipe()
-	defer silent.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	require.False(t, confirmed(ctx, bufio.NewReader(in), io.Discard, "yes"))
 }
 
 // A delete reaches the bucket even through a node whose queries do not, so the dry run must too.

@@ -63,7 +63,8 @@ func TestInitWritesFilesThatTheNodesAccept(t *testing.T) {
 		require.Equal(t, time.Minute, o.server.Query.Engine.Timeout)
 		require.Equal(t, "https://metrics:9090", o.server.Web.ExternalURL)
 
-		backup := backupCommand(io.Discard, io.Discard)
+		command, _ := commands().Find([]string{"backup"})
+		backup := command.Define(io.Discard, io.Discard)
 		require.NoError(t, cli.ParseArgs(backup.App, []string{"--if-due", installed(t, node, "backup.args")}))
 		require.NoError(t, backup.Node.Parse(io.Discard))
 	}

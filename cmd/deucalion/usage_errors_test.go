@@ -51,3 +51,8 @@ func TestMistakesNameTheFlag(t *testing.T) {
 		require.NotContains(t, stderr, "hunter", line)
 	}
 }
+
+func TestCommandComesBeforeFlags(t *testing.T) {
+	_, _, code := runCLI(t, "--node.id=x", "digest")
+	require.Equal(t, cli.ExitUsage, code)
+}

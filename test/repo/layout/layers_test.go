@@ -86,6 +86,7 @@ var tiers = []tier{
 	{7, []string{
 		"cmd/deucalion/internal/argfile cmd/deucalion/internal/clusterdir cmd/deucalion/internal/connect cmd/deucalion/internal/display cmd/deucalion/internal/lowdisk cmd/deucalion/internal/pushlog cmd/deucalion/internal/remote cmd/deucalion/internal/rolling cmd/deucalion/internal/ruledir cmd/deucalion/internal/volumeowner",
 		"cmd/deucalion/internal/apply cmd/deucalion/internal/cli",
+		"cmd/deucalion/internal/ctl",
 		"cmd/*",
 	}},
 }

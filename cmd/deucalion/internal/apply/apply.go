@@ -50,6 +50,18 @@ type Result struct {
 	Missed map[string]error
 }
 
+// MissedError returns an error that names the machines that lack the files, or nil.
+func (r *Result) MissedError() error {
+	if len(r.Missed) == 0 {
+		return nil
+	}
+	text := "not all machines have the files; run the command again once you have removed the cause"
+	for _, machine := range slices.Sorted(maps.Keys(r.Missed)) {
+		text += fmt.Sprintf("\n  %s: %s", machine, r.Missed[machine])
+	}
+	return errors.New(text)
+}
+
 type run struct {
 	Options
 	Result

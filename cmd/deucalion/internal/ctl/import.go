@@ -1,0 +1,119 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
+	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
+)
+
+func importCommand(stdout, stderr io.Writer) cli.Job {
+	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
+		"Existing samples are not overwritten. The server must run with --web.enable-admin-api.")
+	node := addNodeFlags(app)
+	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
+		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
+	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
+	return cli.Job{App: app, Node: node, Action: "importing blocks", Work: func(ctx context.Context) error {
+		var set importSet
+		defer set.removeTempDir()
+		if err := set.collect(ctx, *dir, stderr); err != nil {
+			return err
+		}
+		report, err := set.send(ctx, node.URL, imports.Dedup(*dedup), stderr)
+		if err != nil {
+			return err
+		}
+		for _, b := range report.Blocks {
+			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
+		}
+		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
+		if report.Deduplicated > 0 {
+			fmt.Fprintf(stdout, "left out %d of those samples as copies from a second HA replica\n", report.Deduplicated)
+		}
+		if report.Expired > 0 {
+			fmt.Fprintf(stdout, "skipped %d samples that are older than the retention\n", report.Expired)
+		}
+		err = checkSizeLimit(report)
+		if len(set.unreadable) > 0 {
+			err = errors.Join(err, fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...)))
+		}
+		return err
+	}}
+}
+
+// checkSizeLimit returns an error if the size limit has dropped or will drop samples of an import.
+func checkSizeLimit(r *imports.Report) error {
+	isDropped := func(b imports.Block) bool { return b.MinTime < r.ExpectedCutoff }
+	affected := r.Expired > 0 || slices.ContainsFunc(r.Blocks, isDropped)
+	if r.ExpectedCutoff == 0 || !affected {
+		return nil
+	}
+	return fmt.Errorf("the import is incomplete, so keep the old files: the size limit drops the samples before %s; "+
+		"raise --storage.tsdb.retention.size and import again", formatTime(r.ExpectedCutoff))
+}
+
+// importSet holds the blocks that the import command sends.
+type importSet struct {
+	dirs       []string     // oldest first
+	unreadable []error      // data that exists but cannot be read
+	tempDir    *workdir.Dir // temporary directory, if any
+}
+
+func (s *importSet) removeTempDir() {
+	if s.tempDir != nil {
+		_ = s.tempDir.Remove() // The next import tries again.
+	}
+}
+
+// collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
+// blocks. The caller removes s.tempDir, also after an error.
+func (s *importSet) collect(ctx context.Context, dir string, stderr io.Writer) (err error) {
+	if _, err := os.Stat(filepath.Join(dir, "meta.json")); err == nil {
+		s.dirs = []string{dir}
+		return nil
+	}
+	found := adopt.Scan(dir)
+	s.dirs, s.unreadable = found.Blocks, found.Unreadable
+	if found.HasHead() {
+		fmt.Fprintln(stderr, "reading the write-ahead log")
+		_ = errors.Join(workdir.Sweep(""), workdir.Sweep(dir)) // Leftovers only waste space.
+		s.tempDir, err = workdir.New("")
+		if err != nil {
+			var fallbackErr error // A container may lack /tmp.
+			s.tempDir, fallbackErr = workdir.New(dir)
+			if fallbackErr != nil {
+				return fmt.Errorf("reading the write-ahead log needs a temporary directory; set TMPDIR to a writable one: %w", err)
+			}
+		}
+		head, err := adopt.ReplayHead(ctx, dir, filepath.Join(s.tempDir.Path, "head"))
+		if err != nil {
+			return err
+		}
+		s.dirs = append(s.dirs, head.Blocks...)
+		if head.Corruption != nil {
+			s.unreadable = append(s.unreadable, head.Corruption)
+		}
+	}
+	if _, err := os.Stat(filepath.Join(dir, "raft", "node-id")); err == nil && len(s.dirs) == 0 {
+		return fmt.Errorf("%s is the data directory of a node; to copy its samples, run deucalion recover on it, start a separate node from it, "+
+			"and import a snapshot of that node (see docs/how-to/data-directory.md)", dir)
+	}
+	if len(s.dirs) == 0 {
+		return errors.Join(append([]error{fmt.Errorf("no blocks in %s", dir)}, s.unreadable...)...)
+	}
+	return nil
+}

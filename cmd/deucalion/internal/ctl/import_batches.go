@@ -1,0 +1,98 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/query/replicas"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
+)
+
+// importLimit is the size of one request of the import command.
+var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
+
+// importBlock is a block that the import command sends.
+type importBlock struct {
+	dir      string
+	position int // Of two overlapping blocks, the one with the lower position wins.
+	bytes    int64
+	meta     struct {
+		ULID             string
+		MinTime, MaxTime int64
+		Thanos           struct{ Labels map[string]string }
+	}
+}
+
+// readImportBlocks describes the blocks in dirs. It ignores errors, because the server reports them.
+func readImportBlocks(dirs []string) []importBlock {
+	all := make([]importBlock, len(dirs))
+	for i, dir := range dirs {
+		all[i] = importBlock{dir: dir, position: i, bytes: blockBytes(dir)}
+		text, _ := os.ReadFile(filepath.Join(dir, "meta.json"))
+		_ = json.Unmarshal(text, &all[i].meta)
+	}
+	return all
+}
+
+// blockBytes returns the size of the files of a block. Errors are reported when the files are read.
+func blockBytes(dir string) (total int64) {
+	files, _ := imports.BlockFiles(dir)
+	for _, name := range files {
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			total += info.Size()
+		}
+	}
+	return total
+}
+
+func sizeOfBlocks(blocks []importBlock) (total batch.Size) {
+	for _, b := range blocks {
+		total = total.Add(batch.Size{Count: 1, Bytes: b.bytes})
+	}
+	return total
+}
+
+// splitImport divides blocks into batches that have the same effect as a single import.
+//
+// The HA replicas follow each other in the order in which the server sorts them, so that the same
+// replica takes precedence at all times. The overlapping blocks of one replica stay together, because
+// the server would otherwise take out-of-order samples for those of a second replica.
+func splitImport(blocks []importBlock, replicaLabels []string, limit batch.Size) (batches [][]importBlock) {
+	names := slices.Concat(replicas.CommonLabels, replicaLabels)
+	byReplica := map[string][]importBlock{}
+	for _, b := range blocks {
+		replica := ""
+		ls := labels.FromMap(b.meta.Thanos.Labels).MatchLabels(true, names...)
+		if !ls.IsEmpty() {
+			replica = ls.String()
+		}
+		byReplica[replica] = append(byReplica[replica], b)
+	}
+	byTime := func(a, b importBlock) int { return cmp.Compare(a.meta.MinTime, b.meta.MinTime) }
+	byPosition := func(a, b importBlock) int { return cmp.Compare(a.position, b.position) }
+	timeRange := func(b importBlock) (mint, maxt int64) { return b.meta.MinTime, b.meta.MaxTime - 1 }
+	var groups [][]importBlock
+	for _, replica := range slices.Sorted(maps.Keys(byReplica)) {
+		slices.SortStableFunc(byReplica[replica], byTime)
+		for _, group := range batch.Overlapping(byReplica[replica], timeRange) {
+			slices.SortFunc(group, byPosition)
+			groups = slices.AppendSeq(groups, slices.Chunk(group, limit.Count))
+		}
+	}
+	for _, some := range batch.Split(groups, limit, sizeOfBlocks) {
+		joined := slices.Concat(some...)
+		slices.SortFunc(joined, byPosition)
+		batches = append(batches, joined)
+	}
+	return batches
+}

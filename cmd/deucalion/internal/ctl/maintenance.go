@@ -1,0 +1,83 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/rolling"
+)
+
+const needsSSH = "It logs in with your ssh and sudo, and uses the node ID as the host name. The server must run with --web.enable-admin-api."
+
+func rebootCommand(stdout, _ io.Writer) cli.Job {
+	app := kingpin.New("deucalion reboot", "Reboot the machines of the nodes one at a time, the leader last. "+
+		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
+	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
+	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
+		work := rolling.Maintenance{Doing: "Rebooting", Done: "Rebooted"}
+		for _, node := range *nodes {
+			work.Nodes = append(work.Nodes, clusterdir.NodeID(node))
+		}
+		work.Check = func(ctx context.Context, id string) error {
+			_, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "check")
+			return err
+		}
+		work.Run = func(ctx context.Context, id string) error {
+			out, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "run")
+			if strings.HasSuffix(out, "reboot requested\n") {
+				return nil
+			}
+			return err
+		}
+		return rolling.Maintain(ctx, rolling.NewClient(addresses), work, timeout, stdout)
+	})
+}
+
+func rebuildCommand(stdout, _ io.Writer) cli.Job {
+	app := kingpin.New("deucalion rebuild", "Move the data of a node aside, start the node empty, and wait until it has copied the data of the others. "+
+		"The node may be running or not. Refuses unless the other nodes have a quorum without it. "+needsSSH)
+	node := app.Arg("node", "Node to rebuild.").Required().String()
+	discard := app.Flag("discard", "Delete the old data, instead of keeping it in old-TIME in the data directory.").Bool()
+	force := app.Flag("force", "Neither check the quorum nor wait for the node. Use it only if the data is of no use, as after a trial run.").Bool()
+	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
+		id, oldData := clusterdir.NodeID(*node), "keep"
+		if *discard {
+			oldData = "discard"
+		}
+		run := func(ctx context.Context, step string) (string, error) {
+			return remote.SSH(ctx, clusterdir.MachineOf(id), remote.Rebuild, nil, step, oldData, id)
+		}
+		work := rolling.Maintenance{Doing: "Rebuilding", Nodes: []string{id}}
+		work.Check = func(ctx context.Context, _ string) error {
+			_, err := run(ctx, "check")
+			return err
+		}
+		work.Run = func(ctx context.Context, _ string) error {
+			out, err := run(ctx, "run")
+			if _, dir, ok := strings.Cut(out, "kept "); ok {
+				fmt.Fprintf(stdout, "The old data is in %s. Delete it once you have verified the cluster.\n", strings.TrimSpace(dir))
+			}
+			return err
+		}
+		if *force {
+			return work.Run(ctx, id)
+		}
+		// The node itself may belong to another cluster.
+		others := slices.DeleteFunc(slices.Clone(addresses), func(a rolling.Address) bool { return a.URL.Hostname() == clusterdir.MachineOf(id) })
+		if len(others) == 0 {
+			return fmt.Errorf("--url must name another node than %s, or a load balancer", id)
+		}
+		return rolling.Rebuild(ctx, rolling.NewClient(others), work, timeout, stdout)
+	})
+}
