@@ -40,7 +40,8 @@
 //   - A slow scrape delays neither a move nor a reload.
 //   - Every node scrapes its own localhost targets, so a reload that changes only those takes
 //     effect at once.
-//   - A timeout on a node that lacks CPU time moves nothing.
+//   - A failed scrape moves its target even with --scrape.shard=leader. A timeout on a node that
+//     lacks CPU time moves nothing.
 //   - Two jobs with the same URL and labels are both stored, and share the series up and scrape_*,
 //     as in Prometheus. A shared series keeps the first sample of each timestamp and, without an
 //     out-of-order window, rejects a sample that is committed after a newer one. Below log format
@@ -91,6 +92,9 @@
 // maxTurnWait, or if the waiting ones would take more than a quarter of the memory for scrapes. The
 // target then asks again with its next scrape. Congestion delays only targets with more than about
 // 500 series (congestion.go).
+//
+// Service discovery takes turns too (package sd). A configuration that waits for a server or a disk
+// does not hold up the others, and the discovery of Alertmanagers has its own queue.
 //
 // One response may take about half of an idle node's memory, and a compressed or chunked one needs
 // twice its size at its first scrape. If a node is near its memory limit and also short of CPU
