@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 
 # All alerts of deucalion-alerts.yml and deucalion-optional-alerts.yml. Load either this file or
-# those, because each alert would otherwise be evaluated twice. See docs/how-to/monitoring.md.
+# those, because each alert would otherwise be evaluated twice. The optional alerts are meant for a
+# Prometheus outside the cluster. See docs/how-to/monitoring.md.
 # The rest of this file is generated.
 groups:
 - name: deucalion-cluster
@@ -31,7 +32,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
-      description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+      description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
   # dropped it. If it has neither, the alert has no instance.
@@ -60,7 +61,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
-      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      description: 'Read the end of the log, which gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, usually by the OOM killer (add memory), the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
   - alert: DeucalionNodeNotReady
     expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
@@ -69,7 +70,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is running but not ready.'
-      description: 'The node does not serve queries, or cannot vote yet. /-/ready and the log give the reason, such as no contact with the leader, a catch-up in progress or the missing blocks of an import.'
+      description: 'Request /-/ready from the node, or read its log, to get the reason. The node does not serve queries, or cannot vote yet.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   # DeucalionDiskLow covers the excluded reason.
   - alert: DeucalionNodeDegraded
@@ -97,7 +98,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
-      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -106,7 +107,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
-      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      description: 'Search the log of the leader for "Leader task failed", and fix the error. If only this node has the problem, run "deucalion transfer-leader". The effect depends on the task.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
   # The gauge does not see the scrapes of island mode.
   - alert: DeucalionTargetsNotScraped
@@ -116,7 +117,7 @@ groups:
       severity: warning
     annotations:
       summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
-      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      description: 'Check the logs of the nodes for a scrape pool that fails to start, for example because of a missing ca_file. These targets have no samples, not even up, so alerts on them cannot fire.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
   # A leader that cannot be scraped may well evaluate the rules.
   - alert: DeucalionRulesNotEvaluated
@@ -128,7 +129,7 @@ groups:
       severity: critical
     annotations:
       summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
-      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoQuorum. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      description: 'If there is no leader, see DeucalionNoQuorum. Otherwise fix the error in the log of the leader, or run "deucalion transfer-leader". The cluster sends no alerts and records no series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
   # Sum over the nodes to keep the alert pending across a failover.
   - alert: DeucalionRulesFailing
@@ -160,7 +161,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
-      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      description: 'Add an Alertmanager to the alerting section of the configuration, or check the service discovery and the relabeling in that section. No node has discovered one, so nobody is notified when an alert fires.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
 
 - name: deucalion-integrity
@@ -172,7 +173,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
-      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
+      description: 'If a quorum of the others is intact, run "deucalion rebuild" for this node. A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
   - alert: DeucalionDigestMismatch
     expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
@@ -180,7 +181,7 @@ groups:
       severity: critical
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
-      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
+      description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -188,7 +189,7 @@ groups:
       severity: warning
     annotations:
       summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
-      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
+      description: 'Fix any other unhealthy node first. Once all others are healthy, this node exits so that its supervisor restarts it, and repairs the block from its peers. Until then, its reads of the block fail instead of returning wrong results. Its log names the file. Check the disk, because it has altered or lost data. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
@@ -196,7 +197,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      description: 'The periodic verification of the blocks (the scrub) could not read some files, or could not record its position. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   # The hold is longer than the range, because an election can fail one attempt.
   - alert: DeucalionIslandMergeFailing
@@ -233,7 +234,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. The response to each write, which the sender logs, lists the first few affected series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
 
 - name: deucalion-memory
@@ -245,7 +246,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
   - alert: DeucalionNewSeriesRefused
@@ -258,7 +259,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
+      description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
   - alert: DeucalionIslandMemoryLow
@@ -271,7 +272,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
-      description: 'Its series use over 40% of the memory that they may have. Without a quorum, the node needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full. Add memory, or drop series.'
+      description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
@@ -279,7 +280,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
-      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      description: 'Identify it with "deucalion quarantine ls" or the Cluster page, and remove the target, rule, query or sender. Otherwise one node retries it after ten minutes or more, and may crash again. Everything else continues. Report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
 
 - name: deucalion-storage
@@ -338,7 +339,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
-      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
+      description: 'Fix the error in the log of the node. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/. The Raft log cannot be truncated, and grows until the disk is full.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
 
 - name: deucalion-history
@@ -352,7 +353,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      description: 'Fix the cause that the TSDB status page and the log of the leader give, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block. Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
@@ -361,7 +362,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
-      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      description: 'Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. The retention size must also hold the out-of-order window.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
@@ -379,7 +380,7 @@ groups:
       severity: critical
     annotations:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
-      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
@@ -387,7 +388,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
-      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      description: 'Stop the program, which is usually Thanos Compact, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
 
 - name: deucalion-backups
@@ -402,7 +403,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has no recent backup.'
-      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
+      description: 'Read the log of deucalion-backup.service on the nodes, or that of the CronJob. No backup has been verified for one and a half times --backup.interval. If the backups were stopped on purpose, remove the flag from all nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
   - alert: DeucalionBackupPruningFailed
     expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
@@ -411,7 +412,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
-      description: 'The destination grows with every backup. The log of deucalion-backup.service on the nodes, or that of the CronJob, names the cause.'
+      description: 'Correct the error in the log of deucalion-backup.service on the nodes, or in that of the CronJob. The destination grows with every backup.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
 - name: deucalion-configuration
@@ -426,7 +427,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
-      description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
+      description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
   # generations with the same number, which come from two copies of the cluster directory.
@@ -442,7 +443,7 @@ groups:
       severity: warning
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}Cluster {{ $labels.job }}{{ end }} does not run with the current users, keys or flags.'
-      description: 'A node has missed a change, has edited files, or has yet to be restarted. A password that was revoked may still work there. "deucalion peers" names the cause. Run "deucalion apply", and "deucalion restart" if it says so.'
+      description: 'Run "deucalion apply .", and "deucalion restart" if it says so. A node has missed a change, has edited files, or has yet to be restarted. "deucalion peers" names the cause. A password that was revoked may still work there.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
   # This alert fires before DeucalionNodeDegraded, which it inhibits.
   - alert: DeucalionConfigurationReloadFailed
@@ -453,7 +454,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The last reload of the configuration or the roles failed on {{ $labels.instance }}.'
-      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      description: 'Fix the file that the log of the node names, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set. The previous configuration stays in effect.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   # A certificate that lives for less than 120 days is probably renewed by a program, which does so
   # before the last quarter of its lifetime.
@@ -464,7 +465,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion apply" with the cluster directory, or renew the certificate with your own CA. The node needs no restart.'
+      description: 'Run "deucalion apply ." in the cluster directory, or renew the certificate with your own CA. The node needs no restart. Once the certificate has expired, clients or other nodes cannot connect.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
   - alert: DeucalionMigrationIncomplete
     expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
@@ -533,7 +534,7 @@ groups:
       severity: warning
     annotations:
       summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
-      description: 'Some voters are unreachable, and the rest are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed. "deucalion peers" lists the missing voters. Start them or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID".'
+      description: 'Start the voters that "deucalion peers" lists as missing or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID". The reachable voters are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
@@ -542,7 +543,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
-      description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
+      description: 'Check that the node can reach the leader. If its commit index is further and further above its applied index, check its CPU and disk instead. The node rejects bounded reads with status 503.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10
@@ -551,7 +552,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
-      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
+      description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
   - alert: DeucalionRulesHeld
@@ -560,8 +561,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on pushed series.'
-      description: 'Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap. Restore the quorum or free disk space. The rules resume 30 seconds later.'
+      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
+      description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
@@ -599,7 +600,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The last {{ $value }} consistency checks of cluster {{ $labels.job }} did not finish.'
-      description: 'A difference between the nodes could go unnoticed. A member is down or too slow to hash its data within 15 minutes, or the leader keeps changing. The log of the leader names the member.'
+      description: 'Start or remove the member that the log of the leader names. If it is running, check its CPU and disk, because it must hash its data within 15 minutes. Frequent leader changes are another cause. A difference between the nodes could go unnoticed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestincomplete
   - alert: DeucalionStateHealed
     expr: sum by (job, instance, what) (deucalion_cluster_heals_total) > 0 and on (job, instance) time() - process_start_time_seconds < 24 * 3600
@@ -607,7 +608,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
-      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location. The corrupt files are deleted one undo window after the repair.'
+      description: 'The node moved the corrupt files aside, and its log gives their old and new location. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. No data is lost, but the disk has altered or lost a write. The corrupt files are deleted one undo window after the repair.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
   - alert: DeucalionWritesNearLimit
     expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
@@ -636,8 +637,6 @@ groups:
       summary: 'The newest sample on {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the current time, although samples are arriving.'
       description: 'The newest timestamp determines which samples are too old. If it is in the future, a writer or this Prometheus has a wrong clock, and valid samples may be rejected. If it is in the past, only old data is being written, by a backfill or by senders with a backlog.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewestsampleoff
-  # This alert resolves when the cluster forgets a decommissioned replica: after an hour, or after
-  # the out-of-order window if that is longer.
   - alert: DeucalionReplicaSilent
     expr: time() - max by (job, sender) (deucalion_replica_newest_sample_timestamp_seconds) > 300 and on (job) time() - max by (job) (deucalion_replica_newest_sample_timestamp_seconds) < 300
     for: 5m
@@ -672,7 +671,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
-      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run concurrently; add memory, or use recording rules for frequent dashboard queries.'
+      description: 'For "too_large", select fewer series, a shorter range or a longer step, because a single query needs more memory than a node has. For "busy" or "memory", run fewer queries at once, for example with recording rules for frequent dashboard queries.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -681,7 +680,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
-      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      description: 'Give all nodes the same limit, because old samples are dropped only when a majority exceeds it. If the limits are equal, this node needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
   - alert: DeucalionMemtablesWaiting
     expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
@@ -699,7 +698,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
-      description: 'All memtables are full and waiting to be flushed. Reduce the write load, use a faster disk, or check for failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
+      description: 'If only the leader stalls, run "deucalion transfer-leader". Then reduce writes or deletes, add memory, use a faster disk, or fix failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
@@ -708,7 +707,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The newest snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old, and many entries have been logged since.'
-      description: 'After a crash, the node replays every entry since the snapshot, so restarts are slow and the log keeps growing. Check for failing snapshots and for flushes that are not keeping up.'
+      description: 'Check for failing snapshots (see DeucalionSnapshotFailing) and slow flushes (see DeucalionMemtablesWaiting). The log keeps growing, and a start after a crash replays it slowly.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshottooold
   - alert: DeucalionRaftLogLarge
     expr: deucalion_raft_log_size_bytes > 4 * 2 ^ 30
@@ -717,7 +716,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The Raft log of {{ $labels.instance }} takes up {{ $value | humanize1024 }}B.'
-      description: 'The log is not being truncated. Check whether the snapshots of the node succeed. A restart replays all entries after the newest snapshot.'
+      description: 'Check whether the snapshots of the node succeed. The log is not being truncated, and a restart replays all entries after the newest snapshot.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
@@ -726,7 +725,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
-      description: 'Queries for old data fail with status 503 or 422, while queries for local data still work. The error and the log of the node give the cause, such as an unreachable bucket, expired credentials or a missing object. Queries recover automatically once it is fixed.'
+      description: 'Queries for old data fail, while queries for local data still work. The error and the log of the node give the cause. Queries recover automatically once it is fixed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
   - alert: DeucalionHistoryAwaitsAdoption
     expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
@@ -745,7 +744,7 @@ groups:
       severity: warning
     annotations:
       summary: 'A clone of cluster {{ $labels.job }} is writing to the same bucket.'
-      description: 'A clone of the disks is running with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
+      description: 'Stop the clone, or change its external labels. It runs on a copy of the disks, with the same external labels. Both copies upload blocks, but neither compacts or deletes any.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorysecondwriter
   - alert: DeucalionHistoryCacheFailing
     expr: increase(deucalion_history_cache_failures_total[15m]) > 0
@@ -754,7 +753,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot write to its object storage cache.'
-      description: 'Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs. Check the free disk space and the ownership of objstore-cache/ in the data directory. The log of the node has the error.'
+      description: 'Correct the ownership of objstore-cache/ in the data directory, free disk space, or lower --objstore.cache-size. The log of the node has the error. Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorycachefailing
   - alert: DeucalionCatchUpStuck
     expr: deucalion_raft_catchup_active > 0 and increase(deucalion_raft_catchup_fetched_bytes_total[10m]) == 0
@@ -763,7 +762,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
-      description: 'The node is too far behind to replay the log, and needs a snapshot from the leader. Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node.'
+      description: 'Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node. The node is too far behind to replay the log, and needs a snapshot from the leader.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
@@ -771,7 +770,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The snapshot catch-up of {{ $labels.instance }} keeps failing.'
-      description: 'The log of the node has the error. The data fetched so far is kept, so the catch-up resumes where it stopped once the cause is fixed.'
+      description: 'Fix the error in the log of the node. The data fetched so far is kept, so the catch-up resumes where it stopped.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupfailing
   - alert: DeucalionRecovering
     expr: deucalion_cluster_recovering == 1
@@ -789,7 +788,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
-      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Give all nodes the same value, then reload or restart them.'
+      description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
@@ -798,7 +797,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
-      description: 'The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything. roles_hash in /api/v1/cluster shows the roles of each node. Give all nodes the same --web.roles.file.'
+      description: 'Give all nodes the same --web.roles.file. roles_hash in /api/v1/cluster shows the roles of each node. The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
   - alert: DeucalionRolesReloadFailed
     expr: deucalion_web_roles_last_reload_successful == 0
@@ -807,7 +806,7 @@ groups:
       severity: warning
     annotations:
       summary: '{{ $labels.instance }} cannot load its roles file.'
-      description: 'The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart. The log of the node has the error. Fix the file named by --web.roles.file.'
+      description: 'Fix the file named by --web.roles.file. The log of the node has the error. The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
@@ -816,7 +815,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
-      description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
+      description: 'Start the nodes that are down. This node fetches the blocks as soon as it can reach a peer that has them. Its log identifies the import.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
   - alert: DeucalionRemoteWriteFailing
     expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
@@ -835,5 +834,5 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
-      description: 'The endpoint rejected the samples, and no other node was found that could send them. They are not sent again. The log of the leader has the response. Check the credentials, the client certificates, the URL and the limits of the endpoint.'
+      description: 'Read the response in the log of the leader. The endpoint rejected the samples with a 4xx status, and no other node was found that could send them. They are not sent again.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping

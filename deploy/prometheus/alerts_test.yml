@@ -176,7 +176,7 @@ tests:
     - exp_labels: {job: d, instance: a, severity: critical}
       exp_annotations:
         summary: Node a is running, but cluster d has no working quorum.
-        description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+        description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   - eval_time: 5m
     alertname: DeucalionNoLeader

@@ -6,6 +6,10 @@
 # With inhibit-rules.yml in Alertmanager, one fault sends one notification. Alerts with severity
 # "critical" should page someone, and those with severity "warning" can wait for working hours.
 # See docs/how-to/monitoring.md.
+#
+# docs/how-to/runbooks.md is generated from the annotations, and from the comments that begin with
+# "#>". These are Markdown that only the page has, before or after the description, as they stand
+# here. Whichever comes first should give the action.
 groups:
 - name: deucalion-cluster
   rules:
@@ -18,7 +22,12 @@ groups:
       severity: critical
     annotations:
       summary: 'No node of cluster {{ $labels.job }} can be scraped.'
+      #> Request `/-/healthy` from each node. If the nodes answer, check the network and the TLS
+      #> settings of the server that monitors them. Otherwise read their logs.
       description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
+      #> While the nodes are down, nothing is scraped, evaluated or served. The other alerts about
+      #> the cluster resolve, because they have no data. If data directories are lost, see [disaster
+      #> recovery](disaster-recovery.md).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
   # A node that is cut off cannot tell that it is not the last survivor, so it fires this alert about
   # itself. The majority's DeucalionNodeDown for the same instance inhibits the alert, and must
@@ -33,7 +42,19 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
-      description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+      description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
+      #> **Do not wipe a node**, because an empty node cannot vote. If the nodes cannot return with
+      #> their data directories, [recover from the quorum loss](quorum-loss.md).
+      #>
+      #> - If there is no leader, check that the nodes reach each other on port 9190, and have the
+      #> same cluster key.
+      #> - If there is a leader, look for [a hung disk or a wrong MTU](#deucalionnotcommitting).
+      #> - If the other nodes are ready, only the named one is cut off, so check the [inhibition
+      #> rules](monitoring.md#one-notification-per-fault).
+      #>
+      #> The alert fires for each running node while no scraped node is ready and sees commits.
+      #> Alerts on scraped series continue in [island mode](../background/island-mode.md), unlike
+      #> [those on series from remote write and OTLP](senders.md#rules-on-pushed-series).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
   # dropped it. If it has neither, the alert has no instance.
@@ -53,7 +74,11 @@ groups:
       severity: warning
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}A node{{ end }} of cluster {{ $labels.job }} is down or cut off.'
+      #> Run `deucalion peers`. If it shows the node as healthy, only the scrape is failing, so
+      #> check port 9090. Otherwise read the node's log, and check its network and port 9190.
       description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
+      #> [Replace a node](membership.md#replace-a-node) has the steps. The alert ends five minutes
+      #> after the node's return.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   # A node that has just crashed has no current series, so look back with last_over_time.
   - alert: DeucalionRestarting
@@ -62,7 +87,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
-      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      description: 'Read the end of the log, which gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, usually by the OOM killer (add memory), the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      #> Each [crash](troubleshooting.md#crashes-and-quarantine) interrupts scrapes, and may cause
+      #> an election.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
   - alert: DeucalionNodeNotReady
     expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
@@ -71,7 +98,16 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is running but not ready.'
-      description: 'The node does not serve queries, or cannot vote yet. /-/ready and the log give the reason, such as no contact with the leader, a catch-up in progress or the missing blocks of an import.'
+      description: 'Request /-/ready from the node, or read its log, to get the reason. The node does not serve queries, or cannot vote yet.'
+      #> If `deucalion_raft_catchup_missing_bytes` is decreasing, the node is catching up, so wait.
+      #> Otherwise follow the steps for the reason: a [full disk](full-disk.md), a [wrong
+      #> clock](#deucalionclockoff), a [failed state machine](#deucalionstatemachinefailed), a
+      #> [stuck catch-up](#deucalioncatchupstuck), a [waiting import](#deucalionimportwaiting), [no
+      #> confirmation from a leader](#deucalionnodestale), or [lost Raft
+      #> state](#deucalionrecovering).
+      #>
+      #> The cluster has less redundancy, and the load balancer sends no requests to a node that is
+      #> not ready.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   # DeucalionDiskLow covers the excluded reason.
   - alert: DeucalionNodeDegraded
@@ -82,6 +118,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
+      #> Look up the `reason` under [degraded nodes](troubleshooting.md#degraded-nodes).
       description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
   - alert: DeucalionLeaderFlapping
@@ -91,7 +128,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
+      #> If one node is at fault, run `deucalion transfer-leader`. Then fix the cause, or raise
+      #> `--cluster.election-timeout` on all nodes.
       description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
+      #> Elections also pause rules and remote write. One rolling restart does not explain this many
+      #> changes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
   - alert: DeucalionNodeIDConflict
     expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
@@ -99,7 +140,9 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
-      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
+      #> If one node runs on a copy of the other's directory or machine, see
+      #> [clones](data-directory.md#if-a-node-refuses-to-start-as-a-clone).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -108,7 +151,16 @@ groups:
       severity: warning
     annotations:
       summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
-      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      description: 'Search the log of the leader for "Leader task failed", and fix the error. If only this node has the problem, run "deucalion transfer-leader". The effect depends on the task.'
+      #> | `duty` | While it fails |
+      #> |---|---|
+      #> | `retention` | Old data is not dropped, so the disks fill up. |
+      #> | `settings`, `configuration`, `inheritance` | Changed settings, jobs and rules do not take effect. |
+      #> | `membership`, `dismissal` | Nodes are not added, promoted or removed. |
+      #> | `machines` | Hosts behind one NAT address count as one. |
+      #> | `digest` | Consistency checks do not run. |
+      #> | `capacity`, `forget_series` | Stale limits or idle series may block new series. |
+      #> | `clock` | Series stay blocked after clocks were set back. |
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
   # The gauge does not see the scrapes of island mode.
   - alert: DeucalionTargetsNotScraped
@@ -118,7 +170,10 @@ groups:
       severity: warning
     annotations:
       summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
-      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      description: 'Check the logs of the nodes for a scrape pool that fails to start, for example because of a missing ca_file. These targets have no samples, not even up, so alerts on them cannot fire.'
+      #> It is enough to fix the error on one node, and no reload is needed. Also check for [failing
+      #> writes](#deucalionproposalsfailing). If the targets share their URL with others of their
+      #> job, fix the service discovery of any node that lacks them.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
   # A leader that cannot be scraped may well evaluate the rules.
   - alert: DeucalionRulesNotEvaluated
@@ -130,7 +185,8 @@ groups:
       severity: critical
     annotations:
       summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
-      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoQuorum. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      description: 'If there is no leader, see DeucalionNoQuorum. Otherwise fix the error in the log of the leader, or run "deucalion transfer-leader". The cluster sends no alerts and records no series.'
+      #> Without a leader, also check whether `--cluster.island-after=0` has disabled island mode.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
   # Sum over the nodes to keep the alert pending across a failover.
   - alert: DeucalionRulesFailing
@@ -144,6 +200,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Rules of the group {{ $labels.rule_group }} are failing in cluster {{ $labels.job }}.'
+      #> Correct the rule. If it exceeds a limit, select fewer series, or raise the limit on all
+      #> nodes.
       description: 'A failing rule sends no alerts and records no series. The Rules page and the log of the leader show the rule and its error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesfailing
   - alert: DeucalionNotificationsNotDelivered
@@ -153,6 +211,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
+      #> Restore the access to Alertmanager, including the credentials. One node with access is
+      #> enough. Until then, watch the *Alerts* page of the web UI.
       description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
   - alert: DeucalionNoAlertmanager
@@ -162,7 +222,13 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
-      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      description: 'Add an Alertmanager to the alerting section of the configuration, or check the service discovery and the relabeling in that section. No node has discovered one, so nobody is notified when an alert fires.'
+      #> The nodes log the errors of service discovery, and `/api/v1/alertmanagers` lists the
+      #> Alertmanagers that relabeling has dropped. One node that discovers an Alertmanager is
+      #> enough.
+      #>
+      #> Alerts still appear on the *Alerts* page and in the series `ALERTS`. If the cluster is not
+      #> meant to notify anyone, remove this alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
 
 - name: deucalion-integrity
@@ -174,7 +240,10 @@ groups:
       severity: warning
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
-      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
+      description: 'If a quorum of the others is intact, run "deucalion rebuild" for this node. A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests.'
+      #> Check `deucalion_fsm_failed` on the other nodes before you [rebuild](#rebuild-a-node). **If
+      #> a majority is affected, wipe nothing.** In both cases, [report the
+      #> bug](troubleshooting.md#report-a-problem).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
   - alert: DeucalionDigestMismatch
     expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
@@ -182,7 +251,11 @@ groups:
       severity: critical
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
-      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
+      description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
+      #> A node that has just caught up from a snapshot needs no rebuild, because it [repairs
+      #> itself](../background/replication.md#the-check-after-a-catch-up), and `deucalion peers`
+      #> says so. After a [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the
+      #> alert. Until then, the result of a query depends on which node answers it.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -190,7 +263,10 @@ groups:
       severity: warning
     annotations:
       summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
-      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
+      description: 'Fix any other unhealthy node first. Once all others are healthy, this node exits so that its supervisor restarts it, and repairs the block from its peers. Until then, its reads of the block fail instead of returning wrong results. Its log names the file. Check the disk, because it has altered or lost data. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones.'
+      #> Keep the `*.damaged` files until all nodes are ready and `deucalion digest` finds no
+      #> difference. For a single node, see [salvaging](quorum-loss.md#salvage-corrupt-data) and
+      #> [restoring](backup.md#restore).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
@@ -198,7 +274,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      #> Correct the permissions or the limit on open files, if the node's log names them. After I/O
+      #> errors, replace the disk and [rebuild the node](#rebuild-a-node).
+      description: 'The periodic verification of the blocks (the scrub) could not read some files, or could not record its position. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      #> Queries of those blocks may fail on this node.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   # The hold is longer than the range, because an election can fail one attempt.
   - alert: DeucalionIslandMergeFailing
@@ -208,7 +287,12 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
+      #> Check the free disk space and the permissions of `island/` on each former island. Once you
+      #> have fixed the error, the [merge](../background/island-mode.md#the-island-merge) is
+      #> retried.
       description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
+      #> To find the error, search the log for `island`. The leader also reports the failed merges
+      #> of other nodes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmergefailing
 
 - name: deucalion-writes
@@ -226,7 +310,12 @@ groups:
       severity: warning
     annotations:
       summary: 'Writes on {{ $labels.instance }} are failing or stalling.'
+      #> Query `sum by (result) (rate(deucalion_cluster_proposals_total[5m]))`. For `overloaded`,
+      #> look for [slow commits](#deucalionwritesnearlimit) and
+      #> [throttling](#deucalionwritesthrottled). For `error`, fix the logged cause. If nothing
+      #> fails, see [write stalls](#deucalionwritesstalled).
       description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. Usually samples arrive faster than the cluster commits or flushes them. Check the log of the node, the latency of the disks and the CPU usage of the leader.'
+      #> Scrapes and rules may lose samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
   - alert: DeucalionSamplesRefused
     expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
@@ -235,7 +324,17 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. The response to each write, which the sender logs, lists the first few affected series.'
+      #> Query `sum by (reason) (rate(deucalion_remote_write_refused_samples_total[5m]))`.
+      #>
+      #> | `reason` | Remedy |
+      #> |---|---|
+      #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](ha-deduplication.md). |
+      #> | `out_of_order`, `too_old` | Samples arrive late. Raise `out_of_order_time_window`. |
+      #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count [harmless retries](senders.md#retries). |
+      #> | `out_of_bounds` | Correct the sender's clock. |
+      #> | `invalid*` | Fix the exporter. |
+      #> | `too_many_series` | See [`DeucalionNewSeriesRefused`](#deucalionnewseriesrefused). |
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
 
 - name: deucalion-memory
@@ -247,7 +346,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
+      #> See how to [find the label](reduce-cardinality.md), [delete series](delete-series.md) or
+      #> [shard](sharding.md). [The limit](size.md#memory-based-limits) applies to the number of
+      #> series and to the size of their labels.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
   - alert: DeucalionNewSeriesRefused
@@ -260,7 +362,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
+      description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
+      #> Avoid `--storage.max-series=0`, which lets a spike crash all nodes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
   - alert: DeucalionIslandMemoryLow
@@ -273,7 +376,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
-      description: 'Its series use over 40% of the memory that they may have. Without a quorum, the node needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full. Add memory, or drop series.'
+      description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
+      #> There is no impact while there is a quorum. The *TSDB status* page shows what the node uses
+      #> its memory for; see also [sizing](size.md) and [reducing
+      #> cardinality](reduce-cardinality.md). If most series come from remote write or OTLP, silence
+      #> the alert, because [an island](../background/memory.md#scrapes) does not copy those.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
@@ -281,7 +388,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
-      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      description: 'Identify it with "deucalion quarantine ls" or the Cluster page, and remove the target, rule, query or sender. Otherwise one node retries it after ten minutes or more, and may crash again. Everything else continues. Report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      #> See [crashes and quarantine](troubleshooting.md#crashes-and-quarantine).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
 
 - name: deucalion-storage
@@ -300,7 +408,13 @@ groups:
       severity: critical
     annotations:
       summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within four hours.'
+      #> Follow **[Free a full disk](full-disk.md)**.
       description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
+      #> While writes are rejected, rules on received series are
+      #> [paused](senders.md#rules-on-pushed-series). A node that leaves the work to the others is
+      #> not ready, and its `/-/ready` also lists the disk usage. The other disks may follow this
+      #> one, because all nodes store the same samples. The alert ends 15 minutes after there is
+      #> space.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
   # Four days cover a long weekend. Writes stop at --storage.min-free, by default 1 GiB at most.
   - alert: DeucalionDiskFullSoon
@@ -313,7 +427,13 @@ groups:
       severity: warning
     annotations:
       summary: 'The disk of {{ $labels.instance }} will be full within four days.'
+      #> Follow [Free a full disk](full-disk.md) now, because the cluster may otherwise reject
+      #> writes.
       description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
+      #> A shorter retention also frees space before the end of the [undo
+      #> window](undo-retention.md#confirm-an-intended-change) when a disk is about to run low. The
+      #> forecast extends the last day, so it overestimates after an import, or just before the
+      #> retention frees space.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
   - alert: DeucalionRetentionHidesSamples
     # The count is NaN while it is unknown, which must alert too.
@@ -324,6 +444,9 @@ groups:
     annotations:
       summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
       description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
+      #> See how to [revert a mistake](undo-retention.md#revert-a-mistake). If the change is
+      #> intended, silence the alert. The removal is permanent. The alert also fires if no node can
+      #> count the hidden samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
@@ -331,6 +454,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot write blocks.'
+      #> [Free disk space](full-disk.md), unless the flush or compaction fails for another reason.
       description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
   - alert: DeucalionSnapshotFailing
@@ -340,7 +464,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
-      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
+      description: 'Fix the error in the log of the node. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/. The Raft log cannot be truncated, and grows until the disk is full.'
+      #> See [Free a full disk](full-disk.md). Snapshots are hard links, so keep the whole data
+      #> directory on one file system.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
 
 - name: deucalion-history
@@ -354,7 +480,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      description: 'Fix the cause that the TSDB status page and the log of the leader give, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block. Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway.'
+      #> If only the leader is affected, as with `disk is full`, run `deucalion transfer-leader`. An
+      #> inconclusive [check after a
+      #> catch-up](../background/replication.md#the-check-after-a-catch-up) also stalls the uploads.
+      #> Meanwhile, deleted samples may stay in the bucket.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
@@ -363,7 +493,11 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
-      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      description: 'Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. The retention size must also hold the out-of-order window.'
+      #> **Data loss is imminent**, so also take a [backup](backup.md) elsewhere. If
+      #> `deucalion_retention_size_waiting_for_upload` is 1, the size limit is about to [drop the
+      #> samples](long-term-storage.md#retention). Otherwise they are dropped when
+      #> `deucalion_retention_upload_stall_seconds` reaches its limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
@@ -371,6 +505,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
+      #> [Restore the uploads](#deucalionhistorynotshipped). To recover the samples, raise the
+      #> retention on a majority, and then [restore a backup](backup.md#restore).
       description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
   # All nodes report this gauge. Use the leader's value to alert once per cluster.
@@ -381,7 +517,10 @@ groups:
       severity: critical
     annotations:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
-      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
+      #> `deucalion bucket verify` finds corrupt and unreadable blocks. See [lost and corrupt
+      #> objects](long-term-storage.md#lost-and-corrupt-objects). `disputed` blocks [need a
+      #> decision](upgrade.md#with-a-bucket).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
@@ -389,7 +528,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
-      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      description: 'Stop the program, which is usually Thanos Compact, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      #> Then look for missing blocks with `deucalion bucket ls`, because the program may have
+      #> deleted some before the leader removed their marks. See [sharing a
+      #> bucket](long-term-storage.md#sharing-a-bucket).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
 
 - name: deucalion-backups
@@ -404,7 +546,15 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has no recent backup.'
-      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
+      description: 'Read the log of deucalion-backup.service on the nodes, or that of the CronJob. No backup has been verified for one and a half times --backup.interval. If the backups were stopped on purpose, remove the flag from all nodes.'
+      #> If `journalctl -u deucalion-backup` has no entries on a node, check that it has
+      #> `/etc/deucalion/backup.args`, and that `systemctl list-timers` shows
+      #> `deucalion-backup.timer`. Once you have [corrected the error](backup.md#troubleshooting),
+      #> the next timer takes the backup, and `sudo systemctl start deucalion-backup` takes it at
+      #> once.
+      #>
+      #> Until then, you can restore only an older [scheduled backup](backup.md#schedule-backups),
+      #> or none.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
   - alert: DeucalionBackupPruningFailed
     expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
@@ -413,7 +563,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
-      description: 'The destination grows with every backup. The log of deucalion-backup.service on the nodes, or that of the CronJob, names the cause.'
+      description: 'Correct the error in the log of deucalion-backup.service on the nodes, or in that of the CronJob. The destination grows with every backup.'
+      #> [The cause](backup.md#troubleshooting) is usually a file of another owner, or an unreadable
+      #> manifest. Once it is corrected, the next backup removes the old ones.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
 - name: deucalion-configuration
@@ -428,7 +580,11 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
-      description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
+      description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
+      #> With a [pushed configuration](change-configuration.md), check that every node has
+      #> `--config.source=cluster`, and read the log of the node that differs. Results vary only if
+      #> no version of the configuration and rule files has a majority. See also the entries for
+      #> [roles](#deucalionrolesdiffer) and [cluster-wide settings](#deucalionsettingdiffers).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
   # generations with the same number, which come from two copies of the cluster directory.
@@ -444,7 +600,10 @@ groups:
       severity: warning
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}Cluster {{ $labels.job }}{{ end }} does not run with the current users, keys or flags.'
-      description: 'A node has missed a change, has edited files, or has yet to be restarted. A password that was revoked may still work there. "deucalion peers" names the cause. Run "deucalion apply", and "deucalion restart" if it says so.'
+      description: 'Run "deucalion apply .", and "deucalion restart" if it says so. A node has missed a change, has edited files, or has yet to be restarted. "deucalion peers" names the cause. A password that was revoked may still work there.'
+      #> Senders with a new password lose samples on that node. The alert fires 10 minutes after an
+      #> incomplete [change of flags, users or
+      #> certificates](high-availability.md#change-flags-users-or-certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
   # This alert fires before DeucalionNodeDegraded, which it inhibits.
   - alert: DeucalionConfigurationReloadFailed
@@ -455,7 +614,11 @@ groups:
       severity: warning
     annotations:
       summary: 'The last reload of the configuration or the roles failed on {{ $labels.instance }}.'
-      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      description: 'Fix the file that the log of the node names, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set. The previous configuration stays in effect.'
+      #> With systemd, `ssh node1 sudo systemctl reload deucalion` sends the signal. If the error is
+      #> in a pushed configuration, push a corrected one, or run `deucalion config rollback`. Until
+      #> then, the node may fail to restart. See also the entry for
+      #> [roles](#deucalionrolesreloadfailed).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   # A certificate that lives for less than 120 days is probably renewed by a program, which does so
   # before the last quarter of its lifetime.
@@ -466,7 +629,14 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion apply" with the cluster directory, or renew the certificate with your own CA. The node needs no restart.'
+      description: 'Run "deucalion apply ." in the cluster directory, or renew the certificate with your own CA. The node needs no restart. Once the certificate has expired, clients or other nodes cannot connect.'
+      #> The command also [renews](security.md#certificates) the certificate of the load balancer.
+      #> Clients use the `web` port, and the nodes the `cluster` port. The label `certificate` is
+      #> `server` or `client` for the node's own certificate or an intermediate in its file, and
+      #> ends in `_ca` for a CA.
+      #>
+      #> The alert fires in the last 30 days, but not before the last quarter of the certificate's
+      #> lifetime. `deucalion_tls_certificate_expiry_timestamp_seconds` has the time.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
   - alert: DeucalionMigrationIncomplete
     expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
@@ -475,7 +645,13 @@ groups:
       severity: warning
     annotations:
       summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
+      #> Look at the `reason` label of the node's `deucalion_adopt_incomplete_blocks`. For
+      #> `pending`, wait while `deucalion peers` shows progress. For `error` and `retention`, search
+      #> its log for `Prometheus`, and apply the
+      #> [remedy](../start/migrate-from-prometheus.md#if-the-migration-is-incomplete).
       description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
+      #> **The old blocks or snapshot may be the only copy of these samples.** If you do not need
+      #> the samples, delete their blocks, which ends the alert and the warnings.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
 
 - name: deucalion-remote-write
@@ -488,7 +664,12 @@ groups:
       severity: warning
     annotations:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
+      #> Fix the endpoint. If `prometheus_remote_storage_shards` equals
+      #> `prometheus_remote_storage_shards_max`, raise `max_shards` or `max_samples_per_send` in its
+      #> `queue_config`. A reload keeps the backlog.
       description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
+      #> The alert fires at a delay of five minutes. The endpoint permanently misses samples once
+      #> the [backlog](../background/scraping-and-rules.md#backlog) reaches its limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   # A new leader can lose samples before its counters are first scraped, which increase() misses.
   - alert: DeucalionRemoteWriteLosing
@@ -502,5 +683,16 @@ groups:
       severity: warning
     annotations:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
+      #> Fix the endpoint, or tune its `queue_config`. To cover longer outages, set
+      #> `--raft.unshipped-log-size` on all nodes to [more than two hours of the
+      #> log](size.md#disk-and-network).
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
+      #> See the entry for [rejected samples](#deucalionremotewritedropping).
+      #> `deucalion_remote_storage_delay_seconds` shows the
+      #> [backlog](../background/scraping-and-rules.md#backlog). Low disk space, or an election just
+      #> after a catch-up, can also cause the gap.
+      #>
+      #> The alerts about `remote_write` cover only the live samples. If an endpoint has a gap after
+      #> an outage, check `deucalion_island_unsent_samples_total` and the logs of all nodes, and see
+      #> [merged samples](../background/scraping-and-rules.md#merged-samples).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing

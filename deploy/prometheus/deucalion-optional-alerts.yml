@@ -3,7 +3,7 @@
 
 # Additions to deucalion-alerts.yml. They give more detail or an earlier notice, so one fault can
 # send several notifications. Load them in a Prometheus outside the cluster, because a node that is
-# cut off takes its own state for that of the cluster.
+# cut off takes its own state for that of the cluster. deucalion-alerts.yml explains "#>".
 groups:
 - name: deucalion-optional
   rules:
@@ -15,7 +15,10 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has no leader.'
+      #> Run `deucalion peers`. If it shows a leader, the alert comes from a node that is cut off.
       description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+      #> [`DeucalionNoQuorum`](#deucalionnoquorum) has the further steps, and says what keeps
+      #> working.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   # DeucalionNoLeader covers a cluster without a leader.
   - alert: DeucalionNotCommitting
@@ -26,7 +29,10 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
+      #> Repair the storage or the network. No restart is needed.
       description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+      #> To test the network, run `ping -M do -s 1472 node2` on another node. The size is the MTU,
+      #> here 1500, minus 28.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
   - alert: DeucalionNoFailureTolerance
     expr: max by (job) (deucalion_raft_failure_tolerance) == 0 and max by (job) (deucalion_raft_voters_heard) < max by (job) (deucalion_raft_voters)
@@ -35,7 +41,8 @@ groups:
       severity: warning
     annotations:
       summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
-      description: 'Some voters are unreachable, and the rest are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed. "deucalion peers" lists the missing voters. Start them or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID".'
+      description: 'Start the voters that "deucalion peers" lists as missing or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID". The reachable voters are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed.'
+      #> Postpone any maintenance. See [Remove a node](membership.md#remove-a-node).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
@@ -44,7 +51,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
-      description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
+      description: 'Check that the node can reach the leader. If its commit index is further and further above its applied index, check its CPU and disk instead. The node rejects bounded reads with status 503.'
+      #> The cluster port is 9190, and the indexes are in `deucalion_raft_commit_index` and
+      #> `deucalion_fsm_applied_index`. On a slow node, also look for [write
+      #> stalls](#deucalionwritesstalled) and a [waiting import](#deucalionimportwaiting). `bounded`
+      #> is the default consistency level.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10
@@ -53,7 +64,9 @@ groups:
       severity: warning
     annotations:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
-      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
+      description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
+      #> Compare all clocks with an external source, because two wrong ones
+      #> [outvote](../background/fault-tolerance.md#clock-skew) the correct one.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
   - alert: DeucalionRulesHeld
@@ -62,8 +75,12 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on pushed series.'
-      description: 'Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap. Restore the quorum or free disk space. The rules resume 30 seconds later.'
+      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
+      description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap.'
+      #> See [quorum loss](quorum-loss.md) and [full disks](full-disk.md). The *Rules* page marks
+      #> the [paused rules](senders.md#rules-on-pushed-series). Alerts on scraped targets keep
+      #> working. A node that is cut off fires this alert about itself if it cannot scrape the
+      #> leader.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
@@ -71,6 +88,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
+      #> Check that the leader's `deucalion_rules_evaluating` is 1. No other action is needed,
+      #> because evaluation rebuilds the state. If the alert recurs, [report
+      #> it](troubleshooting.md#report-a-problem).
       description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
   - alert: DeucalionStoredRulesFailing
@@ -80,7 +100,12 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
+      #> Configure the node like the others, or change the [group](rules-api.md). Usually the node's
+      #> `--enable-feature` or `metric_name_validation_scheme` differs, or a namespace equals the
+      #> path of a rule file.
       description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
+      #> The node hands over the leadership. If no node can load a group, the alerts of that group
+      #> resolve.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstoredrulesfailing
   # Only the leader exports the notification counters, so sum over the nodes to keep the alert
   # pending across a failover. The hold is longer than the range, so one dropped batch does not fire.
@@ -91,6 +116,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
+      #> Repair or remove that Alertmanager. If `prometheus_notifications_queue_length` is at the
+      #> queue's capacity, it is too slow.
       description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
   # The gauge includes a running check, so the hold is longer than the time limit of a check.
@@ -101,7 +128,8 @@ groups:
       severity: warning
     annotations:
       summary: 'The last {{ $value }} consistency checks of cluster {{ $labels.job }} did not finish.'
-      description: 'A difference between the nodes could go unnoticed. A member is down or too slow to hash its data within 15 minutes, or the leader keeps changing. The log of the leader names the member.'
+      description: 'Start or remove the member that the log of the leader names. If it is running, check its CPU and disk, because it must hash its data within 15 minutes. Frequent leader changes are another cause. A difference between the nodes could go unnoticed.'
+      #> Search the log for `Consistency check is incomplete` and `Leader task failed`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestincomplete
   - alert: DeucalionStateHealed
     expr: sum by (job, instance, what) (deucalion_cluster_heals_total) > 0 and on (job, instance) time() - process_start_time_seconds < 24 * 3600
@@ -109,7 +137,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
-      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location. The corrupt files are deleted one undo window after the repair.'
+      #> Check that the disk has no errors and honors fsync, and keep the `*.damaged` files until
+      #> the node is ready and its `deucalion_cluster_recovering` is 0. If a majority is affected,
+      #> [salvage their data](quorum-loss.md#salvage-corrupt-data).
+      description: 'The node moved the corrupt files aside, and its log gives their old and new location. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. No data is lost, but the disk has altered or lost a write. The corrupt files are deleted one undo window after the repair.'
+      #> The node may be unable to vote until it has caught up.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
   - alert: DeucalionWritesNearLimit
     expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
@@ -118,7 +150,10 @@ groups:
       severity: warning
     annotations:
       summary: 'In-flight writes on {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit.'
+      #> If a sender is delivering a backlog, wait until it has finished. Otherwise remove the
+      #> bottleneck, or lower `max_shards` on the senders.
       description: 'Above the limit, writers get status 503. Writes arrive faster than the cluster commits them. Check the log write latency on a majority of the nodes, the CPU usage of the leader, and the number of frozen memtables.'
+      #> `deucalion_raft_log_write_duration_seconds` has the latency.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesnearlimit
   - alert: DeucalionLogWriteSlow
     expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(deucalion_raft_log_write_duration_seconds_bucket[5m]))) > 0.5
@@ -127,6 +162,8 @@ groups:
       severity: warning
     annotations:
       summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
+      #> If the node is the leader, run `deucalion transfer-leader`. Check `iostat -x` and the
+      #> kernel log, and use a faster or dedicated disk.
       description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
   - alert: DeucalionNewestSampleOff
@@ -136,10 +173,11 @@ groups:
       severity: warning
     annotations:
       summary: 'The newest sample on {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the current time, although samples are arriving.'
+      #> Query `deucalion_fsm_max_time_seconds - time()`. If the result is positive, find and
+      #> correct the wrong clock. If it is negative, current queries are empty until the senders
+      #> have caught up.
       description: 'The newest timestamp determines which samples are too old. If it is in the future, a writer or this Prometheus has a wrong clock, and valid samples may be rejected. If it is in the past, only old data is being written, by a backfill or by senders with a backlog.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewestsampleoff
-  # This alert resolves when the cluster forgets a decommissioned replica: after an hour, or after
-  # the out-of-order window if that is longer.
   - alert: DeucalionReplicaSilent
     expr: time() - max by (job, sender) (deucalion_replica_newest_sample_timestamp_seconds) > 300 and on (job) time() - max by (job) (deucalion_replica_newest_sample_timestamp_seconds) < 300
     for: 5m
@@ -147,7 +185,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Replica {{ $labels.sender }} has sent nothing to cluster {{ $labels.job }} for {{ $value | humanizeDuration }}.'
+      #> Restart or reconnect that server of the [HA pair](ha-deduplication.md).
       description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
+      #> For a decommissioned replica, that takes an hour, or the out-of-order window if that is
+      #> longer.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
   - alert: DeucalionScrapesOutOfMemory
     expr: increase(deucalion_scrape_given_up_total[5m]) > 0
@@ -157,6 +198,7 @@ groups:
     annotations:
       summary: 'Scrapes on {{ $labels.instance }} are failing for lack of memory.'
       description: 'The Targets page shows which targets are affected, and why. Make them expose fewer series, split them, or add memory.'
+      #> The largest targets are affected, and have `up == 0`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionscrapesoutofmemory
   - alert: DeucalionWritesThrottled
     expr: sum by (job, reason) (increase(deucalion_cluster_throttled_proposals_total[5m])) > 0
@@ -165,6 +207,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is throttling remote write ({{ $labels.reason }}).'
+      #> For `leader_flush` or `apply_queue`, try `deucalion transfer-leader`. With `apply_queue`,
+      #> the log is applied too slowly. For `majority_flush`, look for [failing
+      #> flushes](#deucalionflushfailing).
       description: 'Samples arrive faster than they are flushed, so senders get status 503 and fall behind. This is expected while a sender delivers a backlog. Otherwise add memory or use faster disks.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesthrottled
   - alert: DeucalionReadsRefused
@@ -174,7 +219,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
-      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run concurrently; add memory, or use recording rules for frequent dashboard queries.'
+      description: 'For "too_large", select fewer series, a shorter range or a longer step, because a single query needs more memory than a node has. For "busy" or "memory", run fewer queries at once, for example with recording rules for frequent dashboard queries.'
+      #> [Find the expensive queries](find-expensive-queries.md) that hold the memory, or add
+      #> memory. The rejected queries get status 422 or 503.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -183,7 +230,9 @@ groups:
       severity: warning
     annotations:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
-      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      description: 'Give all nodes the same limit, because old samples are dropped only when a majority exceeds it. If the limits are equal, this node needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      #> `deucalion_cluster_retention_limit_bytes` has each node's limit. If compaction is failing,
+      #> [free space](full-disk.md) for it. The disk keeps filling meanwhile.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
   - alert: DeucalionMemtablesWaiting
     expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
@@ -192,6 +241,8 @@ groups:
       severity: warning
     annotations:
       summary: '{{ $value }} memtables of {{ $labels.instance }} are waiting to be flushed.'
+      #> Use a faster disk or ingest fewer samples, if `deucalion_storage_flush_seconds` shows that
+      #> the flushes are slow. The queue is more than half full.
       description: 'Writes stall when the limit is reached. The disk is too slow for the write load, or flushes are failing (see DeucalionFlushFailing).'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmemtableswaiting
   - alert: DeucalionWritesStalled
@@ -201,7 +252,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
-      description: 'All memtables are full and waiting to be flushed. Reduce the write load, use a faster disk, or check for failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
+      description: 'If only the leader stalls, run "deucalion transfer-leader". Then reduce writes or deletes, add memory, use a faster disk, or fix failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
+      #> Writes wait when all memtables are full, or for deletes. The node logs `Write stall`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
@@ -210,7 +262,8 @@ groups:
       severity: warning
     annotations:
       summary: 'The newest snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old, and many entries have been logged since.'
-      description: 'After a crash, the node replays every entry since the snapshot, so restarts are slow and the log keeps growing. Check for failing snapshots and for flushes that are not keeping up.'
+      description: 'Check for failing snapshots (see DeucalionSnapshotFailing) and slow flushes (see DeucalionMemtablesWaiting). The log keeps growing, and a start after a crash replays it slowly.'
+      #> If you must stop the node, use `SIGTERM`, so that it takes a snapshot first.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshottooold
   - alert: DeucalionRaftLogLarge
     expr: deucalion_raft_log_size_bytes > 4 * 2 ^ 30
@@ -219,7 +272,11 @@ groups:
       severity: warning
     annotations:
       summary: 'The Raft log of {{ $labels.instance }} takes up {{ $value | humanize1024 }}B.'
-      description: 'The log is not being truncated. Check whether the snapshots of the node succeed. A restart replays all entries after the newest snapshot.'
+      description: 'Check whether the snapshots of the node succeed. The log is not being truncated, and a restart replays all entries after the newest snapshot.'
+      #> A high `deucalion_raft_snapshot_age_seconds` points to [failing
+      #> snapshots](#deucalionsnapshotfailing). If the leader's
+      #> `deucalion_remote_storage_behind_entries` is high, fix the slow `remote_write` endpoint for
+      #> which the log is kept. The alert fires above 4 GiB.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
@@ -228,7 +285,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
-      description: 'Queries for old data fail with status 503 or 422, while queries for local data still work. The error and the log of the node give the cause, such as an unreachable bucket, expired credentials or a missing object. Queries recover automatically once it is fixed.'
+      #> If queries fail with status 503, check the network and the credentials of the
+      #> [bucket](long-term-storage.md#bucket-outages). For status 422, [restore the lost
+      #> object](#deucalionhistoryblocksmissing).
+      description: 'Queries for old data fail, while queries for local data still work. The error and the log of the node give the cause. Queries recover automatically once it is fixed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
   - alert: DeucalionHistoryAwaitsAdoption
     expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
@@ -237,7 +297,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot apply deletes or retention to {{ $value }} blocks until they are adopted.'
+      #> Run `deucalion bucket adopt --dry-run` to see the blocks. [Adopting
+      #> them](long-term-storage.md#ownership) **cannot be undone**.
       description: 'The samples are hidden from queries, but stay in object storage because this cluster did not write the blocks. If no other server needs them, run `deucalion bucket adopt`.'
+      #> If another server needs the blocks, silence the alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryawaitsadoption
   # A disk rollback fences the cluster for one hour, which must not trigger this alert.
   - alert: DeucalionHistorySecondWriter
@@ -247,7 +310,9 @@ groups:
       severity: warning
     annotations:
       summary: 'A clone of cluster {{ $labels.job }} is writing to the same bucket.'
-      description: 'A clone of the disks is running with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
+      description: 'Stop the clone, or change its external labels. It runs on a copy of the disks, with the same external labels. Both copies upload blocks, but neither compacts or deletes any.'
+      #> The bucket's access log shows who writes under `deucalion/`. Compaction resumes an hour
+      #> after the clone has stopped writing.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorysecondwriter
   - alert: DeucalionHistoryCacheFailing
     expr: increase(deucalion_history_cache_failures_total[15m]) > 0
@@ -256,7 +321,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot write to its object storage cache.'
-      description: 'Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs. Check the free disk space and the ownership of objstore-cache/ in the data directory. The log of the node has the error.'
+      description: 'Correct the ownership of objstore-cache/ in the data directory, free disk space, or lower --objstore.cache-size. The log of the node has the error. Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorycachefailing
   - alert: DeucalionCatchUpStuck
     expr: deucalion_raft_catchup_active > 0 and increase(deucalion_raft_catchup_fetched_bytes_total[10m]) == 0
@@ -265,7 +330,12 @@ groups:
       severity: warning
     annotations:
       summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
-      description: 'The node is too far behind to replay the log, and needs a snapshot from the leader. Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node.'
+      description: 'Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node. The node is too far behind to replay the log, and needs a snapshot from the leader.'
+      #> The node is not ready until then. It needs room for `deucalion_raft_catchup_missing_bytes`,
+      #> in addition to `--storage.min-free`. If you must [free disk space](full-disk.md), start
+      #> with user snapshots. The node [deletes outdated data
+      #> itself](../background/storage.md#catch-up-after-a-long-outage) once all other nodes are
+      #> healthy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
@@ -273,7 +343,9 @@ groups:
       severity: warning
     annotations:
       summary: 'The snapshot catch-up of {{ $labels.instance }} keeps failing.'
-      description: 'The log of the node has the error. The data fetched so far is kept, so the catch-up resumes where it stopped once the cause is fixed.'
+      description: 'Fix the error in the log of the node. The data fetched so far is kept, so the catch-up resumes where it stopped.'
+      #> Do not wipe the node. For checksum errors, also check the disk of the node that sends the
+      #> snapshot.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupfailing
   - alert: DeucalionRecovering
     expr: deucalion_cluster_recovering == 1
@@ -282,6 +354,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
+      #> Wait while there is a leader, and `deucalion_raft_catchup_missing_bytes` has not reached 0.
+      #> `--cluster.snapshot-max-rate` limits the speed. Do not restart other nodes, because the
+      #> cluster tolerates one failure fewer.
       description: 'The node lost its log or its vote, or was started with an empty directory, and cannot vote until it has caught up. Check whether deucalion_raft_catchup_fetched_bytes_total is increasing. If not, see DeucalionCatchUpStuck.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrecovering
   - alert: DeucalionSettingDiffers
@@ -291,7 +366,10 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
-      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Give all nodes the same value, then reload or restart them.'
+      description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
+      #> A shorter retention time then [hides samples](undo-retention.md), and a lower size limit
+      #> deletes them. A [setting](../reference/configuration.md#cluster-wide-settings) in a flag
+      #> needs `deucalion restart`, and one in a file needs a reload.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
@@ -300,7 +378,9 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
-      description: 'The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything. roles_hash in /api/v1/cluster shows the roles of each node. Give all nodes the same --web.roles.file.'
+      description: 'Give all nodes the same --web.roles.file. roles_hash in /api/v1/cluster shows the roles of each node. The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything.'
+      #> See [roles](security.md#roles), and how to [change files on all
+      #> nodes](high-availability.md#change-flags-users-or-certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
   - alert: DeucalionRolesReloadFailed
     expr: deucalion_web_roles_last_reload_successful == 0
@@ -309,7 +389,10 @@ groups:
       severity: warning
     annotations:
       summary: '{{ $labels.instance }} cannot load its roles file.'
-      description: 'The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart. The log of the node has the error. Fix the file named by --web.roles.file.'
+      description: 'Fix the file named by --web.roles.file. The log of the node has the error. The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart.'
+      #> If the file is missing, [copy the node's directory
+      #> again](high-availability.md#change-flags-users-or-certificates). The file reloads
+      #> automatically.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
@@ -318,7 +401,9 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
-      description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
+      description: 'Start the nodes that are down. This node fetches the blocks as soon as it can reach a peer that has them. Its log identifies the import.'
+      #> If all nodes are running, check the free disk space, and the permissions of `imports/` in
+      #> the data directory. The node falls behind meanwhile.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
   - alert: DeucalionRemoteWriteFailing
     expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
@@ -327,6 +412,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
+      #> Fix the endpoint, or the leader's credentials and network, before the
+      #> [backlog](../background/scraping-and-rules.md#backlog) reaches its limit. If `deucalion
+      #> peers` shows the leader as degraded with `cannot_remote_write`, the endpoint [works for
+      #> another node](../background/scraping-and-rules.md#failed-remote-write).
       description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
   # A new leader can drop samples before its counter is first scraped. increase() misses those, so
@@ -337,5 +426,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
-      description: 'The endpoint rejected the samples, and no other node was found that could send them. They are not sent again. The log of the leader has the response. Check the credentials, the client certificates, the URL and the limits of the endpoint.'
+      description: 'Read the response in the log of the leader. The endpoint rejected the samples with a 4xx status, and no other node was found that could send them. They are not sent again.'
+      #> - For status 400, check the client certificates and the samples. Raise the endpoint's
+      #> limits, or drop the series with `write_relabel_configs`.
+      #> - For 401, 403 or 404, correct the credentials or the URL.
+      #> - For 429, set `retry_on_http_429`.
+      #> - If the alert follows a failover, give the endpoint an [out-of-order
+      #> window](../background/scraping-and-rules.md#repeated-samples).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping

@@ -26,7 +26,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
-      description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+      description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
   # dropped it. If it has neither, the alert has no instance.
@@ -55,7 +55,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
-      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      description: 'Read the end of the log, which gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, usually by the OOM killer (add memory), the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
   - alert: DeucalionNodeNotReady
     expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
@@ -64,7 +64,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is running but not ready.'
-      description: 'The node does not serve queries, or cannot vote yet. /-/ready and the log give the reason, such as no contact with the leader, a catch-up in progress or the missing blocks of an import.'
+      description: 'Request /-/ready from the node, or read its log, to get the reason. The node does not serve queries, or cannot vote yet.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   # DeucalionDiskLow covers the excluded reason.
   - alert: DeucalionNodeDegraded
@@ -92,7 +92,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
-      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -101,7 +101,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
-      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      description: 'Search the log of the leader for "Leader task failed", and fix the error. If only this node has the problem, run "deucalion transfer-leader". The effect depends on the task.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
   # The gauge does not see the scrapes of island mode.
   - alert: DeucalionTargetsNotScraped
@@ -111,7 +111,7 @@ groups:
       severity: warning
     annotations:
       summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
-      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      description: 'Check the logs of the nodes for a scrape pool that fails to start, for example because of a missing ca_file. These targets have no samples, not even up, so alerts on them cannot fire.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
   # A leader that cannot be scraped may well evaluate the rules.
   - alert: DeucalionRulesNotEvaluated
@@ -123,7 +123,7 @@ groups:
       severity: critical
     annotations:
       summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
-      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoQuorum. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      description: 'If there is no leader, see DeucalionNoQuorum. Otherwise fix the error in the log of the leader, or run "deucalion transfer-leader". The cluster sends no alerts and records no series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
   # Sum over the nodes to keep the alert pending across a failover.
   - alert: DeucalionRulesFailing
@@ -155,7 +155,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
-      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      description: 'Add an Alertmanager to the alerting section of the configuration, or check the service discovery and the relabeling in that section. No node has discovered one, so nobody is notified when an alert fires.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
 
 - name: deucalion-integrity
@@ -167,7 +167,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
-      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
+      description: 'If a quorum of the others is intact, run "deucalion rebuild" for this node. A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
   - alert: DeucalionDigestMismatch
     expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
@@ -175,7 +175,7 @@ groups:
       severity: critical
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
-      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
+      description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -183,7 +183,7 @@ groups:
       severity: warning
     annotations:
       summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
-      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
+      description: 'Fix any other unhealthy node first. Once all others are healthy, this node exits so that its supervisor restarts it, and repairs the block from its peers. Until then, its reads of the block fail instead of returning wrong results. Its log names the file. Check the disk, because it has altered or lost data. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
@@ -191,7 +191,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      description: 'The periodic verification of the blocks (the scrub) could not read some files, or could not record its position. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   # The hold is longer than the range, because an election can fail one attempt.
   - alert: DeucalionIslandMergeFailing
@@ -228,7 +228,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. The response to each write, which the sender logs, lists the first few affected series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
 
 - name: deucalion-memory
@@ -240,7 +240,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
   - alert: DeucalionNewSeriesRefused
@@ -253,7 +253,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
+      description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
   - alert: DeucalionIslandMemoryLow
@@ -266,7 +266,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
-      description: 'Its series use over 40% of the memory that they may have. Without a quorum, the node needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full. Add memory, or drop series.'
+      description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
@@ -274,7 +274,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
-      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      description: 'Identify it with "deucalion quarantine ls" or the Cluster page, and remove the target, rule, query or sender. Otherwise one node retries it after ten minutes or more, and may crash again. Everything else continues. Report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
 
 - name: deucalion-storage
@@ -333,7 +333,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
-      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
+      description: 'Fix the error in the log of the node. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/. The Raft log cannot be truncated, and grows until the disk is full.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
 
 - name: deucalion-history
@@ -347,7 +347,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      description: 'Fix the cause that the TSDB status page and the log of the leader give, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block. Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
@@ -356,7 +356,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
-      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      description: 'Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. The retention size must also hold the out-of-order window.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
@@ -374,7 +374,7 @@ groups:
       severity: critical
     annotations:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
-      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
@@ -382,7 +382,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
-      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      description: 'Stop the program, which is usually Thanos Compact, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
 
 - name: deucalion-backups
@@ -397,7 +397,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has no recent backup.'
-      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
+      description: 'Read the log of deucalion-backup.service on the nodes, or that of the CronJob. No backup has been verified for one and a half times --backup.interval. If the backups were stopped on purpose, remove the flag from all nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
   - alert: DeucalionBackupPruningFailed
     expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
@@ -406,7 +406,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
-      description: 'The destination grows with every backup. The log of deucalion-backup.service on the nodes, or that of the CronJob, names the cause.'
+      description: 'Correct the error in the log of deucalion-backup.service on the nodes, or in that of the CronJob. The destination grows with every backup.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
 - name: deucalion-configuration
@@ -421,7 +421,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
-      description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
+      description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
   # generations with the same number, which come from two copies of the cluster directory.
@@ -437,7 +437,7 @@ groups:
       severity: warning
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}Cluster {{ $labels.job }}{{ end }} does not run with the current users, keys or flags.'
-      description: 'A node has missed a change, has edited files, or has yet to be restarted. A password that was revoked may still work there. "deucalion peers" names the cause. Run "deucalion apply", and "deucalion restart" if it says so.'
+      description: 'Run "deucalion apply .", and "deucalion restart" if it says so. A node has missed a change, has edited files, or has yet to be restarted. "deucalion peers" names the cause. A password that was revoked may still work there.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
   # This alert fires before DeucalionNodeDegraded, which it inhibits.
   - alert: DeucalionConfigurationReloadFailed
@@ -448,7 +448,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The last reload of the configuration or the roles failed on {{ $labels.instance }}.'
-      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      description: 'Fix the file that the log of the node names, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set. The previous configuration stays in effect.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   # A certificate that lives for less than 120 days is probably renewed by a program, which does so
   # before the last quarter of its lifetime.
@@ -459,7 +459,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion apply" with the cluster directory, or renew the certificate with your own CA. The node needs no restart.'
+      description: 'Run "deucalion apply ." in the cluster directory, or renew the certificate with your own CA. The node needs no restart. Once the certificate has expired, clients or other nodes cannot connect.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
   - alert: DeucalionMigrationIncomplete
     expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0

@@ -14,14 +14,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"sigs.k8s.io/yaml"
 )
 
-const (
-	indexPage   = "docs/README.md"
-	runbookPage = "docs/how-to/runbooks.md"
-	runbookURL  = "https://github.com/deucaliondb/deucalion/blob/main/" + runbookPage
-)
+const indexPage = "docs/README.md"
 
 // repository is the root of the source tree.
 var repository = os.DirFS("../../..")
@@ -77,44 +72,6 @@ func TestSourcePathsExist(t *testing.T) {
 		}
 	}
 	require.Positive(t, checked)
-}
-
-// TestEveryAlertHasRunbook checks that alerts and runbook entries correspond one to one, that each
-// alert links to its entry, and that each entry is complete.
-func TestEveryAlertHasRunbook(t *testing.T) {
-	entries := map[string]string{}
-	for _, section := range strings.Split(read(t, runbookPage), "\n### ")[1:] {
-		name, body, _ := strings.Cut(section, "\n")
-		entries[name] = body
-	}
-	files, err := fs.Glob(repository, "deploy/prometheus/*.yml")
-	require.NoError(t, err)
-	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.yml") || name == allAlerts })
-	require.NotEmpty(t, files)
-	files = append(files, "deploy/helm/files/discovery-alerts.yml")
-
-	for _, file := range files {
-		var rules struct {
-			Groups []struct {
-				Rules []struct {
-					Alert               string
-					Labels, Annotations map[string]string
-				}
-			}
-		}
-		require.NoError(t, yaml.Unmarshal([]byte(read(t, file)), &rules), file)
-		for _, group := range rules.Groups {
-			for _, rule := range group.Rules {
-				assert.Equal(t, runbookURL+"#"+strings.ToLower(rule.Alert), rule.Annotations["runbook_url"])
-				for _, part := range []string{"Severity: " + rule.Labels["severity"], "Meaning:", "Impact:", "Diagnosis:", "Mitigation:"} {
-					assert.Contains(t, entries[rule.Alert], part, "entry for %s in %s", rule.Alert, runbookPage)
-				}
-				assert.Equal(t, file == optionalAlerts, strings.Contains(entries[rule.Alert], "[Optional]"), "optional mark of %s", rule.Alert)
-				delete(entries, rule.Alert)
-			}
-		}
-	}
-	assert.Empty(t, entries, "%s has entries for alerts that do not exist", runbookPage)
 }
 
 // TestMetricsExist checks that every metric that a page mentions is in the metrics reference, which
