@@ -16,4 +16,40 @@
 // every block can be checked for corruption.
 //
 // Queries never read a backup. The long-term storage that they read is maintained by package ship.
+//
+// # Taking a backup
+//
+// A backup has one block for every two hours with samples. A node exports one block at a time, so
+// concurrent backups take turns. Each new block is read back after its upload. Of the blocks that
+// it shares with earlier backups, a backup checks the sizes, and reads each once in verifyPeriod
+// (reuse.go). Verify marks a corrupt block, so that the next backup repairs it out of turn.
+//
+// An unfinished backup is not listed and cannot be restored. The next run, on any machine, repeats
+// at most one of its blocks, and the time ranges that have changed. If nothing continues it for a
+// week, the next backup to the repository removes its blocks (unfinished.go). An interrupted Verify
+// also continues for a week, given the same temporary directory.
+//
+// A self-contained backup also exports long-term storage through the node, with deletes applied and
+// HA pairs deduplicated. It exports only the time ranges that have changed (self_contained.go).
+//
+// # Pruning
+//
+// Prune spares the last backup before a loss of samples for one undo window, counted from the next
+// backup (holds.go). Neither reverting the change nor a tombstone cleanup shortens that time. These
+// events count as a loss:
+//
+//   - A sample disappears before its retention ends, or is deleted in the bucket.
+//   - An ordinary backup follows a self-contained one.
+//   - A retention time or the retention policy is shortened.
+//   - The size limit is lowered in a cluster without a bucket.
+//
+// # Restoring
+//
+// A restore imports the blocks in batches, oldest first, and compares them with the cluster. After
+// a conflicting value, a corrupt block or a batch that keeps failing, it imports the other blocks
+// and then fails. It waits for stallLimit if the cluster or a bucket stops responding (units.go).
+//
+// A repeated restore skips the blocks whose digests match those of the cluster, without downloading
+// them. The manifest has no digests of the blocks from long-term storage, so those are kept in the
+// temporary directory. Without them, such blocks are downloaded and imported again (resume.go).
 package backup

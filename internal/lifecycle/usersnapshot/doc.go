@@ -11,6 +11,9 @@
 //   - Once a node has lost its copy, the others drop theirs when they need the space.
 //   - Once a snapshot is deleted through the API, or its call has failed, all nodes drop it.
 //
+// A node needs the space once its free space comes within about a sixteenth of the volume of
+// --storage.min-free, or when a compaction, an import or a catch-up asks for it.
+//
 // A Keeper only drops the copies that its node has created and has had ever since. Other
 // directories, such as a snapshot that someone has renamed or has unpacked from an archive, belong
 // to the operator.
