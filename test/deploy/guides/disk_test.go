@@ -7,6 +7,7 @@ package guides_test
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,13 +51,14 @@ func newFullCluster(t *testing.T, low ...string) (s *site, snapshot string) {
 // other ways out.
 func TestPageFullDisk(t *testing.T) {
 	byFlag := func(s *site, retention string) {
-		p := s.procedure(diskPage, "### Shorten the retention")
+		p := s.procedure(diskPage, "### Set the retention without a push")
 		flag := retentionFlag + retention
 		s.run("echo "+flag+" >>operator/extra.args", p.command("deucalion restart"))
 	}
 	byPush := func(s *site, retention string) {
-		p := s.procedure(diskPage, "### Retention in the configuration file")
-		section := regexp.MustCompile("(?s)```yaml\nstorage:\n  tsdb:\n(.*?)```").FindStringSubmatch(p.text)[1]
+		p := s.procedure(diskPage, "## Free space")
+		text := strings.ReplaceAll(p.text, "\n   ", "\n") // The block is indented as part of a list.
+		section := regexp.MustCompile("(?s)```yaml\nstorage:\n  tsdb:\n(.*?)```").FindStringSubmatch(text)[1]
 		section = regexp.MustCompile(`time: \w+`).ReplaceAllString(section, "time: "+retention)
 		s.run(addToTSDBSection(section), p.command("config push"))
 	}
@@ -67,18 +69,16 @@ func TestPageFullDisk(t *testing.T) {
 
 func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), low ...string) {
 	s, name := newFullCluster(t, low...)
-	diagnose := s.procedure(diskPage, "## 1. Find out what fills the disk")
-	s.await(diagnose.command("deucalion peers"), "node node1 is degraded (disk_space)")
-	s.await(diagnose.command("/-/ready"), "In use: ")
-	s.run(s.procedure(diskPage, "### Old Prometheus files").command("sudo ls"))
+	free := s.procedure(diskPage, "## Free space")
+	s.await(free.command("deucalion peers"), "node node1 is degraded (disk_space)")
+	s.await(free.command("/-/ready"), "In use: ")
+	s.run(s.procedure(diskPage, "## What fills the disk").command("sudo ls"))
 	require.Contains(t, s.run(s.procedure(diskPage, "### Files of other programs").command("du -axh")), "/var/lib/deucalion/snapshots")
-	shorten := s.procedure(diskPage, "### Shorten the retention")
-	preview := shorten.command("--free-space")
+	preview := free.command("--free-space")
 	s.await(preview, "node node1 has user snapshots")
 	require.NotContains(t, s.run(preview), retentionFlag, "no retention frees the blocks that a snapshot links")
-	snapshots := s.procedure(diskPage, "### User snapshots")
-	require.Contains(t, s.run(snapshots.command("snapshot list")), name)
-	s.run(snapshotName.ReplaceAllString(snapshots.command("snapshot delete"), name))
+	require.Contains(t, s.run(free.command("snapshot list")), name)
+	s.run(strings.ReplaceAll(free.command("snapshot delete"), "NAME", name))
 
 	s.await(preview+" | grep -v 'more than half' | { ! grep warning; }", "")
 	advice := s.run(preview)
@@ -93,8 +93,8 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 	keptDays := newestRemoved - 1
 	require.GreaterOrEqual(t, keptDays, 3, "the nodes need only 4 of the 12 days, and a margin")
 	shortenRetention(s, retention)
-	s.await(shorten.command("retention show"), "from 15d to "+retention)
-	check := s.procedure(diskPage, "## 5. Check that writes have resumed").command("/-/ready")
+	s.await(free.command("retention show"), "from 15d to "+retention)
+	check := free.command("/-/ready")
 	s.await(`echo "[$(`+check+`)]"`, "[Deucalion Server is Ready.]")
 
 	require.Contains(t, s.run("echo yes | "+s.procedure(diskPage, "### Remove hidden samples").command("clean-tombstones")), "Cleaned")

@@ -16,14 +16,20 @@ const (
 	quorumPage     = "how-to/quorum-loss.md"
 	membershipPage = "how-to/membership.md"
 	directoryPage  = "how-to/data-directory.md"
+	recoveryPage   = "how-to/disaster-recovery.md"
 )
+
+// withBackupDir replaces the bucket file in a command with a directory on the workstation.
+func withBackupDir(command string) string {
+	return strings.ReplaceAll(command, "backups.yml", "/var/backups/deucalion")
+}
 
 // TestPageQuorumReturns changes a job while two nodes are down, and then brings them back.
 func TestPageQuorumReturns(t *testing.T) {
 	s := newCluster(t)
 	s.on("node2", "sudo systemctl stop deucalion")
 	s.on("node3", "sudo systemctl stop deucalion")
-	back := s.procedure(quorumPage, "## Bring a node back")
+	back := s.procedure(quorumPage, "### Bring a node back")
 	s.await(back.command("deucalion peers"), "leader unknown")
 	s.run(back.command("journalctl"))
 
@@ -46,7 +52,7 @@ func TestPageForcedRecovery(t *testing.T) {
 	s := newCluster(t)
 	s.awaitIntact(nodeNames...)
 	s.powerOff("node3")
-	p := s.procedure(quorumPage, "## Permanent loss: forced recovery")
+	p := s.procedure(quorumPage, "### Permanent loss: forced recovery")
 	s.on("node2", p.command("disable --now"))
 	s.run(p.command("systemctl stop"))
 	require.Contains(t, s.run("echo yes | "+p.command("deucalion recover")), "is now a single-node cluster")
@@ -57,13 +63,13 @@ func TestPageForcedRecovery(t *testing.T) {
 	require.Contains(t, s.run(p.command("deucalion rebuild")), "/var/lib/deucalion/old-")
 	s.provision("node3")
 	replace := s.procedure(membershipPage, "## Replace a node")
-	s.run(replace.command("deucalion apply"), replace.command("--wait-for-agreement"))
+	s.run(p.command("deucalion apply"), replace.command("--wait-for-agreement"))
 	s.awaitIntact(nodeNames...)
 	s.run(p.command("deucalion peers"))
 
-	after := s.procedure("how-to/disaster-recovery.md", "## After a recovery")
+	after := s.procedure(recoveryPage, "## After a recovery")
 	require.Contains(t, s.run(after.command("deucalion digest")), "equal at log index")
-	s.run(after.command("deucalion peers"), strings.ReplaceAll(after.command("deucalion backup"), "/backups", "/var/backups/deucalion"))
+	s.run(after.command("deucalion peers"), withBackupDir(after.command("deucalion backup")))
 	leftovers := s.procedure(diskPage, "### Files left by a recovery or repair")
 	require.Contains(t, s.run(leftovers.command("sudo ls")), "before-recovery-")
 }
@@ -76,7 +82,8 @@ func TestPageAllMachinesLost(t *testing.T) {
 	for _, node := range nodeNames {
 		s.provision(node)
 	}
-	s.run("deucalion apply .", pushConfig, "deucalion restore --from=/var/backups/deucalion")
+	p := s.procedure(recoveryPage, "## Restore everything")
+	s.run(p.command("deucalion apply"), p.command("config push"), withBackupDir(p.command("deucalion restore")))
 	s.awaitIntact(nodeNames...)
 }
 

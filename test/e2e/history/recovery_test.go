@@ -50,7 +50,7 @@ func documentedCommand(t *testing.T, prefix, location, addr string) []string {
 	t.Helper()
 	text, err := os.ReadFile("../../../docs/how-to/backup.md")
 	require.NoError(t, err)
-	line := regexp.MustCompile("(?m)^    deucalion (" + prefix + ".*)$").FindStringSubmatch(string(text))
+	line := regexp.MustCompile("(?m)^deucalion (" + prefix + ".*)$").FindStringSubmatch(string(text))
 	require.NotNil(t, line, prefix)
 	args := strings.Fields(strings.ReplaceAll(line[1], "/backups", location))
 	if addr != "" {

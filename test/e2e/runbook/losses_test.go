@@ -48,7 +48,8 @@ func (s *site) afterRecovery(nodes ...*node) {
 
 func TestQuorumSurvives(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "A quorum of the nodes").says("Restart", "empty data directory", "its old `--node.id`", "/-/ready")
+	recoveryRow(t, "A quorum of the nodes").says("Restart", "membership.md#replace-a-node")
+	membershipSection(t, "Replace a node").says("empty data directory", "its old `--node.id`", "/-/ready")
 	nodes := s.clusterWithHistory(3)
 	leader := s.awaitVoters(nodes...)
 	s.kill(leader)

@@ -122,7 +122,7 @@ func (s *site) removal(via, n *node) []string {
 // one is forced, and that can be undone.
 func TestReplaceNodes(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Replace a node").says("`deucalion peers` shows it as a voter")
+	membershipSection(t, "Replace a working node").says("`deucalion peers` shows it as a voter")
 	nodes := s.clusterWithHistory(3)
 	replace := func(i int, force bool) string {
 		added := s.newMachine()
