@@ -14,7 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-const migrationPage = "start/migrate-from-prometheus.md"
+const (
+	migrationPage = "start/migrate-from-prometheus.md"
+	moveBackPage  = "how-to/move-back-to-prometheus.md"
+)
 
 // startPrometheus starts the server to migrate from, with the user and the data directory of Debian's
 // package. It returns a query for samples that only this server has.
@@ -50,8 +53,8 @@ func TestPageMigrateSideBySide(t *testing.T) {
 		s.awaitValue(query, 1, nodeNames...)
 	}
 
-	s.run(s.procedure(migrationPage, "## Move data back to Prometheus").command("tsdb/snapshot"))
-	export := s.procedure(migrationPage, "### With long-term storage").command("deucalion backup")
+	s.run(s.procedure(moveBackPage, "## From a snapshot").command("tsdb/snapshot"))
+	export := s.procedure(moveBackPage, "## With long-term storage").command("deucalion backup")
 	s.on("old", "sudo mount -t tmpfs tmpfs /srv", export)
 }
 
