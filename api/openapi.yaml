@@ -2,7 +2,7 @@
         get:
             tags: [cluster]
             summary: Get the cluster status
-            description: Returns the leader, the quorum and the state of every member. It also works without a leader.
+            description: Returns the leader, the quorum and the state of every member. It also works without a quorum.
             operationId: cluster
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
@@ -831,6 +831,7 @@
                 - {name: source, in: query, required: true, schema: {type: string}, description: ID of the cluster that made the backup.}
                 - {name: deletes, in: query, required: true, schema: {type: string}, description: JSON array of the deletes in the manifest of the backup.}
             responses:
+                "413": {description: The form exceeds 32 MiB.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data.inherited is the number of deletes that the cluster lacked. They now hide samples in the blocks of earlier clusters.}
                 "400": {description: A parameter is missing or invalid.}
@@ -911,7 +912,7 @@
             responses:
                 "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, a revision that changes with every delete and retention policy, and warnings. data.rules has the namespace, group and record of each rule, its written, existing, differing and expired samples, its failed evaluations, and the first error. If existing samples differ, data.repair of the last slice has the shell commands that delete those which were provably computed from incomplete history (deletes), a text and --dry-run commands (previews) for each other case (decisions), and the start of the backfill that must follow a delete.'}
                 "400": {description: 'The rules or times are invalid, the range is older than the retention, or the rules read an unselected rule that lacks history.'}
-                "413": {description: 'A rule file exceeds 1 MiB, or all of them 4 MiB.'}
+                "413": {description: 'A rule file exceeds 1 MiB, all of them 4 MiB, or the form 32 MiB.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'A single evaluation needs too much memory, a query was canceled, or a block is corrupt.'}
                 "503": {description: 'There is no quorum, another import is running, or the input may be incomplete.'}
@@ -919,10 +920,11 @@
         get:
             tags: [status]
             summary: List the metrics with their last use on any node
+            description: Unlike in VictoriaMetrics, the fields of the response are inside data, and the uses are not counted.
             operationId: metricUsage
             parameters:
                 - {name: match_pattern, in: query, required: false, schema: {type: string}, description: A regular expression that must match a part of the name.}
-                - {name: le, in: query, required: false, schema: {type: integer}, description: 0 lists only the metrics without a recorded use. Uses are not counted.}
+                - {name: le, in: query, required: false, schema: {type: integer}, description: 0 lists only the metrics without a recorded use.}
                 - {name: unused_for, in: query, required: false, schema: {type: string}, description: 'Lists only the metrics without a use in this time, such as 30d, and in the hour before.'}
                 - {name: limit, in: query, required: false, schema: {type: integer, default: 1000}, description: The maximum number of records. 0 means no limit.}
             responses:
@@ -938,6 +940,7 @@
             parameters:
                 - {name: 'metric[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Exact metric names.}
             responses:
+                "413": {description: The form exceeds 4 MiB.}
                 "200": {description: 'data.yaml is a part of a scrape job. data.warnings names the metrics that are used, do not exist or cannot be dropped this way. It also tells if usage has been recorded for less than 30 days.'}
                 "400": {description: 'There is no name, a name is empty, not UTF-8 or longer than 4 KiB, or all names exceed 1 MiB.'}
                 "403": {description: Roles are configured and the caller lacks the role read.}
@@ -963,7 +966,7 @@
             operationId: listStoredRuleGroups
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of the rule files of the leader, puts group labels on each rule, and makes local the default consistency in island mode and on the last Kubernetes pod.'}
             responses:
                 "200": {description: A mapping from each namespace to its groups., content: {application/yaml: {schema: {type: object}}}}
                 "403": {description: Roles are configured and the caller lacks the role read or rules.}
@@ -976,8 +979,8 @@
             operationId: getRuleNamespace
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
-                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of the rule files of the leader, puts group labels on each rule, and makes local the default consistency in island mode and on the last Kubernetes pod.'}
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
             responses:
                 "200": {description: A mapping from the namespace to its groups. It is empty if there are none., content: {application/yaml: {schema: {type: object}}}}
                 "403": {description: Roles are configured and the caller lacks the role read or rules.}
@@ -986,10 +989,11 @@
         post:
             tags: [rules]
             summary: Create or replace a rule group
+            description: The body is one group, in YAML or JSON.
             operationId: setRuleGroup
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
             requestBody:
                 required: true
                 content:
@@ -1007,7 +1011,7 @@
             operationId: deleteRuleNamespace
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
             responses:
                 "202": {description: The deletion is committed.}
                 "404": {description: The namespace has no groups.}
@@ -1021,9 +1025,9 @@
             operationId: getRuleGroup
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
-                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
-                - {name: group, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of the rule files of the leader, puts group labels on each rule, and makes local the default consistency in island mode and on the last Kubernetes pod.'}
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
+                - {name: group, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
             responses:
                 "200": {description: The group., content: {application/yaml: {schema: {type: object}}}}
                 "404": {description: The group does not exist.}
@@ -1036,8 +1040,8 @@
             operationId: deleteRuleGroup
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
-                - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
-                - {name: group, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
+                - {name: namespace, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
+                - {name: group, in: path, required: true, schema: {type: string}, description: 'Percent-encoded. A slash is %2F, the name "." is %2E, and + stands for itself.'}
             responses:
                 "202": {description: The deletion is committed.}
                 "404": {description: The group does not exist.}
@@ -1099,6 +1103,7 @@
                 content:
                     application/json: {schema: {type: object, properties: {files: {type: object, additionalProperties: {type: string, format: byte}}}}}
             responses:
+                "413": {description: 'The body exceeds 16 MiB, which is enough for 8 MiB of files.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'The node data.node runs the files in place of the version data.replaces. data.members lists all nodes, and whether each is alive.'}
                 "400": {description: 'The files are invalid, the node has a quorum, or it reads its own files. Nothing was changed.'}
@@ -1112,6 +1117,7 @@
                 content:
                     application/json: {schema: {type: object, properties: {files: {type: object, additionalProperties: {type: string, format: byte}}}}}
             responses:
+                "413": {description: 'The body exceeds 16 MiB, which is enough for 8 MiB of files.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: The response that /admin/config/override would have. Nothing was changed.}
                 "400": {description: 'The files are invalid, the node has a quorum, or it reads its own files. Nothing was changed.'}
@@ -1126,6 +1132,7 @@
                 content:
                     application/json: {schema: {type: object, properties: {files: {type: object, additionalProperties: {type: string, format: byte}}}}}
             responses:
+                "413": {description: 'The body exceeds 16 MiB, which is enough for 8 MiB of files.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data.version is the current version, and data.files lists the differences with secrets redacted. data.rejection says why a push would fail.'}
                 "400": {description: 'prometheus.yml is invalid, or the files are not those that it names.'}
@@ -1149,6 +1156,7 @@
                                 files: {type: object, additionalProperties: {type: string, format: byte}, description: 'prometheus.yml and the files that it names, by relative path.'}
                                 rollback_to: {type: integer, description: A stored version whose files to push in place of files.}
             responses:
+                "413": {description: 'The body exceeds 16 MiB, which is enough for 8 MiB of files.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'The files are stored as data.version. data.nodes has the state of each member, which is running, away, failed or uses_files. The last two mean that the push is incomplete.'}
                 "400": {description: The files are invalid or too large. Nothing was changed.}
@@ -1165,6 +1173,7 @@
                 content:
                     application/json: {schema: {type: object, properties: {set: {type: array, items: {type: object}}}}}
             responses:
+                "413": {description: The body exceeds 20 MiB.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "204": {description: The missing groups are committed.}
                 "400": {description: A group is invalid or a limit is exceeded. Nothing was changed.}
@@ -1172,7 +1181,7 @@
         post:
             tags: [admin]
             summary: Import TSDB blocks
-            description: Imports up to 1,024 blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
+            description: Imports up to 1,024 blocks of any size in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
             operationId: importBlocks
             parameters:
                 - {name: dedup, in: query, required: false, schema: {type: string, enum: [auto, always, never], default: auto}, description: 'Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples. auto requires proof of that.'}
@@ -1185,7 +1194,7 @@
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit has dropped or is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica."}
-                "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
+                "400": {description: 'The archive or one of its blocks is invalid, or there are too many blocks. Nothing was imported.'}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/snapshots:
         get:
@@ -1219,7 +1228,7 @@
             parameters:
                 - {name: since, in: query, required: false, schema: {type: integer}, description: A log index. Partitions that have changed after it are marked.}
                 - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
-                - {name: config, in: query, required: false, schema: {type: boolean}, description: 'Whether to add the pushed configuration, with its secrets, as data.config.'}
+                - {name: config, in: query, required: false, schema: {type: boolean}, description: 'Whether to add the pushed configuration, with its secrets, as data.config. A cross-origin request for it is refused.'}
                 - {name: partitions, in: query, required: false, schema: {type: boolean, default: true}, description: Whether to list the partitions.}
                 - {name: start, in: query, required: false, schema: {type: string}, description: Start of the time range that data.long_term describes.}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'End of that time range, inclusive.'}
@@ -1237,6 +1246,7 @@
                 content:
                     application/x-protobuf: {schema: {type: string, format: binary}}
             responses:
+                "413": {description: The body exceeds 32 MiB.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "204": {description: The request was committed.}
                 "400": {description: The request is malformed or has samples.}

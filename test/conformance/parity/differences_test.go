@@ -78,7 +78,7 @@ var differences = []difference{
 		prometheus: []string{ambiguousType},
 	},
 	{
-		passage:    "Metric metadata comes from the last few hours of writes instead of from the targets",
+		passage:    "Metric metadata comes from the last one to two hours of writes instead of from the targets",
 		cluster:    []string{`stored metadata migrating histogram "" ""`},
 		prometheus: []string{`stored metadata (old_name|unused) gauge "" ""`},
 	},
