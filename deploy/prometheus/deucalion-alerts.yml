@@ -53,8 +53,8 @@ groups:
       #> rules](monitoring.md#one-notification-per-fault).
       #>
       #> The alert fires for each running node while no scraped node is ready and sees commits.
-      #> Alerts on scraped series continue in [island mode](../background/island-mode.md), unlike
-      #> [those on series from remote write and OTLP](senders.md#rules-on-pushed-series).
+      #> Alerts on scraped series continue in [island mode](../background/failures.md#island-mode),
+      #> unlike [those on series from remote write and OTLP](senders.md#rules-on-received-series).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
   # dropped it. If it has neither, the alert has no instance.
@@ -253,9 +253,9 @@ groups:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
       description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
       #> A node that has just caught up from a snapshot needs no rebuild, because it [repairs
-      #> itself](../background/replication.md#the-check-after-a-catch-up), and `deucalion peers`
-      #> says so. After a [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the
-      #> alert. Until then, the result of a query depends on which node answers it.
+      #> itself](../background/failures.md#snapshot-catch-up), and `deucalion peers` says so. After
+      #> a [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the alert. Until
+      #> then, the result of a query depends on which node answers it.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -288,8 +288,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
       #> Check the free disk space and the permissions of `island/` on each former island. Once you
-      #> have fixed the error, the [merge](../background/island-mode.md#the-island-merge) is
-      #> retried.
+      #> have fixed the error, the [merge](../background/failures.md#the-island-merge) is retried.
       description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
       #> To find the error, search the log for `island`. The leader also reports the failed merges
       #> of other nodes.
@@ -331,7 +330,7 @@ groups:
       #> |---|---|
       #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](ha-deduplication.md). |
       #> | `out_of_order`, `too_old` | Samples arrive late. Raise `out_of_order_time_window`. |
-      #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count [harmless retries](senders.md#retries). |
+      #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count [harmless retries](senders.md#rejected-deltas). |
       #> | `out_of_bounds` | Correct the sender's clock. |
       #> | `invalid*` | Fix the exporter. |
       #> | `too_many_series` | See [`DeucalionNewSeriesRefused`](#deucalionnewseriesrefused). |
@@ -380,7 +379,8 @@ groups:
       #> There is no impact while there is a quorum. The *TSDB status* page shows what the node uses
       #> its memory for; see also [sizing](size.md) and [reducing
       #> cardinality](reduce-cardinality.md). If most series come from remote write or OTLP, silence
-      #> the alert, because [an island](../background/memory.md#scrapes) does not copy those.
+      #> the alert, because [an island](../background/failures.md#limits-of-island-mode) does not
+      #> copy those.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
@@ -411,7 +411,7 @@ groups:
       #> Follow **[Free a full disk](full-disk.md)**.
       description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
       #> While writes are rejected, rules on received series are
-      #> [paused](senders.md#rules-on-pushed-series). A node that leaves the work to the others is
+      #> [paused](senders.md#rules-on-received-series). A node that leaves the work to the others is
       #> not ready, and its `/-/ready` also lists the disk usage. The other disks may follow this
       #> one, because all nodes store the same samples. The alert ends 15 minutes after there is
       #> space.
@@ -431,7 +431,7 @@ groups:
       #> writes.
       description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
       #> A shorter retention also frees space before the end of the [undo
-      #> window](undo-retention.md#confirm-an-intended-change) when a disk is about to run low. The
+      #> window](retention.md#confirm-an-intended-change) when a disk is about to run low. The
       #> forecast extends the last day, so it overestimates after an import, or just before the
       #> retention frees space.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
@@ -444,9 +444,9 @@ groups:
     annotations:
       summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
       description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
-      #> See how to [revert a mistake](undo-retention.md#revert-a-mistake). If the change is
-      #> intended, silence the alert. The removal is permanent. The alert also fires if no node can
-      #> count the hidden samples.
+      #> See how to [revert a mistake](retention.md#undo-a-change-of-the-retention). If the change
+      #> is intended, silence the alert. The removal is permanent. The alert also fires if no node
+      #> can count the hidden samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
@@ -482,9 +482,8 @@ groups:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
       description: 'Fix the cause that the TSDB status page and the log of the leader give, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block. Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway.'
       #> If only the leader is affected, as with `disk is full`, run `deucalion transfer-leader`. An
-      #> inconclusive [check after a
-      #> catch-up](../background/replication.md#the-check-after-a-catch-up) also stalls the uploads.
-      #> Meanwhile, deleted samples may stay in the bucket.
+      #> inconclusive [check after a catch-up](../background/failures.md#snapshot-catch-up) also
+      #> stalls the uploads. Meanwhile, deleted samples may stay in the bucket.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   - alert: DeucalionHistoryDropPending
     expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
@@ -520,7 +519,7 @@ groups:
       description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
       #> `deucalion bucket verify` finds corrupt and unreadable blocks. See [lost and corrupt
       #> objects](long-term-storage.md#lost-and-corrupt-objects). `disputed` blocks [need a
-      #> decision](upgrade.md#with-a-bucket).
+      #> decision](../../CHANGELOG.md#with-a-bucket).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
@@ -603,7 +602,7 @@ groups:
       description: 'Run "deucalion apply .", and "deucalion restart" if it says so. A node has missed a change, has edited files, or has yet to be restarted. "deucalion peers" names the cause. A password that was revoked may still work there.'
       #> Senders with a new password lose samples on that node. The alert fires 10 minutes after an
       #> incomplete [change of flags, users or
-      #> certificates](high-availability.md#change-flags-users-or-certificates).
+      #> certificates](operations.md#change-flags-users-or-certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
   # This alert fires before DeucalionNodeDegraded, which it inhibits.
   - alert: DeucalionConfigurationReloadFailed
@@ -669,7 +668,7 @@ groups:
       #> `queue_config`. A reload keeps the backlog.
       description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
       #> The alert fires at a delay of five minutes. The endpoint permanently misses samples once
-      #> the [backlog](../background/scraping-and-rules.md#backlog) reaches its limit.
+      #> the [backlog](../background/how-it-works.md#backlog) reaches its limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   # A new leader can lose samples before its counters are first scraped, which increase() misses.
   - alert: DeucalionRemoteWriteLosing
@@ -689,10 +688,10 @@ groups:
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
       #> See the entry for [rejected samples](#deucalionremotewritedropping).
       #> `deucalion_remote_storage_delay_seconds` shows the
-      #> [backlog](../background/scraping-and-rules.md#backlog). Low disk space, or an election just
-      #> after a catch-up, can also cause the gap.
+      #> [backlog](../background/how-it-works.md#backlog). Low disk space, or an election just after
+      #> a catch-up, can also cause the gap.
       #>
       #> The alerts about `remote_write` cover only the live samples. If an endpoint has a gap after
       #> an outage, check `deucalion_island_unsent_samples_total` and the logs of all nodes, and see
-      #> [merged samples](../background/scraping-and-rules.md#merged-samples).
+      #> [merged samples](../background/failures.md#merged-samples).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing

@@ -66,7 +66,7 @@ groups:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
       description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
       #> Compare all clocks with an external source, because two wrong ones
-      #> [outvote](../background/fault-tolerance.md#clock-skew) the correct one.
+      #> [outvote](../background/failures.md#clock-skew) the correct one.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
   - alert: DeucalionRulesHeld
@@ -78,7 +78,7 @@ groups:
       summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
       description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap.'
       #> See [quorum loss](quorum-loss.md) and [full disks](full-disk.md). The *Rules* page marks
-      #> the [paused rules](senders.md#rules-on-pushed-series). Alerts on scraped targets keep
+      #> the [paused rules](senders.md#rules-on-received-series). Alerts on scraped targets keep
       #> working. A node that is cut off fires this alert about itself if it cannot scrape the
       #> leader.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
@@ -334,8 +334,7 @@ groups:
       #> The node is not ready until then. It needs room for `deucalion_raft_catchup_missing_bytes`,
       #> in addition to `--storage.min-free`. If you must [free disk space](full-disk.md), start
       #> with user snapshots. The node [deletes outdated data
-      #> itself](../background/storage.md#catch-up-after-a-long-outage) once all other nodes are
-      #> healthy.
+      #> itself](../background/failures.md#snapshot-catch-up) once all other nodes are healthy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
@@ -367,9 +366,10 @@ groups:
     annotations:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
       description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
-      #> A shorter retention time then [hides samples](undo-retention.md), and a lower size limit
-      #> deletes them. A [setting](../reference/configuration.md#cluster-wide-settings) in a flag
-      #> needs `deucalion restart`, and one in a file needs a reload.
+      #> A shorter retention time then [hides samples](retention.md#undo-a-change-of-the-retention),
+      #> and a lower size limit deletes them. A
+      #> [setting](../reference/configuration.md#cluster-wide-settings) in a flag needs `deucalion
+      #> restart`, and one in a file needs a reload.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
@@ -380,7 +380,7 @@ groups:
       summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
       description: 'Give all nodes the same --web.roles.file. roles_hash in /api/v1/cluster shows the roles of each node. The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything.'
       #> See [roles](security.md#roles), and how to [change files on all
-      #> nodes](high-availability.md#change-flags-users-or-certificates).
+      #> nodes](operations.md#change-flags-users-or-certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
   - alert: DeucalionRolesReloadFailed
     expr: deucalion_web_roles_last_reload_successful == 0
@@ -391,8 +391,7 @@ groups:
       summary: '{{ $labels.instance }} cannot load its roles file.'
       description: 'Fix the file named by --web.roles.file. The log of the node has the error. The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart.'
       #> If the file is missing, [copy the node's directory
-      #> again](high-availability.md#change-flags-users-or-certificates). The file reloads
-      #> automatically.
+      #> again](operations.md#change-flags-users-or-certificates). The file reloads automatically.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
@@ -413,9 +412,9 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
       #> Fix the endpoint, or the leader's credentials and network, before the
-      #> [backlog](../background/scraping-and-rules.md#backlog) reaches its limit. If `deucalion
-      #> peers` shows the leader as degraded with `cannot_remote_write`, the endpoint [works for
-      #> another node](../background/scraping-and-rules.md#failed-remote-write).
+      #> [backlog](../background/how-it-works.md#backlog) reaches its limit. If `deucalion peers`
+      #> shows the leader as degraded with `cannot_remote_write`, the endpoint [works for another
+      #> node](../background/failures.md#failed-remote-write).
       description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
   # A new leader can drop samples before its counter is first scraped. increase() misses those, so
@@ -432,5 +431,5 @@ groups:
       #> - For 401, 403 or 404, correct the credentials or the URL.
       #> - For 429, set `retry_on_http_429`.
       #> - If the alert follows a failover, give the endpoint an [out-of-order
-      #> window](../background/scraping-and-rules.md#repeated-samples).
+      #> window](../background/how-it-works.md#repeated-samples).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping
