@@ -1,9 +1,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Thanos Query and Thanos Ruler over two shards of the Prometheus Operator; see
-# docs/how-to/sharding.md. Each shard needs a Service. The guard is a sidecar, so that clients
-# cannot reach Thanos Query without it.
+# Thanos Query and Thanos Ruler over two shards of the Prometheus Operator; see README.md. Each
+# shard needs a Service. The guard is a sidecar, so that clients cannot reach Thanos Query without
+# it.
 apiVersion: v1
 kind: Service
 metadata: {name: shard-0, namespace: monitoring}

@@ -4,8 +4,8 @@
 #
 # Usage: run.sh [DEUCALION [THANOS [DIR]]]
 #
-# Runs the installation of docs/how-to/sharding.md on the loopback interface until Ctrl-C: two
-# three-node clusters, a sender, Thanos Query in distributed and in local mode, and Thanos Ruler.
+# Runs the installation of README.md on the loopback interface until Ctrl-C: two three-node
+# clusters, a sender, Thanos Query in distributed and in local mode, and Thanos Ruler.
 # The clusters divide the targets in DIR/targets.yml, and the sender scrapes those in DIR/pushed.yml.
 # Both files initially list the six nodes. "mkdir DIR/shard2" adds a third cluster, and so on.
 #
@@ -191,9 +191,9 @@ list_nodes() {
 }
 
 for program in "$deucalion" "$thanos" haproxy curl; do
-  command -v "$program" >/dev/null || fail "$program was not found; see docs/how-to/sharding.md"
+  command -v "$program" >/dev/null || fail "$program was not found; see deploy/sharding/README.md"
 done
-[[ $(haproxy -vv) == *+LUA* ]] || fail "haproxy was built without Lua; see docs/how-to/sharding.md"
+[[ $(haproxy -vv) == *+LUA* ]] || fail "haproxy was built without Lua; see deploy/sharding/README.md"
 require_free "$query_port"
 mkdir -p "$dir/shard0" "$dir/shard1"
 while [ -d "$dir/shard${#shards[@]}" ]; do

@@ -90,7 +90,7 @@ func TestImportOfPrometheusVolume(t *testing.T) {
 	require.NoError(t, errors.Join(app.Commit(), db.Compact(t.Context()), db.Close()))
 
 	s.upgrade("--set extraArgs={--web.enable-admin-api}")
-	s.save("helm.md", "import.yaml")
+	s.run(`cp "$ROOT/deploy/kubernetes-examples/import.yaml" .`)
 	s.run("kubectl apply -f import.yaml && kubectl wait job/import --for=condition=Complete --timeout=1h")
 	s.awaitValue("count_over_time(old[1d])", minutes)
 }

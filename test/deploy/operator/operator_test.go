@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,26 +23,29 @@ import (
 	"github.com/deucaliondb/deucalion/test/deploy/operator"
 )
 
-const goldenFile = "../guides/testdata/operator.json"
+const (
+	goldenFile = "../guides/testdata/operator.json"
+
+	// These files in deploy/ are the examples of the Kubernetes and sharding guides.
+	resourceFile = "kubernetes-examples/operator.yaml"
+	valuesFile   = "kubernetes-examples/kube-prometheus-stack.yaml"
+	shardsFile   = "sharding/operator.yaml"
+)
 
 var update = flag.Bool("update", false, "update the golden file with the Operator's current output")
 
-// yamlBlocks returns the YAML code blocks of a how-to guide.
-func yamlBlocks(t *testing.T, guide string) (out []string) {
+// deployFile returns the contents of a file in deploy/.
+func deployFile(t *testing.T, name string) []byte {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/how-to/" + guide)
+	text, err := os.ReadFile("../../../deploy/" + name)
 	require.NoError(t, err)
-	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		out = append(out, m[1])
-	}
-	return out
+	return text
 }
 
-// TestGuide checks that the Operator accepts the resource in the Kubernetes guide verbatim, and
+// TestGuide checks that the Operator accepts the resource of the Kubernetes guide verbatim, and
 // that its output matches the golden file that test/deploy/guides runs.
 func TestGuide(t *testing.T) {
-	all := yamlBlocks(t, "kubernetes.md")
-	got, err := operator.Generate([]byte(all[0]))
+	got, err := operator.Generate(deployFile(t, resourceFile))
 	require.NoError(t, err)
 	if *update {
 		require.NoError(t, os.WriteFile(goldenFile, got, 0o644))
@@ -56,14 +58,13 @@ func TestGuide(t *testing.T) {
 // TestValues checks that the guide's values for kube-prometheus-stack describe the same resource.
 // That chart's template copies all fields unchanged, except for the two that are replaced here.
 func TestValues(t *testing.T) {
-	all := yamlBlocks(t, "kubernetes.md")
 	var p v1.Prometheus
-	require.NoError(t, yaml.UnmarshalStrict([]byte(all[0]), &p))
+	require.NoError(t, yaml.UnmarshalStrict(deployFile(t, resourceFile), &p))
 	_, tag, _ := strings.Cut(*p.Spec.Image, ":")
 	values := strings.NewReplacer(
 		"image: {registry: registry.example.com, repository: deucalion, tag: "+tag+"}", "image: registry.example.com/deucalion:"+tag,
 		"replicaExternalLabelNameClear: true", `replicaExternalLabelName: ""`,
-	).Replace(all[1])
+	).Replace(string(deployFile(t, valuesFile)))
 	var stack struct {
 		Prometheus struct {
 			PrometheusSpec v1.PrometheusSpec `json:"prometheusSpec"`
@@ -77,7 +78,7 @@ func TestValues(t *testing.T) {
 // therefore a separate cluster (see package cluster/statefulset). The config reloader fills in the
 // label that distinguishes the shards. Each Service selects the pods of one shard.
 func TestShards(t *testing.T) {
-	text, err := operator.Generate([]byte(yamlBlocks(t, "sharding.md")[0]))
+	text, err := operator.Generate(deployFile(t, shardsFile))
 	require.NoError(t, err)
 	var got operator.Generated
 	require.NoError(t, json.Unmarshal(text, &got))
@@ -111,8 +112,8 @@ func TestShards(t *testing.T) {
 // that the Ruler sees none of the external labels.
 func TestGlobalRules(t *testing.T) {
 	var p v1.Prometheus
-	require.NoError(t, yaml.UnmarshalStrict([]byte(yamlBlocks(t, "kubernetes.md")[0]), &p))
-	require.NoError(t, yaml.UnmarshalStrict([]byte(yamlBlocks(t, "sharding.md")[0]), &p))
+	require.NoError(t, yaml.UnmarshalStrict(deployFile(t, resourceFile), &p))
+	require.NoError(t, yaml.UnmarshalStrict(deployFile(t, shardsFile), &p))
 	ruler := manifest[v1.ThanosRuler](t, "ThanosRuler", "global").Spec
 	inShards, err := metav1.LabelSelectorAsSelector(p.Spec.RuleSelector)
 	require.NoError(t, err)
@@ -143,18 +144,15 @@ func TestGlobalRules(t *testing.T) {
 		require.Contains(t, query.Args, "--query.replica-label="+name)
 	}
 
-	file, err := os.ReadFile("../../../deploy/sharding/rules.yml")
-	require.NoError(t, err)
 	var example v1.PrometheusRuleSpec
-	require.NoError(t, yaml.UnmarshalStrict(file, &example))
+	require.NoError(t, yaml.UnmarshalStrict(deployFile(t, "sharding/rules.yml"), &example))
 	require.Subset(t, example.Groups, manifest[v1.PrometheusRule](t, "PrometheusRule", "sharding").Spec.Groups)
 }
 
 // manifest returns an object of the sharding example, which must have no unknown fields.
 func manifest[T any](t *testing.T, kind, name string) (object T) {
 	t.Helper()
-	file, err := os.ReadFile("../../../deploy/sharding/kubernetes.yaml")
-	require.NoError(t, err)
+	file := deployFile(t, "sharding/kubernetes.yaml")
 	for text := range strings.SplitSeq(string(file), "\n---\n") {
 		if strings.Contains(text, "kind: "+kind+"\nmetadata: {name: "+name+",") {
 			require.NoError(t, yaml.UnmarshalStrict([]byte(text), &object))

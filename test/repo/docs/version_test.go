@@ -61,6 +61,9 @@ func TestCopiesOfVersion(t *testing.T) {
 		{"deploy/helm/Chart.yaml", `(?m)^version: (\S+)`},
 		{"deploy/helm/Chart.yaml", `(?m)^appVersion: (\S+)`},
 		{"deploy/kubernetes/kustomization.yaml", `newTag: (\S+)`},
+		{"deploy/kubernetes-examples/import.yaml", `image: \S+:(\S+)`},
+		{"deploy/kubernetes-examples/operator.yaml", `image: \S+:(\S+)`},
+		{"deploy/kubernetes-examples/kube-prometheus-stack.yaml", `tag: (\S+)}`},
 	} {
 		assert.Equal(t, []string{version}, captures(c.pattern, read(t, c.file)), c.file)
 	}

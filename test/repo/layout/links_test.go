@@ -36,12 +36,14 @@ func anchors(t *testing.T, page string) (out []string) {
 func TestLinks(t *testing.T) {
 	pages, err := filepath.Glob("../../../*.md")
 	require.NoError(t, err)
-	require.NoError(t, filepath.WalkDir("../../../docs", func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".md") {
-			pages = append(pages, path)
-		}
-		return err
-	}))
+	for _, folder := range []string{"../../../docs", "../../../deploy"} {
+		require.NoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".md") {
+				pages = append(pages, path)
+			}
+			return err
+		}))
+	}
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
