@@ -1,5 +1,5 @@
 # Runs the checks that are too expensive for every change, the fuzzers, and the randomized suites
-# with new seeds. See CONTRIBUTING.md for how to handle a failure.
+# with new seeds. See docs/contributing/recipes.md for how to handle a failure.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
