@@ -11,12 +11,12 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -89,12 +89,7 @@ func (e nodeError) Unwrap() error { return e.cause }
 // askAll calls ask for all nodes in parallel, and returns the responses in the order of ids. It
 // returns a failure for each node that failed, and an error if all of them failed.
 func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T, failures []nodeError, err error) {
-	data, errs := make([]T, len(ids)), make([]error, len(ids))
-	var all sync.WaitGroup
-	for i, id := range ids {
-		all.Go(func() { data[i], errs[i] = ask(id) })
-	}
-	all.Wait()
+	data, errs := parallel.All(ids, ask)
 	for i, id := range ids {
 		if errs[i] == nil {
 			responses = append(responses, data[i])

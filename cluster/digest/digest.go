@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -211,24 +212,16 @@ func (c *Comparer) collect(ctx context.Context, r *Report) {
 	wctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	_ = c.Cluster.AwaitLocal(wctx, r.Index, "")
 	cancel()
-	ids := c.Cluster.Servers()
-	r.Nodes = make([]Node, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() {
-			r.Nodes[i].ID = id
-			// AskUntil gives up on a dead or unreachable member. After a restart, that member would
-			// skip the digest anyway.
-			res, err := wire.LongPoll[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
-				computeRequest{r.Index, r.ID})
-			if err != nil {
-				r.Nodes[i].Missing = err.Error()
-			} else {
-				r.Nodes[i].Result = &res
-			}
-		})
-	}
-	wg.Wait()
+	r.Nodes = parallel.Map(c.Cluster.Servers(), func(id string) Node {
+		// LongPoll gives up on a dead or unreachable member. After a restart, that member would skip
+		// the digest anyway.
+		res, err := wire.LongPoll[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
+			computeRequest{r.Index, r.ID})
+		if err != nil {
+			return Node{ID: id, Missing: err.Error()}
+		}
+		return Node{ID: id, Result: &res}
+	})
 }
 
 type computeRequest struct {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
 // splitAddress splits host:port and uses def if the port is missing. An IPv6 address must be in
@@ -202,16 +204,13 @@ func (a *Advertised) checkLoopbackLocked(o others) error {
 func (a *Advertised) resolvePeers() others {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
-	found := make([][]net.IP, len(a.peers))
-	var wg sync.WaitGroup
-	for i, p := range a.peers {
-		wg.Go(func() {
-			if host, _, err := splitAddress(p, defaultPort); err == nil {
-				found[i], _ = a.machine.lookupIP(ctx, "ip", host)
-			}
-		})
-	}
-	wg.Wait()
+	found, _ := parallel.All(a.peers, func(peer string) ([]net.IP, error) {
+		host, _, err := splitAddress(peer, defaultPort)
+		if err != nil {
+			return nil, err
+		}
+		return a.machine.lookupIP(ctx, "ip", host)
+	})
 	return others{
 		peers:      byFamily(slices.Concat(found...)),
 		unresolved: slices.ContainsFunc(found, func(ips []net.IP) bool { return len(ips) == 0 }),

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -19,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -41,17 +41,12 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 		return nil
 	}
 	ids, voters := m.cluster.Servers(), m.cluster.Voters()
-	errs := make([]error, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		if id != m.cluster.ID() {
-			wg.Go(func() {
-				_, errs[i] = wire.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch,
-					fetchRequest{x, m.cluster.ID()})
-			})
+	_, errs := parallel.All(ids, func(id string) (struct{}, error) {
+		if id == m.cluster.ID() {
+			return struct{}{}, nil
 		}
-	}
-	wg.Wait()
+		return wire.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
+	})
 	have := 0
 	var failed, full []error
 	reports := m.cluster.Reports()

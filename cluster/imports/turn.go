@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -59,14 +59,12 @@ func (m *Importer) otherClaim(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, turnCallTimeout)
 	defer cancel()
 	ids := m.cluster.Servers()
-	claims := make([]bool, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		if id != m.cluster.ID() && m.cluster.Alive(id) {
-			wg.Go(func() { claims[i], _ = wire.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{}) })
+	claims, _ := parallel.All(ids, func(id string) (bool, error) {
+		if id == m.cluster.ID() || !m.cluster.Alive(id) {
+			return false, nil
 		}
-	}
-	wg.Wait()
+		return wire.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{})
+	})
 	if i := slices.Index(claims, true); i >= 0 {
 		return ids[i]
 	}

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
 // This file checks that the flags of a node fit the cluster in its data directory.
@@ -158,14 +158,9 @@ func (p *Preflight) checkPeersHaveNoCluster() error {
 	ctx, cancel := context.WithTimeout(p.Life.Context(), identifyTimeout)
 	defer cancel()
 	addresses := withPorts(p.Peers)
-	errs := make([]error, len(addresses))
-	var wg sync.WaitGroup
-	for i, address := range addresses {
-		wg.Go(func() {
-			_, errs[i] = wire.CallJSONAt[clone.Answer](ctx, calls, "", address, gossip.CallIdentity, clone.Question{ID: p.ID})
-		})
-	}
-	wg.Wait()
+	_, errs := parallel.All(addresses, func(address string) (clone.Answer, error) {
+		return wire.CallJSONAt[clone.Answer](ctx, calls, "", address, gossip.CallIdentity, clone.Question{ID: p.ID})
+	})
 	i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, wire.ErrWrongNode) })
 	if i < 0 {
 		return nil

@@ -6,7 +6,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
 // Status fields that describe the node's Raft state and storage.
@@ -134,12 +134,7 @@ func (s *Reporter) PollMembers(ctx context.Context) []peers.Status {
 		address := raft.ServerAddress(s.network.Advertised().Current())
 		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: address, Suffrage: raft.Nonvoter}}
 	}
-	members := make([]peers.Status, len(servers))
-	var wg sync.WaitGroup
-	for i, server := range servers {
-		wg.Go(func() { members[i] = s.pollMember(ctx, server) })
-	}
-	wg.Wait()
+	members := parallel.Map(servers, func(server raft.Server) peers.Status { return s.pollMember(ctx, server) })
 	var commitIndex uint64
 	for _, m := range members {
 		commitIndex = max(commitIndex, m.CommitIndex)

@@ -7,12 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -35,9 +35,6 @@ type awaitResponse struct {
 	CatchingUp bool `json:"catching_up,omitempty"`
 }
 
-// errCatchingUp stands for awaitResponse.CatchingUp.
-var errCatchingUp = errors.New("node is catching up")
-
 // AwaitAll implements cluster.Node.AwaitAll.
 func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
@@ -53,21 +50,12 @@ func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []
 		return p.network.Alive(id) && (id == p.id || !rejectsEntry)
 	}
 	ids := p.raft.MemberIDs()
-	errs := make([]error, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() {
-			var response awaitResponse
-			response, errs[i] = wire.LongPoll[awaitResponse](ctx, p.network.Calls(), expected, id, callAwait, awaitRequest{index, task})
-			if response.CatchingUp {
-				errs[i] = errCatchingUp
-			}
-		})
-	}
-	wg.Wait()
+	responses, errs := parallel.All(ids, func(id string) (awaitResponse, error) {
+		return wire.LongPoll[awaitResponse](ctx, p.network.Calls(), expected, id, callAwait, awaitRequest{index, task})
+	})
 	for i, id := range ids {
 		switch {
-		case errors.Is(errs[i], wire.ErrDead), errors.Is(errs[i], errCatchingUp):
+		case errors.Is(errs[i], wire.ErrDead), responses[i].CatchingUp:
 			away = append(away, id)
 		case errs[i] != nil:
 			err = errors.Join(err, fmt.Errorf("node %s: %w", id, errs[i]))

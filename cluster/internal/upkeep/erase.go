@@ -7,11 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
 const (
@@ -71,13 +71,7 @@ func (m *Manager) checkReleased(ctx context.Context, id string) error {
 // callMembers runs call for all members concurrently, and returns the errors with their node IDs.
 func (m *Manager) callMembers(call func(id string) error) (failed []error) {
 	ids := m.raft.MemberIDs()
-	errs := make([]error, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() { errs[i] = call(id) })
-	}
-	wg.Wait()
-	for i, err := range errs {
+	for i, err := range parallel.Map(ids, call) {
 		if err != nil {
 			failed = append(failed, fmt.Errorf("node %s: %w", ids[i], err))
 		}

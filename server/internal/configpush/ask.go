@@ -7,11 +7,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
 const pollInterval = 200 * time.Millisecond
@@ -29,22 +29,15 @@ func askAll[T any](ctx context.Context, c *cluster.Node, name string, request an
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	ids := slices.Sorted(slices.Values(c.Servers()))
-	answers := make([]answer[T], len(ids))
-	var all sync.WaitGroup
-	for i, id := range ids {
-		all.Go(func() {
-			a := &answers[i]
-			for a.id = id; ; cluster.Sleep(ctx, pollInterval) {
-				a.value, a.err = ask[T](ctx, c, id, name, request)
-				isFinal := a.err == nil || errors.Is(a.err, wire.ErrDead) || errors.Is(a.err, wire.ErrNoHandler)
-				if isFinal || ctx.Err() != nil {
-					return
-				}
+	return parallel.Map(ids, func(id string) answer[T] {
+		for ; ; cluster.Sleep(ctx, pollInterval) {
+			value, err := ask[T](ctx, c, id, name, request)
+			isFinal := err == nil || errors.Is(err, wire.ErrDead) || errors.Is(err, wire.ErrNoHandler)
+			if isFinal || ctx.Err() != nil {
+				return answer[T]{id, value, err}
 			}
-		})
-	}
-	all.Wait()
-	return answers
+		}
+	})
 }
 
 // ask calls one node. It fails with wire.ErrDead once the node counts as dead, because a frozen node
