@@ -26,15 +26,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-// blockImporter is the part of *imports.Importer that a backfill needs.
-type blockImporter interface {
-	exporter
-	ImportBlocks(ctx context.Context, dirs ...string) (*imports.Report, error)
-	Retention() imports.Retention
-}
-
-var _ blockImporter = (*imports.Importer)(nil)
-
 // backfillRules evaluates recording rules over the first slice of a time range, and imports the
 // results.
 func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {
@@ -45,8 +36,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err := checkBackfillSize(r.Form["rules"], r.Form["filename"]); err != nil {
 		return res, err
 	}
-	importer, ok := a.cfg.Admin.Imports.(blockImporter)
-	if !ok {
+	if a.importer == nil {
 		return res, badData(errors.New("this node cannot backfill rules"))
 	}
 	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
@@ -64,7 +54,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err != nil {
 		return res, err
 	}
-	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, importer.Retention(), now)
+	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, a.importer.Retention(), now)
 	if err != nil {
 		return res, err
 	}
@@ -73,7 +63,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
 		report.Warnings = append(report.Warnings, "left out samples that the retention policy expires; to keep them, change the policy and backfill again")
 	}
-	down, err := a.importSlice(ctx, importer, slice)
+	down, err := a.importSlice(ctx, slice)
 	for _, id := range down {
 		report.Warnings = append(report.Warnings, fmt.Sprintf("node %s is down, and receives the samples when it returns", id))
 	}
@@ -175,26 +165,26 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 }
 
 // importSlice writes the samples to a block and imports it. It returns the nodes that are down.
-func (a admin) importSlice(ctx context.Context, importer blockImporter, slice *backfill.Slice) (down []string, _ error) {
+func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []string, _ error) {
 	m := tsdb.BlockMeta{ULID: ulid.Make()}
 	if m.MinTime, m.MaxTime = slice.Bounds(); m.MinTime >= m.MaxTime {
 		return nil, nil
 	}
 	var dir string
 	err := a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) (err error) {
-		dir, _, err = importer.Export(ctx, slice, m)
+		dir, _, err = a.importer.Export(ctx, slice, m)
 		return err
 	})
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	if err != nil {
 		return nil, err
 	}
-	imported, err := importer.ImportBlocks(ctx, dir)
+	imported, err := a.importer.ImportBlocks(ctx, dir)
 	switch {
 	case errors.Is(err, imports.ErrRejected):
 		return nil, badData(err)
 	case err != nil:
 		return nil, err
 	}
-	return a.cfg.Cluster.AwaitAll(ctx, imported.Index, "")
+	return a.cluster.AwaitAll(ctx, imported.Index, "")
 }

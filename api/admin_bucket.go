@@ -26,17 +26,10 @@ type BucketAdmin interface {
 	Verify(ctx context.Context, id ulid.ULID) (*ship.VerifyResult, error)
 }
 
-// deleteInheritor extends BucketAdmin, which is released and cannot grow.
-type deleteInheritor interface {
-	InheritDeletes(ctx context.Context, source string, deletes []catalog.Mask) (int, error)
-}
-
-var _ deleteInheritor = (*ship.Admin)(nil)
-
 // withBucket adapts a call that needs object storage.
 func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 	return func(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-		if a.cfg.Admin.Bucket == nil {
+		if a.bucket == nil {
 			return adminResult{}, badData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
@@ -48,7 +41,7 @@ func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 }
 
 func (a admin) bucketBlocks(r *http.Request) (any, error) {
-	return a.cfg.Admin.Bucket.Inventory(r.Context())
+	return a.bucket.Inventory(r.Context())
 }
 
 func (a admin) bucketVerify(r *http.Request) (any, error) {
@@ -56,7 +49,7 @@ func (a admin) bucketVerify(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.cfg.Admin.Bucket.Verify(r.Context(), id)
+	return a.bucket.Verify(r.Context(), id)
 }
 
 func (a admin) bucketForget(r *http.Request) (any, error) {
@@ -65,14 +58,10 @@ func (a admin) bucketForget(r *http.Request) (any, error) {
 		return nil, err
 	}
 	a.logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
-	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
+	return a.bucket.Forget(r.Context(), id)
 }
 
 func (a admin) bucketInherit(r *http.Request) (any, error) {
-	inheritor, ok := a.cfg.Admin.Bucket.(deleteInheritor)
-	if !ok {
-		return nil, badData(errors.New("this server cannot inherit deletes"))
-	}
 	source := r.FormValue("source")
 	if source == "" {
 		return nil, badData(errors.New(`missing parameter "source"`))
@@ -81,7 +70,7 @@ func (a admin) bucketInherit(r *http.Request) (any, error) {
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
 		return nil, badData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
 	}
-	added, err := inheritor.InheritDeletes(r.Context(), source, deletes)
+	added, err := a.bucket.InheritDeletes(r.Context(), source, deletes)
 	return map[string]int{"inherited": added}, err
 }
 
@@ -123,7 +112,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 	if !request.DryRun {
 		a.logger.Info("Received request to adopt blocks in object storage", "client", r.RemoteAddr)
 	}
-	return a.cfg.Admin.Bucket.Adopt(r.Context(), request)
+	return a.bucket.Adopt(r.Context(), request)
 }
 
 func parseBlockID(text string) (ulid.ULID, error) {

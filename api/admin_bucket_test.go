@@ -17,7 +17,7 @@ import (
 
 // recordingBucket records the adopt requests that it receives.
 type recordingBucket struct {
-	api.BucketAdmin
+	api.FullBucket
 	requests []ship.AdoptRequest
 }
 

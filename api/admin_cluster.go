@@ -30,21 +30,14 @@ func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResu
 	a.logger.Info("Received request to transfer leadership", "id", id, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	if err := a.cfg.Cluster.TransferLeadership(ctx, id); err != nil {
+	if err := a.cluster.TransferLeadership(ctx, id); err != nil {
 		return adminResult{}, membershipError(err)
 	}
-	leader, _ := a.cfg.Cluster.Leader()
+	leader, _ := a.cluster.Leader()
 	return adminResult{data: struct {
 		Leader string `json:"leader"`
 	}{leader}}, nil
 }
-
-// forcedRemover is an optional method of a Cluster.
-type forcedRemover interface {
-	ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
-}
-
-var _ forcedRemover = (*cluster.Node)(nil)
 
 // removePeer removes the node in the id parameter from the cluster and returns the outcome.
 func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
@@ -56,9 +49,9 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if err != nil {
 		return adminResult{}, badData(fmt.Errorf("invalid parameter \"force\": %w", err))
 	}
-	remove := a.cfg.Cluster.RemovePeer
-	if c, ok := a.cfg.Cluster.(forcedRemover); ok && force {
-		remove = c.ForceRemovePeer
+	remove := a.cluster.RemovePeer
+	if force {
+		remove = a.cluster.ForceRemovePeer
 	}
 	a.logger.Info("Received request to remove a node", "id", id, "force", force, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)

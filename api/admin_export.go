@@ -15,10 +15,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
@@ -100,7 +98,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 
 func (a admin) describeRetention(state expiry.State) *client.Retention {
 	r := &client.Retention{
-		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.longTermExporter() != nil,
+		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.exportsLongTerm(),
 		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
 		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
 	}
@@ -178,20 +176,8 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	return nil
 }
 
-// exporter is the part of *imports.Importer that exports long-term storage.
-type exporter interface {
-	Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error)
-}
-
-var _ exporter = (*imports.Importer)(nil)
-
-// longTermExporter returns nil if the cluster has no bucket.
-func (a admin) longTermExporter() exporter {
-	if e, ok := a.cfg.Admin.Imports.(exporter); ok && a.cfg.FSM.Settings().Bucket {
-		return e
-	}
-	return nil
-}
+// exportsLongTerm reports whether the cluster has a bucket whose samples this node can export.
+func (a admin) exportsLongTerm() bool { return a.importer != nil && a.cfg.FSM.Settings().Bucket }
 
 // writeBlock writes a block for an export, within the disk budget.
 func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
@@ -205,11 +191,10 @@ func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) 
 }
 
 func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
-	e := a.longTermExporter()
-	if !longTerm || e == nil {
+	if !longTerm || !a.exportsLongTerm() {
 		return a.cfg.FSM.WriteBlock(ctx, m)
 	}
-	dir, m, err := e.Export(ctx, a.stored(), m)
+	dir, m, err := a.importer.Export(ctx, a.stored(), m)
 	if err != nil { // The bucket may be down, or not listed yet.
 		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
 	}

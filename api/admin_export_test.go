@@ -5,20 +5,16 @@ package api_test
 
 import (
 	"archive/tar"
-	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
@@ -28,7 +24,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // exportedSeries returns the number of series in the block that an export has sent.
@@ -46,21 +41,6 @@ func exportedSeries(t *testing.T, a response) uint64 {
 	}
 }
 
-// bucketExporter stands in for the importer of a node that has a bucket.
-type bucketExporter struct {
-	*node
-	t *testing.T
-}
-
-func (e bucketExporter) Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error) {
-	q, err := source.Querier(m.MinTime, m.MaxTime-1)
-	require.NoError(e.t, err)
-	defer q.Close()
-	dir, all := filepath.Join(e.t.TempDir(), "block"), labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".*")
-	m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return q.Select(ctx, true, nil, all) })
-	return dir, m, err
-}
-
 // The series of a full node leave almost no memory for queries.
 func TestExportNeedsNoQueryMemory(t *testing.T) {
 	const series = 1000
@@ -68,7 +48,7 @@ func TestExportNeedsNoQueryMemory(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, prometheus.NewRegistry(), 72<<10)
 		samples.SampleAndChunkQueryable = c.Exact
-		c.Admin.Stored, c.Admin.Imports = samples, bucketExporter{c.Cluster.(*node), t}
+		c.Admin.Stored = samples
 	})
 	end := time.Now().Add(-cold.MinBlockAge)
 	var all []prompb.TimeSeries

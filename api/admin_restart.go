@@ -30,10 +30,10 @@ func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult,
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	if !slices.ContainsFunc(a.cfg.Cluster.Nodes(ctx), func(s peers.Status) bool { return s.ID == id }) {
+	if !slices.ContainsFunc(a.cluster.Nodes(ctx), func(s peers.Status) bool { return s.ID == id }) {
 		return adminResult{}, apiError{error: fmt.Errorf("%s is not a cluster member", id), code: http.StatusNotFound}
 	}
-	resp, err := a.cfg.Cluster.AskPeer(ctx, id, http.MethodPost, restart.PeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
+	resp, err := a.cluster.AskPeer(ctx, id, http.MethodPost, restart.PeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if errors.Is(err, wire.ErrNoHandler) {
 		err = fmt.Errorf("node %s runs a release that cannot restart on request; stop it with /-/quit instead", id)
 		return adminResult{}, apiError{error: err, code: http.StatusConflict}

@@ -75,26 +75,6 @@ type Cluster interface {
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
-// These are optional methods of a Cluster, which is a released interface and cannot grow. They are
-// documented at cluster.Node.
-type (
-	stopReporter       interface{ Stopping() bool }
-	catchUpReporter    interface{ HasCaughtUp() bool }
-	recoveryReporter   interface{ Recovering() error }
-	quorumReporter     interface{ HasQuorum() bool }
-	leaderlessReporter interface{ Leaderless() error }
-	serverLister       interface{ Servers() []string }
-)
-
-var (
-	_ stopReporter       = (*cluster.Node)(nil)
-	_ catchUpReporter    = (*cluster.Node)(nil)
-	_ recoveryReporter   = (*cluster.Node)(nil)
-	_ quorumReporter     = (*cluster.Node)(nil)
-	_ leaderlessReporter = (*cluster.Node)(nil)
-	_ serverLister       = (*cluster.Node)(nil)
-)
-
 // Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
 type Config struct {
 	FSM     *fsm.FSM
@@ -154,7 +134,12 @@ type Config struct {
 
 // API holds the state shared by all handlers. Safe for concurrent use.
 type API struct {
-	cfg         Config
+	cfg      Config
+	cluster  fullCluster
+	ruler    fullRuler
+	bucket   fullBucket   // nil if the node has no object storage
+	importer fullImporter // nil if cfg.Admin.Imports has only the released method
+
 	id          string // ID of this node
 	logger      *slog.Logger
 	startTime   time.Time
@@ -176,8 +161,13 @@ type API struct {
 func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
 
 func newAPI(cfg Config) *API {
+	importer, _ := cfg.Admin.Imports.(fullImporter)
 	a := &API{
 		cfg:         cfg,
+		cluster:     resolveCluster(cfg.Cluster),
+		ruler:       resolveRuler(&cfg),
+		bucket:      resolveBucket(cfg.Admin.Bucket),
+		importer:    importer,
 		id:          cfg.Cluster.ID(),
 		logger:      cfg.Logger,
 		startTime:   time.Now().UTC(),
@@ -187,10 +177,10 @@ func newAPI(cfg Config) *API {
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		catalog:     catalog.NewReader(cfg.FSM),
-		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
+	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
-	a.publishReceivers()
+	receiversField.Publish(a.cluster, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning})
@@ -207,7 +197,7 @@ func (a *API) handler() (http.Handler, error) {
 	local.Get(metricUsagePath, metricUsage{a}.serveLocal)
 	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
-	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
+	a.cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
 	return a.recoverPanics(a.closeWhileUnready(a.authorize(a.withTracing(a.rejectCrossOrigin(routes))))), nil

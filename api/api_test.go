@@ -51,7 +51,7 @@ type instance struct {
 
 func newInstance(t *testing.T, change func(*api.Config)) *instance {
 	t.Helper()
-	n := &node{Node: solo.New(t, entry.Settings{MaxExemplars: 100, ClusterID: "c1"}, storage.Options{})}
+	n := &node{t: t, Node: solo.New(t, entry.Settings{MaxExemplars: 100, ClusterID: "c1"}, storage.Options{})}
 	registry := prometheus.NewRegistry()
 	parse := parser.NewParser(parser.Options{})
 	prometheusConfig, err := config.Load("global: {external_labels: {dc: x}}", slog.New(slog.DiscardHandler))

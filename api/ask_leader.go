@@ -12,15 +12,15 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
 const (
 	// ruleTimeout limits the wait for the node that evaluates rules.
 	ruleTimeout = 10 * time.Second
-	// leaderPollInterval is the pause between two attempts to reach that node, and between two checks
-	// whether it still leads.
-	leaderPollInterval = 100 * time.Millisecond
+	// leaderRetryDelay is the pause between two attempts to reach that node.
+	leaderRetryDelay = 100 * time.Millisecond
 	// maxHeldBytes is how much of the leader's response is read before any of it is used. A request
 	// can be repeated until then.
 	maxHeldBytes = 4 << 20
@@ -33,19 +33,14 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 	deadline := time.Now().Add(ruleTimeout)
 	for {
 		err := attempt(deadline)
-		if err == nil || time.Until(deadline) <= leaderPollInterval || a.isLeaderless() {
+		if err == nil || time.Until(deadline) <= leaderRetryDelay || a.cluster.Leaderless() != nil {
 			return err
 		}
-		cluster.Sleep(ctx, leaderPollInterval)
+		cluster.Sleep(ctx, leaderRetryDelay)
 		if ctx.Err() != nil {
 			return err
 		}
 	}
-}
-
-func (a *API) isLeaderless() bool {
-	c, ok := a.cfg.Cluster.(leaderlessReporter)
-	return ok && c.Leaderless() != nil
 }
 
 // askLeader sends a GET request to the leader. It fails if the leader is unavailable, if the header
@@ -53,9 +48,9 @@ func (a *API) isLeaderless() bool {
 // maxHeldBytes have arrived, because a frozen node never responds. The caller must close the body.
 func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopWatching := a.cancelIfDeposed(ctx, leader, cancel)
+	stopWatching := leaderwatch.OnDeposed(a.cluster, leader, func() { cancel(errors.New("it is no longer the leader")) })
 	silence := time.AfterFunc(time.Until(deadline), func() { cancel(errSilentNode) })
-	resp, err := a.cfg.Cluster.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
+	resp, err := a.cluster.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
 	silence.Stop()
 	var held []byte
 	if err == nil {
@@ -85,24 +80,6 @@ func readStart(resp *http.Response) ([]byte, error) {
 		resp.Body.Close()
 	}
 	return held, err
-}
-
-// cancelIfDeposed calls cancel once this node no longer takes the given node for the leader.
-func (a *API) cancelIfDeposed(ctx context.Context, leader string, cancel context.CancelCauseFunc) (stop func()) {
-	ctx, stopPolling := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for cluster.Sleep(ctx, leaderPollInterval); ctx.Err() == nil; cluster.Sleep(ctx, leaderPollInterval) {
-			if current, _ := a.cfg.Cluster.Leader(); current != leader {
-				cancel(errors.New("it is no longer the leader"))
-			}
-		}
-	}()
-	return func() {
-		stopPolling()
-		<-done
-	}
 }
 
 // leaderBody is the body of a response of askLeader.

@@ -97,10 +97,10 @@ func filesWarnings(members []peers.Status) []string {
 func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), clusterStatusTimeout)
 	defer cancel()
-	leader, _ := a.cfg.Cluster.Leader()
-	members := a.cfg.Cluster.Nodes(ctx)
+	leader, _ := a.cluster.Leader()
+	members := a.cluster.Nodes(ctx)
 	settings := a.cfg.FSM.Settings()
-	configuration := rolloutcheck.Status(rollout.Of(a.cfg.Cluster).View(), members)
+	configuration := rolloutcheck.Status(a.cluster.Agreement().View(), members)
 	configuration = rolloutcheck.WithPushed(configuration, members, bundle.CurrentNumber(a.cfg.FSM))
 	resp := clusterResponse{
 		ClusterStatus: ClusterStatus{
@@ -111,7 +111,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
 
-			HeldUpgrade:    a.heldUpgrade(),
+			HeldUpgrade:    a.cluster.HeldUpgrade(),
 			Configuration:  &configuration,
 			StartupWarning: a.startupWarning(),
 			FilesWarnings:  filesWarnings(members),
@@ -144,11 +144,10 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 // startupWarning returns the reason from /-/ready while this node has not yet caught up with a leader.
 // Until then, the list of nodes does not show why the others are missing.
 func (a *API) startupWarning() string {
-	c, ok := a.cfg.Cluster.(catchUpReporter)
-	if !ok || c.HasCaughtUp() {
+	if a.hasCaughtUp() {
 		return ""
 	}
-	if err := a.cfg.Cluster.Ready(); err != nil {
+	if err := a.cluster.Ready(); err != nil {
 		return fmt.Sprintf("node %s: %s", a.id, err)
 	}
 	return ""

@@ -5,29 +5,49 @@ package api_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"sync"
+	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // node is a single-node api.Cluster. Tests inject failures with Set.
 type node struct {
 	*solo.Node
+	t *testing.T
 
-	mu    sync.Mutex // Protects the fields below.
-	state state
-	asked http.Handler // Registered by HandlePeers and called by AskPeer.
+	mu       sync.Mutex // Protects the fields below.
+	state    state
+	asked    http.Handler          // Registered by HandlePeers and called by AskPeer.
+	fields   map[string]func() any // Registered by AddStatusField.
+	caughtUp bool                  // Whether Ready has ever succeeded.
+	changed  chan struct{}         // Closed by Set. Nil while nobody waits.
 }
+
+var (
+	_ api.FullCluster  = (*node)(nil)
+	_ api.FullImporter = (*node)(nil)
+)
 
 // state controls the behavior of a node.
 type state struct {
@@ -41,6 +61,8 @@ type state struct {
 	Away     []string
 	NoLeader bool
 	NoQuorum bool
+	// The result of HeldUpgrade.
+	Held *cluster.HeldUpgrade
 	// The result of Leaderless.
 	LeaderlessErr error
 	// Makes Nodes panic.
@@ -53,6 +75,20 @@ func (n *node) Set(s state) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state = s
+	if n.changed != nil {
+		close(n.changed)
+		n.changed = nil
+	}
+}
+
+// MembersChanged returns a channel that the next Set closes.
+func (n *node) MembersChanged() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.changed == nil {
+		n.changed = make(chan struct{})
+	}
+	return n.changed
 }
 
 func (n *node) now() state {
@@ -77,7 +113,52 @@ func (n *node) Newest() (sure, never time.Time) {
 }
 
 // Ready returns state.ReadyErr.
-func (n *node) Ready() error { return n.now().ReadyErr }
+func (n *node) Ready() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.caughtUp = n.caughtUp || n.state.ReadyErr == nil
+	return n.state.ReadyErr
+}
+
+// HasCaughtUp reports whether the node is ready, or has been found ready before.
+func (n *node) HasCaughtUp() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.caughtUp || n.state.ReadyErr == nil
+}
+
+func (n *node) Stopping() bool { return errors.Is(n.now().ReadyErr, cluster.ErrStopped) }
+
+func (n *node) Servers() []string { return append([]string{n.ID()}, n.now().Away...) }
+
+func (n *node) Agreement() *rollout.Registry { return rollout.NewRegistry(n.ID()) }
+
+func (n *node) HeldUpgrade() *cluster.HeldUpgrade { return n.now().Held }
+
+// ConfirmUpgrade reports a confirmation at index 7 without changing anything.
+func (n *node) ConfirmUpgrade(context.Context) (cluster.Confirmation, error) {
+	return cluster.Confirmation{Index: 7}, n.now().MembershipErr
+}
+
+// AddStatusField stores value for Nodes.
+func (n *node) AddStatusField(name string, value func() any) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.fields == nil {
+		n.fields = map[string]func() any{}
+	}
+	n.fields[name] = value
+}
+
+func (n *node) statusFields() map[string]json.RawMessage {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	encoded := map[string]json.RawMessage{}
+	for name, value := range n.fields {
+		encoded[name], _ = json.Marshal(value())
+	}
+	return encoded
+}
 
 func (n *node) Recovering() error { return n.now().RecoveringErr }
 
@@ -100,7 +181,8 @@ func (n *node) Nodes(context.Context) []peers.Status {
 	}
 	index, _ := n.FSM.Applied()
 	nodes := []peers.Status{{
-		ID: n.ID(), Role: peers.RoleLeader, Voter: true, Alive: true, Report: peers.Report{AppliedIndex: index, CommitIndex: index},
+		ID: n.ID(), Role: peers.RoleLeader, Voter: true, Alive: true,
+		Report: peers.Report{AppliedIndex: index, CommitIndex: index, Told: n.statusFields()},
 	}}
 	for _, id := range n.now().Away {
 		nodes = append(nodes, peers.Status{ID: id, Role: peers.RoleUnreachable, Voter: true})
@@ -190,4 +272,23 @@ func (n *node) Import(_ context.Context, tarball io.Reader) (*imports.Report, er
 	}
 	s := n.now()
 	return &imports.Report{Index: s.ImportIndex, Samples: uint64(size), Duplicates: 1}, s.ImportErr
+}
+
+// ImportBlocks accepts any blocks without reading them.
+func (n *node) ImportBlocks(context.Context, ...string) (*imports.Report, error) {
+	s := n.now()
+	return &imports.Report{Index: s.ImportIndex}, s.ImportErr
+}
+
+// Retention reports no limits.
+func (*node) Retention() imports.Retention { return imports.Retention{} }
+
+// Export writes the samples of source into a block in a temporary directory.
+func (n *node) Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error) {
+	q, err := source.Querier(m.MinTime, m.MaxTime-1)
+	require.NoError(n.t, err)
+	defer q.Close()
+	dir, all := filepath.Join(n.t.TempDir(), "block"), labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".*")
+	m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return q.Select(ctx, true, nil, all) })
+	return dir, m, err
 }

@@ -149,7 +149,7 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	}
 	switch level {
 	case Bounded:
-		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness {
+		if s := a.cluster.Staleness(); s > opts.MaxStaleness {
 			if a.islandNotice() != "" {
 				return errors.New(a.islandAdvice())
 			}
@@ -157,7 +157,7 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 				formatStaleness(s), opts.MaxStaleness)
 		}
 	case Linearizable:
-		index, err := a.cfg.Cluster.ReadIndex(ctx)
+		index, err := a.cluster.ReadIndex(ctx)
 		if err != nil {
 			return fmt.Errorf("read index: %w", err)
 		}
@@ -183,11 +183,10 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 // send it.
 func (a *API) checkReachable(index uint64) error {
 	applied, _ := a.cfg.FSM.Applied()
-	c, ok := a.cfg.Cluster.(leaderlessReporter)
-	if !ok || applied >= index {
+	if applied >= index {
 		return nil
 	}
-	return c.Leaderless()
+	return a.cluster.Leaderless()
 }
 
 func formatStaleness(d time.Duration) string {

@@ -30,11 +30,10 @@ func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
 // writes fail with their own, more specific 503 error.
 func (a *API) checkServing() error {
 	// Ready takes several locks, and its other conditions no longer matter after the catch-up.
-	c, ok := a.cfg.Cluster.(stopReporter)
-	if ok && a.caughtUp.Load() && !c.Stopping() {
+	if a.caughtUp.Load() && !a.cluster.Stopping() {
 		return nil
 	}
-	err := a.cfg.Cluster.Ready()
+	err := a.cluster.Ready()
 	switch {
 	// With these errors the node has still caught up, and it accepts deletes.
 	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
@@ -47,10 +46,7 @@ func (a *API) checkServing() error {
 }
 
 // hasCaughtUp also asks the cluster, because a node may lose its quorum before its first request.
-func (a *API) hasCaughtUp() bool {
-	c, ok := a.cfg.Cluster.(catchUpReporter)
-	return a.caughtUp.Load() || ok && c.HasCaughtUp()
-}
+func (a *API) hasCaughtUp() bool { return a.caughtUp.Load() || a.cluster.HasCaughtUp() }
 
 // whenReady responds with 503, as Prometheus does, if checkServing fails. A read that explicitly
 // requests the local consistency level is served even before the node has caught up.
@@ -101,13 +97,11 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 
 // readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
 // stops the next node as soon as this one is ready.
-func readiness(c Cluster) error {
-	err := c.Ready()
-	r, ok := c.(recoveryReporter)
-	if ok && err == nil {
-		return r.Recovering()
+func readiness(c fullCluster) error {
+	if err := c.Ready(); err != nil {
+		return err
 	}
-	return err
+	return c.Recovering()
 }
 
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
@@ -117,7 +111,7 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerCluster, id)
 	}
 	notice := a.islandNotice()
-	err := readiness(a.cfg.Cluster)
+	err := readiness(a.cluster)
 	lines := []string{notice, a.diskWarning()}
 	switch reason, unready := a.noConfiguration(); {
 	case err == nil && unready:

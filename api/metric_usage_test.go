@@ -35,7 +35,6 @@ type usageCluster struct {
 
 func (usageCluster) RequireFormatLevel(uint32) error { return nil }
 func (usageCluster) IsLeader() bool                  { return true }
-func (c usageCluster) Servers() []string             { return []string{c.ID()} }
 
 // newUsageInstance also returns a function that lists the metrics used since its previous call.
 func newUsageInstance(t *testing.T) (i *queryInstance, used func() string) {

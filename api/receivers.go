@@ -14,15 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
+// receiversField lists the protocols that a node accepts.
 var receiversField = attribute.NewField[[]string]("receivers")
-
-// publishReceivers adds the protocols that this node accepts to its status.
-func (a *API) publishReceivers() {
-	publisher, ok := a.cfg.Cluster.(attribute.FieldPublisher)
-	if ok {
-		receiversField.Publish(publisher, func() []string { return receivers(a.cfg.Write) })
-	}
-}
 
 // receivers returns the sorted names of the protocols that o enables. The result is never nil.
 func receivers(o remotewrite.Options) []string {

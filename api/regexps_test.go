@@ -24,7 +24,6 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
@@ -64,7 +63,6 @@ func TestExpandingRegexpsInParameters(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(consoles, "a.html"), []byte("{{ query .Params.q }}"), 0o644))
 	i := newInstance(t, func(c *api.Config) {
 		c.Pages.ConsoleTemplates = consoles
-		c.Admin.Imports = (*imports.Importer)(nil) // The backfill is refused before it needs one.
 		c.Retention.Preview = func(context.Context, expiry.Policy) (*expiry.Preview, error) { return &expiry.Preview{}, nil }
 	})
 	selectors := url.Values{"match[]": {mediumSelector, mediumSelector, mediumSelector}}

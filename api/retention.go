@@ -112,7 +112,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 func (a *API) retentionDifferences(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
-	return cluster.RetentionWarnings(a.cfg.Cluster.Nodes(ctx))
+	return cluster.RetentionWarnings(a.cluster.Nodes(ctx))
 }
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.

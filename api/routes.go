@@ -177,9 +177,9 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	write := remotewrite.New(remotewrite.Config{
 		Options:       a.cfg.Write,
 		FSM:           a.cfg.FSM,
-		Proposer:      a.cfg.Cluster,
-		Cluster:       a.cfg.Cluster,
-		Newest:        a.cfg.Cluster.Newest,
+		Proposer:      a.cluster,
+		Cluster:       a.cluster,
+		Newest:        a.cluster.Newest,
 		NodeID:        a.id,
 		Translation:   func() config.OTLPConfig { return a.cfg.PrometheusConfig().OTLPConfig },
 		LookbackDelta: a.cfg.LookbackDelta,

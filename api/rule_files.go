@@ -32,7 +32,7 @@ func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) (groups []
 }
 
 func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulegroups.ID) ([]rulegroups.Group, error) {
-	leader, ok := a.cfg.Cluster.Leader()
+	leader, ok := a.cluster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
 		return a.localFileGroups(id), nil
 	}

@@ -166,14 +166,7 @@ func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, 
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
 func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
-	stored := []rulegroups.Status{}
-	list := a.cfg.RuleGroups.Evaluated
-	if evaluation, ok := a.rulesFor(r.Context()).(rulegroups.Evaluation); ok {
-		list = evaluation.StoredGroups
-	}
-	if list != nil {
-		stored = append(stored, list()...)
-	}
+	stored := append([]rulegroups.Status{}, a.rulesFor(r.Context()).StoredGroups()...)
 	respond(w, map[string]any{"stored": stored})
 }
 

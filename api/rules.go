@@ -31,11 +31,6 @@ type Ruler interface {
 	Evaluates(ctx context.Context) error
 }
 
-// evaluationReporter extends Ruler, which is released and cannot grow.
-type evaluationReporter interface {
-	Evaluation(ctx context.Context) (rulegroups.Evaluation, error)
-}
-
 // ruleRoutes are the routes served by the node that evaluates rules.
 var ruleRoutes = []string{"/rules", "/alerts", "/alertmanagers"}
 
@@ -45,18 +40,12 @@ var forwardHeaders = []string{"Accept", "Accept-Encoding", "Origin"}
 // evaluationKey is the context key of the rulegroups.Evaluation that a request lists.
 type evaluationKey struct{}
 
-// ruleLists is what Prometheus's handlers need of a Ruler.
-type ruleLists interface {
-	v1.RulesRetriever
-	v1.AlertmanagerRetriever
-}
-
 // rulesFor returns the lists for a request to one of ruleRoutes.
-func (a *API) rulesFor(ctx context.Context) ruleLists {
+func (a *API) rulesFor(ctx context.Context) rulegroups.Evaluation {
 	if evaluation, ok := ctx.Value(evaluationKey{}).(rulegroups.Evaluation); ok {
 		return evaluation
 	}
-	return a.cfg.Ruler
+	return basicRuler{a.ruler, a.cfg.RuleGroups.Evaluated}
 }
 
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node
@@ -68,7 +57,7 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 			if ownErr == nil {
 				return nil
 			}
-			leader, ok := a.cfg.Cluster.Leader()
+			leader, ok := a.cluster.Leader()
 			switch {
 			case !ok:
 				return errors.New("no leader: rules are not being evaluated")
@@ -87,15 +76,13 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 // serveOwnRules runs next if a quorum confirms before the deadline that this node evaluates the
 // rules. If it returns an error, nothing has been written to w.
 func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.Request, next http.HandlerFunc) error {
-	evaluation, err := a.confirmEvaluation(r.Context(), deadline)
+	ctx, cancel := context.WithDeadline(r.Context(), deadline)
+	defer cancel()
+	evaluation, err := a.ruler.Evaluation(ctx)
 	if err != nil {
 		return err
 	}
 	w.Header().Set(headerNode, a.id)
-	if evaluation == nil {
-		next(w, r)
-		return nil
-	}
 	if strings.HasSuffix(r.URL.Path, "/rules") {
 		if held := evaluation.HeldRules(); len(held) > 0 {
 			next = withHeldRules(held, next)
@@ -107,16 +94,6 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 	}
 	next(w, r.WithContext(context.WithValue(r.Context(), evaluationKey{}, evaluation)))
 	return nil
-}
-
-// confirmEvaluation is Ruler.Evaluates. The result is nil unless the Ruler is an evaluationReporter.
-func (a *API) confirmEvaluation(ctx context.Context, deadline time.Time) (rulegroups.Evaluation, error) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	if reporter, ok := a.cfg.Ruler.(evaluationReporter); ok {
-		return reporter.Evaluation(ctx)
-	}
-	return nil, a.cfg.Ruler.Evaluates(ctx)
 }
 
 // withWarning adds a warning to a successful response of one of Prometheus's handlers that has none.

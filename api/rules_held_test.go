@@ -4,7 +4,6 @@
 package api_test
 
 import (
-	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -20,17 +19,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// holdingRuler reports held rules, and a group that awaits its evaluation.
-type holdingRuler struct {
-	fakeRuler
-	held map[rulegroups.HeldRule]rulegroups.Hold
-}
-
-func (r *holdingRuler) Evaluation(context.Context) (rulegroups.Evaluation, error) { return r, nil }
-func (*holdingRuler) StoredGroups() []rulegroups.Status                           { return nil }
-func (*holdingRuler) AwaitingEvaluation() int                                     { return 1 }
-func (r *holdingRuler) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold        { return r.held }
-
 func TestRulesListMarksHeldRules(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "r.yml")
 	content := "groups: [{name: g, rules: [{record: a, expr: x}, {record: a, expr: z}, {alert: B, expr: 'x > 1'}]}]"
@@ -38,7 +26,7 @@ func TestRulesListMarksHeldRules(t *testing.T) {
 	manager := rules.NewManager(&rules.ManagerOptions{Logger: slog.New(slog.DiscardHandler)})
 	loaded, errs := manager.LoadGroups(time.Minute, labels.EmptyLabels(), "", nil, false, file)
 	require.Empty(t, errs)
-	ruler := &holdingRuler{fakeRuler: fakeRuler{groups: []*rules.Group{loaded[rules.GroupKey(file, "g")]}}}
+	ruler := &fakeRuler{groups: []*rules.Group{loaded[rules.GroupKey(file, "g")]}, awaiting: 1}
 	i := newInstance(t, func(c *api.Config) { c.Ruler = ruler })
 	plain := i.get("/api/v1/rules").text
 	require.Contains(t, plain, `"warnings"`)

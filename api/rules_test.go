@@ -24,19 +24,35 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // fakeRuler holds real rules but does not evaluate them.
 type fakeRuler struct {
-	groups []*rules.Group
-	err    error
+	groups   []*rules.Group
+	err      error
+	held     map[rulegroups.HeldRule]rulegroups.Hold
+	awaiting int
+	hook     func() // Optional. Runs when the groups are listed.
 }
 
-func (r *fakeRuler) RuleGroups() []*rules.Group           { return r.groups }
-func (r *fakeRuler) AlertingRules() []*rules.AlertingRule { return nil }
-func (r *fakeRuler) Alertmanagers() []*url.URL            { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
-func (r *fakeRuler) DroppedAlertmanagers() []*url.URL     { return nil }
-func (r *fakeRuler) Evaluates(context.Context) error      { return r.err }
+var _ api.FullRuler = (*fakeRuler)(nil)
+
+func (r *fakeRuler) RuleGroups() []*rules.Group {
+	if r.hook != nil {
+		r.hook()
+	}
+	return r.groups
+}
+
+func (r *fakeRuler) Evaluation(context.Context) (rulegroups.Evaluation, error) { return r, r.err }
+func (*fakeRuler) StoredGroups() []rulegroups.Status                           { return nil }
+func (r *fakeRuler) AwaitingEvaluation() int                                   { return r.awaiting }
+func (r *fakeRuler) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold        { return r.held }
+func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                      { return nil }
+func (r *fakeRuler) Alertmanagers() []*url.URL                                 { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
+func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                          { return nil }
+func (r *fakeRuler) Evaluates(context.Context) error                           { return r.err }
 
 // follower is a single node that forwards its peer requests to another instance, its leader.
 type follower struct {
@@ -170,6 +186,40 @@ func TestInterruptedRulesResponseIsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.Equal(t, "success", i.get("/api/v1/rules").json(t)["status"])
 	})
+}
+
+// frozenLeader is a follower whose leader never responds.
+type frozenLeader struct{ follower }
+
+func (*frozenLeader) AskPeer(ctx context.Context, _, _, _ string, _ http.Header, _ io.Reader) (*http.Response, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestFrozenLeaderIsAbandonedWhenDeposed(t *testing.T) {
+	for name, tc := range map[string]struct {
+		cluster func(api.Cluster) api.Cluster
+		want    time.Duration
+	}{
+		"at the signal":    {func(c api.Cluster) api.Cluster { return c }, 1010 * time.Millisecond},
+		"at the next poll": {func(c api.Cluster) api.Cluster { return struct{ api.Cluster }{c} }, 1050 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			i := newInstance(t, func(c *api.Config) {
+				c.Cluster = tc.cluster(&frozenLeader{follower{node: c.Cluster.(*node)}})
+				c.Ruler = &fakeRuler{err: errors.New("not here")}
+			})
+			synctest.Test(t, func(t *testing.T) {
+				time.AfterFunc(1010*time.Millisecond, func() { i.Set(state{NoLeader: true}) })
+				// The request ends during the pause before the next attempt.
+				ctx, cancel := context.WithTimeout(t.Context(), tc.want+time.Millisecond)
+				defer cancel()
+				w := httptest.NewRecorder()
+				i.handler.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/rules", nil))
+				require.Contains(t, w.Body.String(), "it is no longer the leader")
+			})
+		})
+	}
 }
 
 // slowBody simulates a response body on a slow link.

@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/prometheus/rules"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -48,16 +47,6 @@ func TestListsTakeTurnsWithQueries(t *testing.T) {
 	})
 }
 
-type hookedRuler struct {
-	fakeRuler
-	hook func()
-}
-
-func (r *hookedRuler) RuleGroups() []*rules.Group {
-	r.hook()
-	return nil
-}
-
 func TestManyListsQueue(t *testing.T) {
 	for path, want := range map[string]int64{"/api/v1/targets": 3, "/api/v1/rules": 2} {
 		synctest.Test(t, func(t *testing.T) {
@@ -68,7 +57,7 @@ func TestManyListsQueue(t *testing.T) {
 			}
 			i := newInstance(t, func(c *api.Config) {
 				withOneCPU(c)
-				c.Ruler = &hookedRuler{hook: build}
+				c.Ruler = &fakeRuler{hook: build}
 				c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": func(w http.ResponseWriter, r *http.Request) {
 					build()
 					respondWith(map[string]string{path: "{}"})(w, r)

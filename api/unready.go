@@ -31,7 +31,7 @@ const localReadsNotice = "This node has no quorum, and serves local reads."
 // status 503, after which package httpserver closes the connection.
 func (a *API) closeWhileUnready(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if readiness(a.cfg.Cluster) == nil {
+		if readiness(a.cluster) == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -52,15 +52,12 @@ func closeIfUnavailable(ctx context.Context, err error) {
 
 // lacksQuorum reports whether this node has had current data since its start, and cannot reach a
 // quorum now.
-func (a *API) lacksQuorum() bool {
-	c, ok := a.cfg.Cluster.(quorumReporter)
-	return ok && a.hasCaughtUp() && !c.HasQuorum()
-}
+func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.HasQuorum() }
 
 // stalenessWarning returns a warning if this node lags too far behind for a bounded read. An island
 // adds its own warning instead.
 func (a *API) stalenessWarning() string {
-	staleness := a.cfg.Cluster.Staleness()
+	staleness := a.cluster.Staleness()
 	if staleness <= a.cfg.Reads.MaxStaleness || !a.hasCaughtUp() || a.islandNotice() != "" {
 		return ""
 	}

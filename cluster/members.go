@@ -76,7 +76,7 @@ func (n *Node) Exited(id string) bool { return id != n.id && n.peers.Liveness(id
 func (n *Node) CrashedAt(id string) time.Time { return n.peers.CrashedAt(id) }
 
 // MembersChanged returns a channel that is closed the next time that a member joins, leaves or
-// changes one of its attributes.
+// changes one of its attributes, or that the result of Leader changes.
 func (n *Node) MembersChanged() <-chan struct{} { return n.peers.Changed() }
 
 // Reports returns the fresh reports of the other members, by node ID. See peers.Table.Get.

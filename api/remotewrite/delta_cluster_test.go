@@ -104,6 +104,14 @@ type deltaPeer struct {
 	node int
 }
 
+var (
+	_ remotewrite.FullProposer = (*deltaCluster)(nil)
+	_ remotewrite.FullCluster  = deltaPeer{}
+)
+
+// MembersChanged never signals, because no request of a deltaCluster hangs.
+func (deltaPeer) MembersChanged() <-chan struct{} { return nil }
+
 func (p deltaPeer) Leader() (string, bool) { return strconv.Itoa(int(p.c.leader.Load())), true }
 
 func (p deltaPeer) HandlePeers(_ string, h http.Handler) { p.c.handlers[p.node] = h }

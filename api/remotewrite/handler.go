@@ -86,6 +86,8 @@ const commitTimeout = 10 * time.Second
 // limits.
 type Handler struct {
 	cfg      Config
+	proposer fullProposer
+	cluster  fullCluster // nil if this is the only node
 	metrics  *metrics
 	limiter  *memoryLimiter
 	commits  *sharedCommits
@@ -99,6 +101,7 @@ func New(cfg Config) *Handler {
 	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, 16*int64(cfg.MaxBodyBytes))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
 	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer), limiter: newMemoryLimiter(cfg.FSM.Memory(), cfg.MaxInFlightBytes)}
+	h.proposer, h.cluster = resolveProposer(cfg.Proposer), resolveCluster(cfg.Cluster)
 	h.commits = newSharedCommits(cmp.Or(cfg.MaxWaiting, defaultMaxWaiting), h.limiter)
 	h.requests.New = func() any {
 		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
@@ -208,7 +211,7 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	outcome, err := batch.Commit(ctx, h.cfg.Proposer)
+	outcome, err := batch.Commit(ctx, h.proposer)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}

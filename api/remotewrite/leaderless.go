@@ -6,7 +6,6 @@ package remotewrite
 import (
 	"net/http"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -14,19 +13,10 @@ import (
 // each on a new connection, would take the CPU from the last node that alerts.
 const leaderlessRetryAfter = "5"
 
-// leaderlessReporter is an optional method of Config.Proposer.
-type leaderlessReporter interface{ Leaderless() error }
-
-var _ leaderlessReporter = (*cluster.Node)(nil)
-
 // refuseWithoutLeader responds with 503 if the commit would fail anyway, and reports whether it has.
 // That saves decoding the request.
 func (h *Handler) refuseWithoutLeader(w http.ResponseWriter, respond responder) bool {
-	c, ok := h.cfg.Proposer.(leaderlessReporter)
-	if !ok {
-		return false
-	}
-	err := c.Leaderless()
+	err := h.proposer.Leaderless()
 	if err == nil {
 		return false
 	}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 )
@@ -20,8 +21,8 @@ const (
 	// deltasPath receives forwarded requests on the cluster port. It is below /api/v1/ so that 0.4.0
 	// responds with 404, whereas a node that is still starting returns an error.
 	deltasPath = "/api/v1/otlp/deltas"
-	// leaderPoll is how often a request with deltas checks for a new leader.
-	leaderPoll = 50 * time.Millisecond
+	// leaderRetryDelay is the pause between two attempts to reach the leader.
+	leaderRetryDelay = 50 * time.Millisecond
 )
 
 var (
@@ -51,10 +52,10 @@ func (o *otlpHandler) storeOnLeader(w http.ResponseWriter, r *http.Request, e *e
 		}
 		e.finishDecoding()
 		o.limiter.release(e.request, e.reserved-decoded)
-		if cluster.Sleep(ctx, leaderPoll); ctx.Err() != nil {
+		if cluster.Sleep(ctx, leaderRetryDelay); ctx.Err() != nil {
 			return err
 		}
-		if _, err := o.cfg.Proposer.ReadIndex(ctx); err != nil { // Waits for a leader with a quorum.
+		if _, err := o.proposer.ReadIndex(ctx); err != nil { // Waits for a leader with a quorum.
 			return err
 		}
 	}
@@ -66,7 +67,7 @@ func leaderChanged(err error) bool {
 
 // tryLeader is one attempt of storeOnLeader.
 func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *export) error {
-	leader, ok := o.cfg.Cluster.Leader()
+	leader, ok := o.cluster.Leader()
 	if !ok {
 		return errNotLeader
 	}
@@ -91,17 +92,13 @@ func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *expor
 func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export, leader string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	go func() { // A frozen leader never responds.
-		defer cancel()
-		for ctx.Err() == nil && o.isLeader(leader) {
-			cluster.Sleep(ctx, leaderPoll)
-		}
-	}()
+	stopWatching := leaderwatch.OnDeposed(o.cluster, leader, cancel)
+	defer stopWatching()
 	// Crash-loop protection identifies a request by its body and user agent.
 	header := http.Header{"Content-Type": {e.enc.contentType}, "User-Agent": {r.UserAgent()}}
 	// The transport may still read the body after the buffer has returned to the pool.
 	body := bytes.Clone(e.compressed.Bytes())
-	resp, err := o.cfg.Cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
+	resp, err := o.cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", errNoResponse, leader, err)
 	}
@@ -141,6 +138,6 @@ func (o *otlpHandler) serveForwarded(w http.ResponseWriter, r *http.Request) {
 }
 
 func (o *otlpHandler) isLeader(id string) bool {
-	leader, ok := o.cfg.Cluster.Leader()
+	leader, ok := o.cluster.Leader()
 	return ok && leader == id
 }

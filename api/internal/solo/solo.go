@@ -79,3 +79,6 @@ func (n *Node) ReadIndex(context.Context) (uint64, error) {
 
 // ID returns "solo".
 func (*Node) ID() string { return "solo" }
+
+// Leaderless returns nil, because a single node always leads.
+func (*Node) Leaderless() error { return nil }

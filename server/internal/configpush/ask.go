@@ -48,6 +48,7 @@ func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request a
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// MembersChanged would be slower, because it announces silence only at the next periodic check.
 	go func() {
 		defer cancel()
 		for ctx.Err() == nil && c.Alive(id) {

@@ -77,7 +77,7 @@ var tiers = []tier{
 		"history/ship",
 		"history/backup",
 	}},
-	{5, []string{"api/adminpb api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
+	{5, []string{"api/adminpb api/internal/leaderwatch api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
 	{6, []string{
 		"server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/keysecret server/internal/retentionpreview",
 		"server/internal/node",

@@ -1,0 +1,53 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package leaderwatch lets a request to the leader end when another node takes over, because a
+// frozen leader never responds.
+package leaderwatch
+
+import (
+	"sync"
+	"time"
+)
+
+// pollInterval is how often a cluster without signals is asked for its leader.
+const pollInterval = 50 * time.Millisecond
+
+// Cluster is the part of *cluster.Node that tells who leads.
+type Cluster interface {
+	Leader() (id string, ok bool)
+	MembersChanged() <-chan struct{}
+}
+
+// OnDeposed calls f once c no longer takes the given node for the leader. The caller must call stop,
+// after which f is not called.
+func OnDeposed(c Cluster, leader string, f func()) (stop func()) {
+	stopped := make(chan struct{})
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for {
+			changed := c.MembersChanged() // Before Leader, so that no change is missed.
+			current, ok := c.Leader()
+			if !ok || current != leader {
+				f()
+				return
+			}
+			select {
+			case <-changed:
+			case <-stopped:
+				return
+			}
+		}
+	})
+	return func() {
+		close(stopped)
+		watcher.Wait()
+	}
+}
+
+// NextPoll replaces MembersChanged for a cluster that lacks it.
+func NextPoll() <-chan struct{} {
+	due := make(chan struct{})
+	time.AfterFunc(pollInterval, func() { close(due) })
+	return due
+}
