@@ -27,25 +27,18 @@ const maxNewerOffers = 3
 // errOfferTooOld means that the source has taken a newer snapshot, for which less must be fetched.
 var errOfferTooOld = errors.New("the offer is older than the local snapshots")
 
-// snapshotRequester is a Node that can make another node take a snapshot.
-type snapshotRequester interface {
-	// RequestSnapshot returns nil once the node has a snapshot at index or later.
-	RequestSnapshot(ctx context.Context, node string, index uint64) error
-}
-
 // checkOfferAge returns errOfferTooOld if a newer offer lets a repair keep its intact blocks. A base
 // must not be newer than the offer, and each node takes its snapshots at its own times.
 func (f *fetch) checkOfferAge(ctx context.Context) error {
-	requester, ok := f.node.(snapshotRequester)
 	index := f.store.CorruptIndex()
-	if !ok || index <= f.offer.Index || f.newerOffers >= maxNewerOffers || len(f.candidates()) > 0 {
+	if index <= f.offer.Index || f.newerOffers >= maxNewerOffers || len(f.candidates()) > 0 {
 		return nil
 	}
 	f.newerOffers++
 	defer progress.Begin(ctx, "Waiting for a newer snapshot", 0, progress.Percent).End()
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
-	if err := requester.RequestSnapshot(ctx, f.offer.Node, index); err != nil {
+	if err := f.node.RequestSnapshot(ctx, f.offer.Node, index); err != nil {
 		f.logger.Warn("Failed to get a newer snapshot for a repair; all blocks will be fetched", "peer", f.offer.Node, "err", err)
 		return nil
 	}

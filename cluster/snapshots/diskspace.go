@@ -28,11 +28,7 @@ func (f *fetch) reserve(size int64, dir string) (err error) {
 }
 
 func (c *Fetcher) reserveFor(o *offer, bytes int64) (*diskbudget.Reservation, error) {
-	budget, ok := c.node.(rebuild.Reserver)
-	if !ok {
-		return nil, c.node.Fits(c.store.dir, bytes)
-	}
-	return budget.Reserve(bytes, c.shrinks(o))
+	return c.node.Reserve(bytes, c.shrinks(o))
 }
 
 // shrinks reports whether the offered blocks are smaller than this node's, as after a shorter
@@ -44,8 +40,7 @@ func (c *Fetcher) shrinks(o *offer) bool {
 			offered += b.Bytes()
 		}
 	}
-	budget, ok := c.node.(rebuild.Reserver)
-	return ok && offered < budget.BlockBytes()
+	return offered < c.node.BlockBytes()
 }
 
 // checkStillTooLarge returns an error if the disk is full and o would free nothing, or if o did not
@@ -67,10 +62,9 @@ func (c *Fetcher) checkStillTooLarge(o *offer) error {
 func (c *Fetcher) rejectTooLarge(o *offer, why error) {
 	c.tooLarge = o
 	c.discardDownloads(why)
-	budget, ok := c.node.(rebuild.Reserver)
 	p := c.Progress()
-	if ok && p != nil {
-		budget.ReportShortage(rebuild.Shortage{
+	if p != nil {
+		c.node.ReportShortage(rebuild.Shortage{
 			Leader: o.Node, Index: o.Index, MissingBytes: max(p.FetchBytes, o.manifest.TableBytes()), TotalBytes: o.manifest.Bytes(),
 		})
 	}

@@ -65,7 +65,7 @@ type Node interface {
 // makes progress, even if a newer offer arrives, because its result can serve as the base of the
 // next fetch.
 type Fetcher struct {
-	node     Node
+	node     fullNode
 	from     files.Streamer
 	store    *Store
 	dir      string
@@ -90,7 +90,7 @@ type Fetcher struct {
 // before Raft starts. The caller must then call Run.
 func NewFetcher(s *Store, n Node, from files.Streamer, reg prometheus.Registerer) *Fetcher {
 	c := &Fetcher{
-		node: n, from: from, store: s, dir: filepath.Join(s.dir, incomingName),
+		node: resolveNode(n, s.dir), from: from, store: s, dir: filepath.Join(s.dir, incomingName),
 		logger: s.logger, wake: make(chan struct{}, 1),
 	}
 	c.metrics = newMetrics(reg, c)

@@ -12,7 +12,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
@@ -117,7 +116,7 @@ type voterCheck struct {
 // nodes that have never had the cluster's bucket do not count as voters, so that they can neither
 // stop the uploads nor move them to another bucket.
 func (s *shipper) voterRecordChecks() (checks tally.Tally[voterCheck]) {
-	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Reports(), rollout.Of(s.opts.Cluster).View()
+	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Reports(), s.opts.Cluster.Agreement().View()
 	for _, id := range s.opts.Cluster.Voters() {
 		check, known := own, true
 		if id != s.opts.Cluster.ID() {

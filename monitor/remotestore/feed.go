@@ -40,6 +40,7 @@ const (
 // endpoint. It runs while this node is the leader.
 type feed struct {
 	shipper  *Shipper
+	log      fullLog
 	endpoint *endpoint
 	sender   *sender
 
@@ -141,12 +142,8 @@ func (f *feed) newestTimestamp() int64 {
 // delay returns the age of the oldest entry that is not known to be delivered, or 0 if there is none.
 // Safe for concurrent use.
 func (f *feed) delay() time.Duration {
-	log, ok := f.shipper.opts.Log.(timedLog)
-	if !ok {
-		return 0
-	}
-	oldest := max(f.delivered.Load().index+1, f.shipper.opts.Log.FirstLogIndex())
-	appendedAt, found := log.AppendedAt(oldest)
+	oldest := max(f.delivered.Load().index+1, f.log.FirstLogIndex())
+	appendedAt, found := f.log.AppendedAt(oldest)
 	if !found {
 		return 0
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 type countingQuorum struct {
-	Cluster
+	fullCluster
 	checks *atomic.Int64
 }
 
@@ -34,7 +34,7 @@ func TestGroupsShareTheBeat(t *testing.T) {
 		s := newFailoverHarness(t, "groups:\n"+numbered(100, "{name: g#, interval: 15s, rules: [{record: r#, expr: time() + absent(slow#)}]}"))
 		var checks atomic.Int64
 		s.leader.stop()
-		s.ruler.opts.Cluster = countingQuorum{checks: &checks}
+		s.ruler.cluster = countingQuorum{s, &checks}
 		s.stallSelects("slow7", func() { time.Sleep(5 * time.Second) })
 		s.startLeader()
 		time.Sleep(time.Minute)

@@ -55,6 +55,8 @@ func (s *failoverHarness) failCommits(fails func(commit int64) bool) { s.commitH
 func (*failoverHarness) WhileLeading(func(ctx context.Context)) {}
 
 func (*failoverHarness) ConfirmLeader(context.Context) error { return nil }
+func (*failoverHarness) MergePending() bool                  { return false }
+func (*failoverHarness) MayHaveLeader() bool                 { return true }
 
 // failingAppendable fails the commits that failoverHarness.failCommits selects.
 type failingAppendable struct {

@@ -53,6 +53,9 @@ func (n *ruleNode) ConfirmLeader(ctx context.Context) error {
 	return n.Node.ConfirmLeader(ctx)
 }
 
+func (*ruleNode) MergePending() bool  { return false }
+func (*ruleNode) MayHaveLeader() bool { return true }
+
 // startRulers starts a three-node cluster that evaluates the given rules and sends alerts to am.
 func startRulers(t *testing.T, rules string, am *receiver) []*ruleNode {
 	t.Helper()

@@ -174,15 +174,7 @@ func (a islandAlert) isContinuedBy(own *rules.Alert) bool {
 	return own.State == rules.StatePending && beganEarlier && (a.sent || beganWithReturn)
 }
 
-// mergeReporter is the optional part of Cluster that island.RulerView adds.
-type mergeReporter interface {
-	MergePending() bool
-}
-
-func (t *term) mergePending() bool {
-	c, ok := t.ruler.opts.Cluster.(mergeReporter)
-	return ok && c.MergePending()
-}
+func (t *term) mergePending() bool { return t.ruler.cluster.MergePending() }
 
 // evidenceFor must be called before g is evaluated at slot. It returns nil if no alert is undecided.
 func (t *term) evidenceFor(g *rules.Group, slot time.Time) *evidence {

@@ -18,7 +18,7 @@ func (r *Ruler) Evaluation(ctx context.Context) (rulegroups.Evaluation, error) {
 	if r.current.Load() == nil {
 		return nil, errors.New("rules are not evaluated on this node")
 	}
-	if err := r.opts.Cluster.ConfirmLeader(ctx); err != nil {
+	if err := r.cluster.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
 	t := r.current.Load()

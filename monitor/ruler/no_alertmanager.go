@@ -31,8 +31,8 @@ func (r *Ruler) lacksAlertmanager() bool {
 	if !r.stored.hasAlerts.Load() || len(r.discovery.relayURLs()) > 0 {
 		return false
 	}
-	for _, m := range otherMembers(r.opts.Peers) {
-		if len(alertmanagersOf(r.opts.Peers, m)) > 0 {
+	for _, m := range otherMembers(r.peers) {
+		if len(alertmanagersOf(r.peers, m)) > 0 {
 			return false
 		}
 	}

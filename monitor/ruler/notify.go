@@ -64,7 +64,7 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 		discovery: r.discovery, transport: r.opts.Transport, metrics: reg,
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(channelMutex, 1),
 		relay: &alertRelay{
-			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
+			peers: r.peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
 			requests: r.metrics.relayed, logger: logger, routes: map[string]route{}, startedAt: r.createdAt,
 		},
 	}

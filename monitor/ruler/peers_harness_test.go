@@ -48,6 +48,8 @@ func (c *fakeCluster) update(change func()) {
 
 func (*fakePeer) WhileLeading(func(context.Context))         {}
 func (*fakePeer) ConfirmLeader(context.Context) error        { return nil }
+func (*fakePeer) MergePending() bool                         { return false }
+func (*fakePeer) MayHaveLeader() bool                        { return true }
 func (*fakePeer) AddHealthCheck(health.Reason, health.Check) {}
 
 func (p *fakePeer) PublishAttribute(name string, value func() any) {

@@ -33,7 +33,7 @@ func inRejoinHarness(t *testing.T, interval time.Duration, rules string, test fu
 		h.island.ruler.opts.Transport = h.outageHarness
 		h.island.ruler.publishIslandReports(h.peers.nodes[1])
 		h.leader.stop()
-		h.ruler.opts.Peers = h.peers.nodes[0]
+		h.ruler.opts.Peers, h.ruler.peers = h.peers.nodes[0], h.peers.nodes[0]
 		h.startLeader()
 		test(t, h)
 	})

@@ -95,6 +95,8 @@ type Options struct {
 // manager and notifier for each term. Safe for concurrent use.
 type Ruler struct {
 	opts      Options
+	cluster   fullCluster
+	peers     fullPeers // Nil if opts.Peers is.
 	logger    *slog.Logger
 	metrics   *rulerMetrics
 	createdAt time.Time
@@ -133,6 +135,7 @@ func New(o Options) (*Ruler, error) {
 		o.LocalSource = o.Source
 	}
 	r := &Ruler{opts: o, agreement: rollout.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r.cluster, r.peers = resolveCluster(o.Cluster), resolvePeers(o.Peers)
 	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
@@ -143,7 +146,7 @@ func New(o Options) (*Ruler, error) {
 		return nil, err
 	}
 	r.registerNoAlertmanager(o.Registerer)
-	r.isolation = &isolation{peers: o.Peers, discovery: r.discovery}
+	r.isolation = &isolation{peers: r.peers, discovery: r.discovery}
 	if o.Peers != nil {
 		r.joinPeers(o.Peers)
 		r.watching.Go(func() { r.isolation.watch(r.stopping) })
@@ -279,7 +282,7 @@ func (r *Ruler) confirmLeader(ctx context.Context, retryFor time.Duration) error
 	ctx, cancel := context.WithTimeout(ctx, max(retryFor, confirmTimeout))
 	defer cancel()
 	for start := time.Now(); ; {
-		err := r.opts.Cluster.ConfirmLeader(ctx)
+		err := r.cluster.ConfirmLeader(ctx)
 		if err == nil || time.Since(start) >= retryFor {
 			return err
 		}

@@ -86,18 +86,12 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
 }
 
-// leaderReporter is the optional part of Cluster that island.RulerView adds.
-type leaderReporter interface {
-	MayHaveLeader() bool
-}
-
 // islandRenewsAlerts reports whether a new island resends the firing alerts once. Those on pushed
 // series then outlast a reboot of the other nodes. A leader elsewhere might have resolved them.
 func (t *term) islandRenewsAlerts() bool {
 	o := t.ruler.opts
-	c, ok := o.Cluster.(leaderReporter)
 	hasCurrentState := t.islandMode && t.notBefore.IsZero()
-	return ok && hasCurrentState && o.Pushes != nil && o.Pushes.HasPushedSeries() && !c.MayHaveLeader()
+	return hasCurrentState && o.Pushes != nil && o.Pushes.HasPushedSeries() && !t.ruler.cluster.MayHaveLeader()
 }
 
 // precedesIsland reports whether a slot was missed while this node waited for island mode.

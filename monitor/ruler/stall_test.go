@@ -20,7 +20,7 @@ const tickGroup = "groups: [{name: g, interval: 2s, rules: [{record: tick, expr:
 
 // slowQuorum takes a fixed time to confirm the leader.
 type slowQuorum struct {
-	Cluster
+	fullCluster
 	latency time.Duration
 }
 
@@ -39,7 +39,7 @@ func TestSlowConfirmationDropsNoEvaluation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFailoverHarness(t, tickGroup)
 		s.leader.stop()
-		s.ruler.opts.Cluster = slowQuorum{latency: 5 * time.Second}
+		s.ruler.cluster = slowQuorum{s, 5 * time.Second}
 		s.startLeader()
 		time.Sleep(time.Minute)
 		s.requireAllTicks(time.Now().Add(-15 * time.Second))
@@ -82,14 +82,14 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 }
 
 // merging is a cluster with an island merge that does not end.
-type merging struct{ Cluster }
+type merging struct{ fullCluster }
 
 func (merging) MergePending() bool { return true }
 
 func newMergingHarness(t *testing.T, onSelect func()) *failoverHarness {
 	s := newFailoverHarness(t, "groups: [{name: g, interval: 2s, rules: [{record: tick, expr: absent(input) * time()}]}]")
 	s.leader.stop()
-	s.ruler.opts.Cluster = merging{s.ruler.opts.Cluster}
+	s.ruler.cluster = merging{s.ruler.cluster}
 	s.stallSelects("input", onSelect)
 	s.startLeader()
 	return s

@@ -29,7 +29,7 @@ type catchUpTarget struct {
 	shortages   chan<- rebuild.Shortage
 }
 
-var _ rebuild.Reserver = (*catchUpTarget)(nil)
+var _ rebuild.Target = (*catchUpTarget)(nil)
 
 func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
 

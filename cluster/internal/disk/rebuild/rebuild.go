@@ -13,6 +13,7 @@
 package rebuild
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -58,9 +59,11 @@ func (s Shortage) Safe(self string, voters []peers.Status) bool {
 	return copies >= peers.Majority(len(voters))
 }
 
-// Reserver is a snapshots.Node that has a disk budget, and that can start a rebuild if a catch-up
-// exceeds the budget.
-type Reserver interface {
+// Target holds the methods that snapshots.Node, which is released, cannot gain: those of a node that
+// has a disk budget, and that can start a rebuild if a catch-up exceeds the budget.
+type Target interface {
+	// RequestSnapshot returns nil once another node has a snapshot at index or later.
+	RequestSnapshot(ctx context.Context, node string, index uint64) error
 	Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error)
 	// BlockBytes returns the size of the live blocks.
 	BlockBytes() int64
