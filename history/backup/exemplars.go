@@ -6,10 +6,8 @@ package backup
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -22,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
@@ -76,43 +75,29 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 		"start": {client.Seconds(start.UnixMilli())},
 		"end":   {client.Seconds(end.UnixMilli())},
 	}.Encode()
-	var text []byte
+	var all apiresponse.Response[[]Exemplars]
 	var refusal error
 	err := n.Do(ctx, func() error {
 		resp, err := client.Do(ctx, &at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
 		if err != nil {
 			return err
 		}
-		defer resp.Body.Close()
-		if resp.StatusCode/100 != 2 {
-			err := client.ResponseError(resp)
-			if !isMemoryShortage(err) {
-				return err
-			}
+		all, err = apiresponse.ReadUpTo[[]Exemplars](resp, maxExemplarBytes)
+		if isMemoryShortage(err) {
 			refusal = err // A retry would make the node flush again, and is unlikely to fit.
 			return nil
 		}
-		text, err = io.ReadAll(io.LimitReader(resp.Body, maxExemplarBytes+1))
 		return err
 	})
 	switch {
 	case refusal != nil:
 		return nil, fmt.Errorf("%w: %w", errTooManyExemplars, refusal)
+	case errors.Is(err, apiresponse.ErrTooLarge):
+		return nil, fmt.Errorf("%w: they take more than %d MiB", errTooManyExemplars, maxExemplarBytes>>20)
 	case err != nil:
 		return nil, err
-	case int64(len(text)) > maxExemplarBytes:
-		return nil, fmt.Errorf("%w: they take more than %d MiB", errTooManyExemplars, maxExemplarBytes>>20)
 	}
-	var body struct {
-		Data *[]Exemplars `json:"data"`
-	}
-	if err := json.Unmarshal(text, &body); err != nil {
-		return nil, fmt.Errorf("decode the response: %w", err)
-	}
-	if body.Data == nil {
-		return nil, errors.New("the response has no data")
-	}
-	return *body.Data, nil
+	return *all.Data, nil
 }
 
 // isMemoryShortage reports whether a node has refused a read that can never fit in its memory, or that
@@ -198,15 +183,7 @@ func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error
 
 func (t *restoreTarget) post(ctx context.Context, path string, body []byte) error {
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-	resp, err := client.Do(ctx, t.node.url, http.MethodPost, path, header, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return client.ResponseError(resp)
-	}
-	return nil
+	return apiresponse.Discard(client.Do(ctx, t.node.url, http.MethodPost, path, header, bytes.NewReader(body)))
 }
 
 func isNotFound(err error) bool {

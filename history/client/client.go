@@ -28,24 +28,22 @@ import (
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
 )
-
-// maxResponseBytes limits the size of a JSON response.
-const maxResponseBytes = 256 << 20
 
 // minIndexHeader makes the server wait until it has applied the given log index.
 const minIndexHeader = "X-Deucalion-Min-Index"
 
 // PostForm posts a form and returns the "data" field of the response.
 func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
-	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
+	return dataOf[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
 }
 
 // Post posts a body and returns the "data" field of the response.
 func Post[T any](ctx context.Context, base *url.URL, path, contentType string, body []byte) (*T, error) {
-	return decodeData[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": contentType}, bytes.NewReader(body)))
+	return dataOf[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": contentType}, bytes.NewReader(body)))
 }
 
 // PostJSON posts request as JSON, and discards a successful response.
@@ -54,20 +52,12 @@ func PostJSON(ctx context.Context, base *url.URL, path string, request any) erro
 	if err != nil {
 		return err
 	}
-	resp, err := Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return ResponseError(resp)
-	}
-	return nil
+	return apiresponse.Discard(Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body)))
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
 func Get[T any](ctx context.Context, base *url.URL, path string, params url.Values) (*T, error) {
-	return decodeData[T](Do(ctx, withQuery(base, params), http.MethodGet, path, nil, nil))
+	return dataOf[T](Do(ctx, withQuery(base, params), http.MethodGet, path, nil, nil))
 }
 
 func withQuery(base *url.URL, params url.Values) *url.URL {
@@ -92,28 +82,10 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 	return httpClient(ctx).Do(req)
 }
 
-// decodeData returns the "data" field of a response from Do. For an unsuccessful response it
-// returns an error that includes the server's message.
-func decodeData[T any](resp *http.Response, err error) (*T, error) {
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return nil, ResponseError(resp)
-	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
-	if err != nil {
-		return nil, err
-	}
-	var body struct {
-		Error string `json:"error"`
-		Data  *T     `json:"data"`
-	}
-	if err := json.Unmarshal(text, &body); err != nil || body.Error != "" || body.Data == nil {
-		return nil, statusError(resp, text)
-	}
-	return body.Data, nil
+// dataOf returns the "data" field of a response from Do.
+func dataOf[T any](resp *http.Response, err error) (*T, error) {
+	r, err := apiresponse.Read[T](resp, err)
+	return r.Data, err
 }
 
 // Progress is called with the number of bytes transferred since the previous call. It implements
@@ -156,7 +128,7 @@ func importBlocks(ctx context.Context, base *url.URL, params url.Values, dirs []
 		_ = out.Close() // stops pack if the server has not read the whole body
 		<-packed
 	}()
-	return decodeData[imports.Report](Do(ctx, base, http.MethodPost, "api/v1/admin/tsdb/import", map[string]string{"Content-Type": "application/x-tar"}, out))
+	return dataOf[imports.Report](Do(ctx, base, http.MethodPost, "api/v1/admin/tsdb/import", map[string]string{"Content-Type": "application/x-tar"}, out))
 }
 
 func pack(w io.Writer, dirs []string, sent Progress) error {
@@ -274,8 +246,7 @@ func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, i
 	case http.StatusOK:
 		return true, unpack(progress.Reader(ctx, resp.Body), dir)
 	}
-	_, err = decodeData[struct{}](resp, nil)
-	return false, err
+	return false, ResponseError(resp)
 }
 
 // Seconds formats a Unix time in milliseconds as a timestamp parameter of the HTTP API.

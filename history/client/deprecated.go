@@ -22,5 +22,5 @@ func Call[T any](ctx context.Context, base *url.URL, method, path, contentType s
 	if body != nil {
 		header = map[string]string{"Content-Type": contentType}
 	}
-	return decodeData[T](Do(ctx, base, method, path, header, body))
+	return dataOf[T](Do(ctx, base, method, path, header, body))
 }

@@ -16,6 +16,9 @@ s#monitor/internal/hold\.State#PushState#g
 s#((cluster/)?internal/(raftnode|membership|settings)\.)?\b(LeaderTask|Removal|Retention|RetentionVote)\b#\4#g
 s#\bDuty\b#LeaderTask#g
 
+# So is this type of history/client, whose fields history/client/aliases_test.go checks.
+s#internal/util/apiresponse\.StatusError#StatusError#g
+
 # Drop a difference if a move explains all of it.
 t moved
 b

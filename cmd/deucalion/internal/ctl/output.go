@@ -5,7 +5,6 @@ package ctl
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 // orEmpty returns a slice that JSON encodes as [] rather than null.
@@ -41,27 +41,9 @@ func getAndWarn[T any](ctx context.Context, base *url.URL, path string, params u
 
 // callAndWarn is like getAndWarn, for any method.
 func callAndWarn[T any](ctx context.Context, base *url.URL, method, path string, params url.Values, stderr io.Writer) (*T, error) {
-	const maxResponseBytes = 256 << 20
 	target := *base
 	target.RawQuery = params.Encode()
-	resp, err := client.Do(ctx, &target, method, path, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, client.ResponseError(resp)
-	}
-	var body struct {
-		Data     *T
-		Warnings []string
-	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&body); err != nil {
-		return nil, fmt.Errorf("read the response of %s: %w", path, err)
-	}
-	if body.Data == nil {
-		return nil, fmt.Errorf("the response of %s has no data; check --url", path)
-	}
-	cli.PrintWarnings(stderr, body.Warnings)
-	return body.Data, nil
+	resp, err := apiresponse.Read[T](client.Do(ctx, &target, method, path, nil, nil))
+	cli.PrintWarnings(stderr, resp.Warnings)
+	return resp.Data, err
 }

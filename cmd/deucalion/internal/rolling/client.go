@@ -6,10 +6,8 @@ package rolling
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -19,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -27,14 +26,13 @@ const (
 	requestTimeout = 12 * time.Second
 	// startProbeTimeout is short, because the machine of an unreachable node may be off.
 	startProbeTimeout = time.Second
-	maxResponseBytes  = 64 << 20
 )
 
 // Address is one address of --url: a node or a load balancer.
 type Address struct {
 	URL    *url.URL
 	Client *http.Client
-	// Explain adds a remedy to the error of a request.
+	// Explain adds a remedy to the error of a request, which may be nil.
 	Explain func(error) error
 }
 
@@ -54,28 +52,28 @@ func NewClient(addresses []Address) *Client {
 	return &Client{addresses: addresses, owners: map[int]string{}, seenAt: map[string]string{}}
 }
 
-// call sends a request, and decodes the data of the response into result unless that is nil.
-func (a Address) call(ctx context.Context, method, path string, params url.Values, result any) (http.Header, error) {
-	ctx, cancel := context.WithTimeout(client.WithHTTPClient(ctx, a.Client), requestTimeout)
-	defer cancel()
+// send sends a request. The caller limits its time, and explains its error.
+func (a Address) send(ctx context.Context, method, path string, params url.Values) (*http.Response, error) {
 	at := *a.URL
 	at.RawQuery = params.Encode()
 	// With this level, a node also responds before it has caught up.
-	resp, err := client.Do(ctx, &at, method, path, map[string]string{"X-Deucalion-Consistency": "local"}, nil)
-	if err != nil {
-		return nil, a.Explain(err)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return nil, a.Explain(client.ResponseError(resp))
-	}
-	if result == nil {
-		return resp.Header, nil
-	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&struct{ Data any }{result}); err != nil {
-		return nil, fmt.Errorf("%s did not respond like a Deucalion node: %w", a.URL, err)
-	}
-	return resp.Header, nil
+	header := map[string]string{"X-Deucalion-Consistency": "local"}
+	return client.Do(client.WithHTTPClient(ctx, a.Client), &at, method, path, header, nil)
+}
+
+// call sends a request whose response has no data.
+func (a Address) call(ctx context.Context, method, path string, params url.Values) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return a.Explain(apiresponse.Discard(a.send(ctx, method, path, params)))
+}
+
+// get returns the response to a GET request.
+func get[T any](ctx context.Context, a Address, path string) (apiresponse.Response[T], error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := apiresponse.Read[T](a.send(ctx, http.MethodGet, path, nil))
+	return resp, a.Explain(err)
 }
 
 // status is the response of /api/v1/cluster.
@@ -108,11 +106,12 @@ type member struct {
 type otherClusterError struct{ error }
 
 func (c *Client) status(ctx context.Context, a Address) (s status, _ error) {
-	header, err := a.call(ctx, http.MethodGet, "api/v1/cluster", nil, &s)
+	resp, err := get[status](ctx, a, "api/v1/cluster")
 	if err != nil {
 		return s, err
 	}
-	s.from = header.Get("X-Deucalion-Node")
+	s = *resp.Data
+	s.from = resp.Header.Get("X-Deucalion-Node")
 	c.seenAt[a.URL.String()] = s.from
 	if c.clusterID == "" {
 		c.clusterID = s.ClusterID
@@ -177,7 +176,7 @@ func (c *Client) startOf(ctx context.Context, id string) progress.Status {
 		if c.seenAt[a.URL.String()] != id {
 			continue
 		}
-		_, err := a.call(ctx, http.MethodGet, "-/ready", nil, nil)
+		err := a.call(ctx, http.MethodGet, "-/ready", nil)
 		refusal, refused := errors.AsType[*client.StatusError](err)
 		if refused && refusal.Starting != nil {
 			return *refusal.Starting
@@ -221,7 +220,7 @@ func (c *Client) Restart(ctx context.Context, n Node) error {
 	var failure error
 	for i := range c.addresses {
 		a := c.addresses[(c.current+i)%len(c.addresses)]
-		_, err := a.call(ctx, http.MethodPost, "api/v1/admin/cluster/restart_node", url.Values{"id": {n.ID}, "run": {n.Run}}, nil)
+		err := a.call(ctx, http.MethodPost, "api/v1/admin/cluster/restart_node", url.Values{"id": {n.ID}, "run": {n.Run}})
 		response, responded := errors.AsType[*client.StatusError](err)
 		switch {
 		case err == nil:

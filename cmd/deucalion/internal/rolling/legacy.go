@@ -68,13 +68,14 @@ func (c *Client) legacyRun(ctx context.Context, id string) string {
 	if !found {
 		return unknownRun
 	}
-	var info struct {
+	type runtimeInfo struct {
 		StartTime string `json:"startTime"`
 	}
-	if _, err := a.call(ctx, http.MethodGet, "api/v1/status/runtimeinfo", nil, &info); err != nil {
+	resp, err := get[runtimeInfo](ctx, a, "api/v1/status/runtimeinfo")
+	if err != nil {
 		return ""
 	}
-	return info.StartTime
+	return resp.Data.StartTime
 }
 
 // checkLegacy returns an error unless n can be told to exit.
@@ -89,9 +90,8 @@ func (c *Client) checkLegacy(ctx context.Context, n Node, nodes []Node) error {
 		return fmt.Errorf("node %s runs version %s, which can only be restarted through its own address, and no address in --url leads to it alone; "+
 			"list the addresses of all nodes, such as --url=%s", n.ID, n.Version, strings.Join(example, ","))
 	}
-	var flags map[string]string
-	_, err := a.call(ctx, http.MethodGet, "api/v1/status/flags", nil, &flags)
-	if err == nil && flags["web.enable-lifecycle"] != "true" {
+	flags, err := get[map[string]string](ctx, a, "api/v1/status/flags")
+	if err == nil && (*flags.Data)["web.enable-lifecycle"] != "true" {
 		return fmt.Errorf("node %s runs version %s without --web.enable-lifecycle, so it cannot be restarted from here; "+
 			`restart the nodes one at a time on their machines, such as with "sudo systemctl restart deucalion"`, n.ID, n.Version)
 	}
@@ -121,7 +121,7 @@ func (c *Client) quit(ctx context.Context, n Node) error {
 	if err != nil {
 		return err
 	}
-	_, err = a.call(ctx, http.MethodPost, "-/quit", nil, nil)
+	err = a.call(ctx, http.MethodPost, "-/quit", nil)
 	if errors.As(err, new(*client.StatusError)) {
 		return permanentError{err}
 	}
