@@ -197,11 +197,10 @@ func (a *attempt) verdict(ctx context.Context) outcome {
 // or is an island. A commit could not succeed any sooner, but its entry could stay in the log, and
 // later displace the successful scrape of another node.
 func (s *Scraper) awaitContact(ctx context.Context) {
-	c, ok := s.cluster.(contactReporter)
 	var settled time.Time
-	for start := time.Now(); ok && time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
+	for start := time.Now(); time.Since(start) < s.maxContactWait; cluster.Sleep(ctx, settleTime/10) {
 		own := s.standing.get()
-		if own.independent || time.Since(c.LastLeaderContact()) > maxContactAge {
+		if own.independent || time.Since(s.cluster.LastLeaderContact()) > maxContactAge {
 			settled = time.Now().Add(settleTime)
 		}
 		if time.Now().After(settled) || own.isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
@@ -222,10 +221,3 @@ func (a *attempt) writeReport(ctx context.Context, values map[string]float64) er
 	}
 	return app.Commit()
 }
-
-// contactReporter is the optional part of Cluster that knows when it last heard from a leader.
-type contactReporter interface {
-	LastLeaderContact() time.Time
-}
-
-var _ contactReporter = (*cluster.Node)(nil)

@@ -10,27 +10,15 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-
-	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // maxStampAge is how far a timestamp may be from the start of its scrape to count as a reading of
 // this machine's clock. It is less than the offset of any clock that is considered wrong.
 const maxStampAge = 4 * time.Second
 
-// trustedClock is the optional part of Cluster that knows the correct time.
-type trustedClock interface {
-	TrustedTime() (now time.Time, clockOff bool)
-}
-
-var _ trustedClock = (*cluster.Node)(nil)
-
 // withTrustedTime corrects the timestamps of a scrape while this node's clock is wrong. It must be
-// called right after Prometheus has chosen the scrape's timestamp. clock may be nil.
+// called right after Prometheus has chosen the scrape's timestamp.
 func withTrustedTime(app storage.AppenderV2, clock trustedClock) storage.AppenderV2 {
-	if clock == nil {
-		return app
-	}
 	trusted, off := clock.TrustedTime()
 	if !off {
 		return app

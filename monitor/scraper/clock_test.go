@@ -74,7 +74,7 @@ func TestNodeWithWrongClockScrapesItsLocalTargets(t *testing.T) {
 
 // A timestamp of the target may be correct already, or may come from the wrong clock.
 func TestWrongClockDropsTimestampsOfTheTarget(t *testing.T) {
-	stored := &upAppender{node: &fakeNode{Peer: testnode.NewNetwork("n1").Peers[0]}}
+	stored := &upAppender{node: &fakeNode{FakePeer: NewFakePeer(testnode.NewNetwork("n1").Peers[0])}}
 	app := shiftingAppender{AppenderV2: stored, start: 130_000, by: -30_000}
 	add := func(at int64) error {
 		_, err := app.Append(0, labels.FromStrings("__name__", "up"), 0, at, 1, nil, nil, storage.AppendV2Options{})

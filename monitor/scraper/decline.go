@@ -10,7 +10,6 @@ import (
 
 	common "github.com/prometheus/common/config"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
@@ -116,19 +115,7 @@ func (s *Scraper) updateDeclined() {
 		next.targetList = newTargetList(slices.Sorted(maps.Keys(set)))
 	}
 	if s.declined.Swap(next).hash != next.hash {
-		s.announceState()
-	}
-}
-
-// announcer is an optional part of Cluster.
-type announcer interface{ AttributesChanged() }
-
-var _ announcer = (*cluster.Node)(nil)
-
-// announceState tells the peers at once about a change that moves targets.
-func (s *Scraper) announceState() {
-	if c, ok := s.cluster.(announcer); ok {
-		c.AttributesChanged()
+		s.cluster.AttributesChanged() // The change moves targets, so the peers must know at once.
 	}
 }
 

@@ -4,8 +4,6 @@
 package scraper
 
 import (
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
@@ -19,14 +17,5 @@ func (s *Scraper) CPUs() *scheduler.Scheduler { return s.memory.cpus }
 // called before any target is configured.
 func (s *Scraper) BeforeScrape(fn func(job string)) { s.beforeScrape = fn }
 
-// OptionalCluster has every interface that the scraper looks for in its Cluster.
-type OptionalCluster interface {
-	announcer
-	contactReporter
-	exitReporter
-	islandView
-	readIndexer
-	trustedClock
-	attribute.FieldPublisher
-	health.Registry
-}
+// FullCluster exports fullCluster.
+type FullCluster = fullCluster

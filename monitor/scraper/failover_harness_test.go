@@ -96,7 +96,7 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots}))
 	require.NoError(t, err)
 	for _, peer := range c.network.Peers {
-		n := &failoverNode{cluster: c, singleNode: &singleNode{Solo: c.Solo, Peer: peer, registry: prometheus.NewRegistry()}}
+		n := &failoverNode{cluster: c, singleNode: &singleNode{Solo: c.Solo, FakePeer: scraper.NewFakePeer(peer), registry: prometheus.NewRegistry()}}
 		sd, err := discovery.CreateAndRegisterSDMetrics(n.registry)
 		require.NoError(t, err)
 		n.Scraper, err = scraper.New(scraper.Options{

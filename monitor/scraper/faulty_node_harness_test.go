@@ -33,7 +33,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -76,10 +75,10 @@ type upSample struct {
 	alone  bool // Whether its scrape has no other sample.
 }
 
-// fakeNode implements Cluster and the storage interfaces for one node.
+// fakeNode implements fullCluster and the storage interfaces for one node.
 type fakeNode struct {
 	*Scraper
-	*testnode.Peer
+	*FakePeer
 	c *fakeNodes
 
 	clockAhead atomic.Int64 // How far the clock is ahead of the trusted time, in nanoseconds.
@@ -101,7 +100,7 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 		c := &fakeNodes{t: t, targets: targets, network: testnode.NewNetwork("n1", "n2", "n3"), up: map[string][]upSample{}}
 		c.agreement = testnode.NewAgreement("n1", "n2", "n3")
 		for i, peer := range c.network.Peers {
-			n := &fakeNode{Peer: peer, c: c}
+			n := &fakeNode{FakePeer: &FakePeer{Peer: peer, Rollout: c.agreement.Registry(peer.ID())}, c: c}
 			registry := prometheus.NewRegistry()
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
@@ -255,7 +254,13 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return client, ctx.Err()
 }
 
-func (n *fakeNode) Agreement() *rollout.Registry { return n.c.agreement.Registry(n.ID()) }
+// ReadIndex waits until ctx is done if the node is cut off from the leader.
+func (n *fakeNode) ReadIndex(ctx context.Context) (uint64, error) {
+	if n.LastReachedLeader().Before(time.Now()) {
+		<-ctx.Done()
+	}
+	return 0, ctx.Err()
+}
 
 func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 	if n.ID() == "n1" {

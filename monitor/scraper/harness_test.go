@@ -33,6 +33,7 @@ import (
 // scrapeNode is a node of a real cluster, with a Scraper.
 type scrapeNode struct {
 	*testnode.Node
+	scraper.NoIsland
 	t          *testing.T
 	scraper    *scraper.Scraper
 	ownMachine bool // Whether to pretend that each node has its own machine.

@@ -14,15 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
-)
-
-var (
-	_ health.Registry          = (*cluster.Node)(nil)
-	_ attribute.FieldPublisher = (*cluster.Node)(nil)
 )
 
 // waitingField lets a rolling restart wait for the first scrapes of a node.
@@ -31,14 +25,10 @@ var waitingField = attribute.NewField[int64]("waiting_targets")
 // registerHealth registers the health checks and the metrics that show which targets this node or
 // the cluster fails to scrape.
 func (s *Scraper) registerHealth(metrics promauto.Factory) {
-	if registry, ok := s.cluster.(health.Registry); ok {
-		registry.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
-		registry.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
-		registry.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
-	}
-	if publisher, ok := s.cluster.(attribute.FieldPublisher); ok {
-		waitingField.Publish(publisher, s.schedule.waiting.Load)
-	}
+	s.cluster.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
+	s.cluster.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
+	s.cluster.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
+	waitingField.Publish(s.cluster, s.schedule.waiting.Load)
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node.",

@@ -9,4 +9,11 @@ import (
 )
 
 // A server passes this wrapper as the Cluster. The check is here because island imports scraper.
-var _ scraper.OptionalCluster = (*island.ScraperView)(nil)
+var _ scraper.FullCluster = (*island.ScraperView)(nil)
+
+// The fakes need no defaults either, so the tests take the branches that a server takes.
+var (
+	_ scraper.FullCluster = (*scrapeNode)(nil)
+	_ scraper.FullCluster = (*singleNode)(nil)
+	_ scraper.FullCluster = (*failoverNode)(nil)
+)

@@ -8,15 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
-
-	"github.com/deucaliondb/deucalion/cluster"
 )
-
-// islandView is the optional part of Cluster that island.ScraperView adds.
-type islandView interface {
-	IslandRole() (isIsland, covered bool)
-	SetLacksTargets(bool)
-}
 
 // islandFitness decides whether this node, as an island, may scrape on behalf of its peers. Only
 // runAssignment uses it.
@@ -29,19 +21,15 @@ type islandFitness struct {
 
 // islandRole returns the role of this node, and tells island mode whether it lacks targets.
 func (s *Scraper) islandRole(peers *comparison) (isIsland, covered bool) {
-	island, ok := s.cluster.(islandView)
-	if !ok {
-		return false, false
-	}
 	f, declined := &s.islandFitness, s.declined.Load()
-	isIsland, covered = island.IslandRole()
+	isIsland, covered = s.cluster.IslandRole()
 	f.lacked = f.lacked && isIsland || peers.lacking > 0 || declined.suspected > 0 && !peers.allDecline(declined.keys)
 	if isIsland {
 		f.lostJob = s.hasLostJob(f.lostJob)
 	} else if !covered && s.cluster.Ready() == nil {
 		f.lostJob = false
 	}
-	island.SetLacksTargets(f.lacked || f.lostJob)
+	s.cluster.SetLacksTargets(f.lacked || f.lostJob)
 	return isIsland, covered
 }
 
@@ -73,15 +61,7 @@ func (s *Scraper) hasLostJob(before bool) bool {
 // mayHaveRivals reports whether another voter may be scraping regardless of this node. partners are
 // the nodes with which it shares the targets.
 func (s *Scraper) mayHaveRivals(partners []string) bool {
-	c, ok := s.cluster.(exitReporter)
-	return ok && slices.ContainsFunc(s.agreement.View().Voters, func(id string) bool {
-		return id != s.cluster.ID() && !slices.Contains(partners, id) && !c.Exited(id)
+	return slices.ContainsFunc(s.agreement.View().Voters, func(id string) bool {
+		return id != s.cluster.ID() && !slices.Contains(partners, id) && !s.cluster.Exited(id)
 	})
 }
-
-// exitReporter is the optional part of Cluster that knows whether a peer's process has exited.
-type exitReporter interface {
-	Exited(id string) bool
-}
-
-var _ exitReporter = (*cluster.Node)(nil)

@@ -112,10 +112,9 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 		return
 	}
 	latest := m.due.Add(l.Interval * 4 / 5)
-	log, ok := s.cluster.(readIndexer)
-	if ok && !s.standing.get().independent {
+	if !s.standing.get().independent {
 		ctx, cancel := context.WithTimeout(ctx, min(catchUpTimeout, time.Until(latest)))
-		if index, err := log.ReadIndex(ctx); err == nil {
+		if index, err := s.cluster.ReadIndex(ctx); err == nil {
 			_ = s.records.Wait(ctx, index) // The state machine discards a second scrape.
 		}
 		cancel()
@@ -139,10 +138,3 @@ func (s *schedule) awaitTurn(ctx context.Context, awaitMore func()) {
 	task.End()
 	time.AfterFunc(lateScrapeSpacing, func() { <-s.lateScrapes.turn })
 }
-
-// readIndexer is the optional part of Cluster that asks the leader for its commit index.
-type readIndexer interface {
-	ReadIndex(context.Context) (uint64, error)
-}
-
-var _ readIndexer = (*cluster.Node)(nil)

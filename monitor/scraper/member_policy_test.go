@@ -96,7 +96,7 @@ func TestMemberPolicy(t *testing.T) {
 }
 
 func TestNodeFollowsTheNewestCommittedSet(t *testing.T) {
-	c := &fakeCluster{members: scraping("n1")}
+	c := newFakeCluster(scraping("n1")...)
 	s := &Scraper{cluster: c}
 	s.connectPeers(promauto.With(nil))
 	c.members[0].Told[membersAttribute.Name()] = json.RawMessage(`{"version":1,"nodes":["n1","n2","n3"]}`)

@@ -89,17 +89,19 @@ func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set me
 	}
 }
 
-func (s *Scraper) observeMembers(c Cluster) observation {
+// memberSource is s.cluster, or the node that was passed to ReplicateMembers.
+type memberSource interface {
+	Cluster
+	contactReporter
+}
+
+func (s *Scraper) observeMembers(c memberSource) observation {
 	now := time.Now()
 	leader, _ := c.Leader()
-	o := observation{
-		now: now, live: c.Members(), progress: now, isLeader: leader == c.ID(),
+	return observation{
+		now: now, live: c.Members(), progress: c.LastLeaderContact(), isLeader: leader == c.ID(),
 		slow: s.commits.stalled(now, commitStallDelay/2), lastIsolated: cmp.Or(s.standing.get().lastIsolated, s.started),
 	}
-	if c, ok := c.(contactReporter); ok {
-		o.progress = c.LastLeaderContact()
-	}
-	return o
 }
 
 // currentMembers returns the newest committed set that a live node reports. There is none while an

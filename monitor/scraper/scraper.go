@@ -96,7 +96,7 @@ type Options struct {
 // discovery manager and scrape manager, and passes on only the targets that this node owns. Safe
 // for concurrent use.
 type Scraper struct {
-	cluster           Cluster
+	cluster           fullCluster
 	suspects          *suspects.Quarantine
 	logger            *slog.Logger
 	mode              ShardMode
@@ -132,6 +132,8 @@ type Scraper struct {
 	started   time.Time
 	commits   commitTracker
 	maxStall  time.Duration
+	// maxContactWait limits awaitContact.
+	maxContactWait time.Duration
 
 	// Only used by the goroutine of runAssignment.
 	localPolicy memberPolicy // See currentMembers.
@@ -165,12 +167,13 @@ type Scraper struct {
 // New returns a Scraper. It scrapes nothing until Start and ApplyConfig have been called.
 func New(o Options) (*Scraper, error) {
 	s := &Scraper{
-		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
+		suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		turns: newTurns(o.Memory), wake: make(chan struct{}, 1), newInventory: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
+	s.cluster, s.maxContactWait = withDefaults(o.Cluster, s.maxStall)
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
 	}
@@ -201,7 +204,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.started = time.Now()
 	s.appendable.keepsMarkers = s.endsOwnSeries
-	s.appendable.clock, _ = o.Cluster.(trustedClock)
+	s.appendable.clock = s.cluster
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
@@ -240,7 +243,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
 	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
-	s.agreement = rollout.Of(s.cluster)
+	s.agreement = s.cluster.Agreement()
 	s.effective.Store(new(jobConfigs))
 	s.standing.startEpoch()
 	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}
@@ -264,12 +267,8 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 		return inv.hash, inv.sets != nil || s.participation.Load().offers
 	})
 	stateAttribute.Publish(publisher, s.state)
-	if fields, ok := s.cluster.(attribute.FieldPublisher); ok {
-		machineLocalField.Publish(fields, s.machineLocalItems)
-	}
+	machineLocalField.Publish(s.cluster, s.machineLocalItems)
 }
-
-var _ attribute.FieldPublisher = (*cluster.Node)(nil)
 
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.
 func (s *Scraper) Manager() *scrape.Manager { return s.manager }

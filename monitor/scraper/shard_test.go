@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"reflect"
 	"testing"
 
@@ -166,17 +165,17 @@ func TestParticipation(t *testing.T) {
 
 // fakeCluster is a cluster as seen by node n1.
 type fakeCluster struct {
-	Cluster
+	*FakePeer
+	*testnode.Solo // Nil, because these tests use no log.
+
 	leader  string
 	members []cluster.Member
 }
 
-func (v *fakeCluster) HandlePeers(string, http.Handler)    {}
-func (v *fakeCluster) Tell(string, func() any)             {}
-func (v *fakeCluster) Machines() (map[string]string, bool) { return nil, false }
+func newFakeCluster(members ...cluster.Member) *fakeCluster {
+	return &fakeCluster{FakePeer: NewFakePeer(testnode.NewNetwork("n1").Peers[0]), members: members}
+}
 
-func (v *fakeCluster) Ready() error              { return nil }
-func (v *fakeCluster) ID() string                { return "n1" }
 func (v *fakeCluster) Leader() (string, bool)    { return v.leader, v.leader != "" }
 func (v *fakeCluster) Members() []cluster.Member { return v.members }
 
@@ -206,7 +205,7 @@ func offsetSeed(t *testing.T, host, cluster string) uint64 {
 	var o scrape.Options
 	require.NoError(t, prompatch.SetScrapeHostname(&o, host))
 	s, err := New(Options{
-		Cluster: &fakeCluster{}, Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+		Cluster: newFakeCluster(), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Appendable: appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
 	})
 	require.NoError(t, err)

@@ -28,7 +28,7 @@ import (
 // singleNode is a Scraper on a fake single-node cluster without Raft.
 type singleNode struct {
 	*testnode.Solo
-	*testnode.Peer
+	*scraper.FakePeer
 	*scraper.Scraper
 	registry *prometheus.Registry
 }
@@ -36,7 +36,7 @@ type singleNode struct {
 // startSingleNode starts a guarded Scraper with the given configuration.
 func startSingleNode(t *testing.T, yaml string, modify ...func(*scraper.Options)) *singleNode {
 	t.Helper()
-	a := &singleNode{Solo: testnode.NewSolo(t), Peer: testnode.NewNetwork("n1").Peers[0], registry: prometheus.NewRegistry()}
+	a := &singleNode{Solo: testnode.NewSolo(t), FakePeer: scraper.NewFakePeer(testnode.NewNetwork("n1").Peers[0]), registry: prometheus.NewRegistry()}
 	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
 	require.NoError(t, err)
 	o := scraper.Options{

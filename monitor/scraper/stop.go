@@ -34,7 +34,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.wakeUp()
-	s.announceState()
+	s.cluster.AttributesChanged()
 	s.awaitTakeover(ctx)
 	s.managerMu.Lock() // No update may add a target from now on.
 	s.cancel()

@@ -171,13 +171,12 @@ func (a *attempt) endTurnWhenApplied() {
 	}
 	defer a.endTurn()
 	s := a.scraper
-	log, ok := s.cluster.(readIndexer)
-	if !ok || s.records == nil || s.standing.get().independent {
+	if s.records == nil || s.standing.get().independent {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.maxStall)
 	defer cancel()
-	if index, err := log.ReadIndex(ctx); err == nil {
+	if index, err := s.cluster.ReadIndex(ctx); err == nil {
 		_ = s.records.Wait(ctx, index) // After a timeout, the next scrape waits too.
 	}
 }

@@ -4,6 +4,7 @@
 package testnode
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -22,8 +23,8 @@ import (
 type Network struct {
 	Peers []*Peer
 
-	mu  sync.Mutex // Protects cut, and the attributes of the peers.
-	cut map[link]bool
+	mu  sync.Mutex         // Protects cut, and the attributes of the peers.
+	cut map[link]time.Time // When each link was cut.
 }
 
 type link struct{ from, to string }
@@ -39,7 +40,7 @@ type Peer struct {
 
 // NewNetwork returns a network in which the nodes with the given IDs all reach each other.
 func NewNetwork(ids ...string) *Network {
-	n := &Network{cut: map[link]bool{}}
+	n := &Network{cut: map[link]time.Time{}}
 	for _, id := range ids {
 		n.Peers = append(n.Peers, &Peer{network: n, id: id, attributes: map[string]func() any{}})
 	}
@@ -50,7 +51,9 @@ func NewNetwork(ids ...string) *Network {
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cut[link{from, to}] = true
+	if n.cut[link{from, to}].IsZero() {
+		n.cut[link{from, to}] = time.Now()
+	}
 }
 
 // Repair undoes all calls of Cut.
@@ -60,10 +63,12 @@ func (n *Network) Repair() {
 	clear(n.cut)
 }
 
-func (n *Network) reaches(from, to string) bool {
+func (n *Network) reaches(from, to string) bool { return n.cutAt(from, to).IsZero() }
+
+func (n *Network) cutAt(from, to string) time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !n.cut[link{from, to}]
+	return n.cut[link{from, to}]
 }
 
 // ID returns the ID of the node.
@@ -71,6 +76,12 @@ func (p *Peer) ID() string { return p.id }
 
 // Leader returns the first node of the network.
 func (p *Peer) Leader() (string, bool) { return p.network.Peers[0].id, true }
+
+// LastReachedLeader returns when the link to the leader was cut, or else the current time.
+func (p *Peer) LastReachedLeader() time.Time {
+	leader, _ := p.Leader()
+	return cmp.Or(p.network.cutAt(p.id, leader), time.Now())
+}
 
 // Ready returns nil.
 func (*Peer) Ready() error { return nil }
