@@ -8,8 +8,10 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -110,6 +112,50 @@ func TestGuardingTestsExist(t *testing.T) {
 	for _, name := range mentioned {
 		require.True(t, declared[name], "a comment names %s, which does not exist", name)
 	}
+}
+
+// The table in doc.go has a row for each file, exported function and documented patch of this
+// package, and each row names a declaration of its file.
+func TestTableIsComplete(t *testing.T) {
+	doc, err := os.ReadFile("doc.go")
+	require.NoError(t, err)
+	table := map[string][]string{} // The entry points, by file.
+	for _, row := range regexp.MustCompile(`(?m)^//\t(\w+\.go) +(\w+) `).FindAllStringSubmatch(string(doc), -1) {
+		table[row[1]] = append(table[row[1]], row[2])
+	}
+	files, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	files = slices.DeleteFunc(files, func(name string) bool { return name == "doc.go" || strings.HasSuffix(name, "_test.go") })
+	require.ElementsMatch(t, files, slices.Collect(maps.Keys(table)))
+	for _, name := range files {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
+		require.NoError(t, err)
+		declared, entryPoints := declarations(file)
+		require.Subset(t, table[name], entryPoints, "the table lacks an entry point of %s", name)
+		require.Subset(t, declared, table[name], "%s lacks an entry point of the table", name)
+	}
+}
+
+// declarations returns the names of the functions, methods and types of file. The entry points are
+// the exported functions, and the declarations whose comment gives the reason for a patch.
+func declarations(file *ast.File) (all, entryPoints []string) {
+	add := func(name string, doc *ast.CommentGroup, isExportedFunc bool) {
+		all = append(all, name)
+		if isExportedFunc || strings.Contains(doc.Text(), "\nWhy: ") {
+			entryPoints = append(entryPoints, name)
+		}
+	}
+	for _, decl := range file.Decls {
+		switch d := decl.(type) {
+		case *ast.FuncDecl:
+			add(d.Name.Name, d.Doc, d.Recv == nil && d.Name.IsExported())
+		case *ast.GenDecl:
+			if d.Tok == token.TYPE {
+				add(d.Specs[0].(*ast.TypeSpec).Name.Name, d.Doc, false)
+			}
+		}
+	}
+	return all, entryPoints
 }
 
 // walkGoFiles parses every Go file of the repository, regardless of build tags. Names are relative

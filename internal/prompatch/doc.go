@@ -6,28 +6,36 @@
 // a package variable, a span name, or the order of calls inside a function. Review this package
 // whenever the Prometheus dependency is upgraded.
 //
-//	File                Entry point        Purpose                          Guarded by
-//	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
-//	block_files.go      MappedFiles        release pages after a scan       TestMappedFiles
-//	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
-//	evaluation.go       InstallPointPools  memory follows the sample count  TestPointPools
-//	evaluation.go       WithCheckpoint     let the PromQL engine yield      TestWithCheckpoint
-//	evaluation.go       WithSampleLimit    a sample limit for each query    TestWithSampleLimit
-//	expression.go       ReplaceExpression  stream a query                   TestReplaceExpression
-//	interrupt.go        Interruptible      cancel a query within a series   TestInterruptible
-//	label_bytes.go      ShortLabels        decode labels with one copy      TestShortLabels
-//	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
-//	queue_shard.go      CallingShard       prove delivery, stop at once     TestCallingShard
-//	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
-//	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
-//	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
-//	scrape_loop.go      SyncScrapeLoops    decide when a target is scraped  TestScrapeLoops
-//	scrape_share.go     ReleaseScratch     smaller scrape caches            TestScrapeCachesShareMemory
-//	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
+//	File                Entry point         Purpose                          Guarded by
+//	active_alerts.go    ActiveAlerts        restore alerts after a failover  TestActiveAlerts
+//	block_files.go      MappedFiles         release pages after a scan       TestMappedFiles
+//	config_defaults.go  ConfigDefaults      let flags set config defaults    TestConfigDefaults
+//	evaluation.go       InstallPointPools   memory follows the sample count  TestPointPools
+//	evaluation.go       WithCheckpoint      let the PromQL engine yield      TestWithCheckpoint
+//	evaluation.go       WithSampleLimit     a sample limit for each query    TestWithSampleLimit
+//	expression.go       NewStatementQuery   evaluate a part of a query       TestNewStatementQuery
+//	expression.go       ReplaceExpression   stream a query                   TestReplaceExpression
+//	interrupt.go        InstallInterrupts   enable Interruptible             TestInterruptible
+//	interrupt.go        Interruptible       cancel a query within a series   TestInterruptible
+//	label_bytes.go      ShortLabels         decode labels with one copy      TestShortLabels
+//	private_field.go    privateField        checked access for other patches TestPrivateField
+//	queue_manager.go    QueueManager        remote write without a WAL       TestQueueManager
+//	queue_shard.go      CallingShard        prove delivery, stop at once     TestCallingShard
+//	scrape_cache.go     ScrapeCache         measure and shrink scrape caches TestScrapeCacheSize
+//	scrape_config.go    ScrapeConfigOf      the settings of a target's job   TestScrapeConfigOf
+//	scrape_health.go    SaveHealth          discard the health of a scrape   TestScrapeWithoutTurnIsDiscarded
+//	scrape_hook.go      InstallScrapeHook   observe scrapes, recover panics  TestScrapeHook
+//	scrape_intercept.go Intercept           bound responses and caches       TestScrapeCacheSize
+//	scrape_loop.go      Control             run a loop's scrapes on request  TestScrapeLoops
+//	scrape_loop.go      SyncScrapeLoops     decide when a target is scraped  TestScrapeLoops
+//	scrape_offset.go    SetScrapeHostname   same scrape times on all nodes   TestSetScrapeHostname
+//	scrape_share.go     ReleaseScratch      share maps between scrape caches TestScrapeCachesShareMemory
+//	scrape_share.go     Share               share cache keys and label sets  TestScrapeCachesShareMemory
+//	scrape_timeout.go   ScrapeWithExtension extend the timeout of a scrape   TestScrapeWithExtension
 //
-// The comment on each entry point says why the patch exists, what it relies on in Prometheus, what
-// happens if that changes, which tests guard it, and which upstream change would make it
-// unnecessary.
+// The comment on each patch says why it exists, what it relies on in Prometheus, what happens if
+// that changes, which tests guard it, and which upstream change would make it unnecessary. Some of
+// those tests are in monitor/scraper. TestTableIsComplete compares the table with the code.
 //
 // Importing this package changes nothing. The patches that affect the whole process take effect
 // when their Install function is called. These functions are idempotent, so several servers or

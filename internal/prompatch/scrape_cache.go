@@ -16,6 +16,11 @@ import (
 )
 
 // cacheFields has the layout of scrape.scrapeCache.
+//
+// In Prometheus 3.17.0-rc.0, that cache is keyed by hashes instead of strings, holds its entries by
+// value, and tracks staleness in slices. This mirror would still compile, but fail its layout
+// check, and then no target is scraped. The upgrade must rewrite the mirror, and measure
+// CachedSeriesBytes and the other entry sizes again.
 type cacheFields struct {
 	iter                  uint64
 	successfulCount       int

@@ -13,12 +13,14 @@ import (
 
 // ScrapeConfigOf returns the configuration of the job that t belongs to.
 //
-// Why: the state machine records the series of each target by job, but an appender only learns the
-// target. Its job label does not help, because discovery and relabeling can replace it.
+// Why: the scraper needs the name and the settings of a target's job, for target_limit and
+// track_timestamps_staleness. The job label does not help, because discovery and relabeling can
+// replace it.
 //
 // Relies on: the fields of scrape.Target that are named below.
 //
-// If that changes: ScrapeConfigOf returns an error, and only the scrape loops write stale markers.
+// If that changes: ScrapeConfigOf returns an error. The state machine then ignores
+// track_timestamps_staleness, and all scrapes fail while any job exceeds its target_limit.
 //
 // Tests: TestScrapeConfigOf.
 //

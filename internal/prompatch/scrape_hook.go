@@ -69,6 +69,11 @@ var (
 // monitor/scraper.
 //
 // Upstream fix: a field of scrape.Options for a middleware around each scrape and its steps.
+//
+// In Prometheus 3.17.0-rc.0, a scrape opens its appender after its request instead of before. An
+// observer is attached before the scrape starts, so it does not depend on that order, but it does
+// depend on the names and contexts of the spans. The tests above fail if a step is skipped or comes
+// too late, which would disable the quarantine, target_limit or the memory limits.
 func InstallScrapeHook() {
 	installScrapeHookMu.Lock()
 	defer installScrapeHookMu.Unlock()

@@ -39,6 +39,10 @@ type ScrapeInterceptor interface {
 //
 // Upstream fix: fields of scrape.Options for a round tripper and a buffer pool, and a size limit
 // for the scrape cache.
+//
+// In Prometheus 3.17.0-rc.0, a loop with Options.EnableMetadataRelabeling calls the new field
+// sampleMutatorWithMetadata instead of sampleMutator. Intercept must then wrap that field too, or
+// the new series of such a loop do not count against the memory limit.
 func (l *ScrapeLoop) Intercept(i ScrapeInterceptor) (bodySizeLimit int64, err error) {
 	defer recoverMismatch(&err)
 	scraper := exposeField(l.fields, "scraper").Elem().Elem()

@@ -55,7 +55,7 @@ type IdleLoop struct {
 // If that changes: a missing function fails the build, and a missing field is an error, with which
 // nothing is scraped. Only the tests detect another signature or formula.
 //
-// Tests: TestScrapeLoops, TestScrapeWithExtension and TestScrapeLoopSignatures.
+// Tests: TestScrapeLoops, TestScrapeLoopSignatures and TestJobsAreSyncedInTurns.
 //
 // Upstream fix: a field of scrape.Options for a scheduler.
 func SyncScrapeLoops(m *scrape.Manager, sets map[string][]*targetgroup.Group) (loops []IdleLoop, err error) {
@@ -106,6 +106,7 @@ type ScrapeLoop struct {
 }
 
 // Control takes over the loop, and adds a value to the context of its appenders. Call it once.
+// It is a part of the patch that SyncScrapeLoops describes.
 func (i IdleLoop) Control(key, value any) (_ *ScrapeLoop, err error) {
 	defer recoverMismatch(&err)
 	l := &ScrapeLoop{IdleLoop: i, fields: reflect.ValueOf(i.loop).Elem()}

@@ -24,6 +24,16 @@ type CacheSize struct {
 
 // Share replaces the keys of the cache with those of other caches, and its label sets with the copies
 // that stored returns, as with Prometheus's own storage. It visits every entry, and returns their size.
+//
+// Why: each cache keeps its own copy of the exposed text and of the labels of every series.
+//
+// Relies on: the layout of the cache, and the loop never modifying a cached label set in place.
+//
+// If that changes: Control rejects another layout. A modification would corrupt the stored labels.
+//
+// Tests: TestScrapeCachesShareMemory in monitor/scraper.
+//
+// Upstream fix: a cache that is keyed by hashes, and an appender that returns its labels.
 func (s *ScrapeCache) Share(stored func(labels.Labels) (labels.Labels, bool)) (size CacheSize) {
 	shareKeys(s.c.series)
 	shareKeys(s.c.droppedSeries)
@@ -65,6 +75,9 @@ var keySeed = maphash.MakeSeed()
 
 // shareKeys replaces the keys of m with equal strings from other caches. A key is the exposed text
 // of a series, which is mostly the same for all instances of a program.
+//
+// In Prometheus 3.17.0-rc.0, the keys are hashes instead of strings, so the upgrade can remove
+// shareKeys and its table.
 func shareKeys[V any](m map[string]V) {
 	const minSeries = 100 // Fewer do not pay for a table.
 	if len(m) < minSeries || len(m) > maxSharedSeries {
@@ -104,11 +117,14 @@ func (s *ScrapeCache) scratchPool() *sync.Pool {
 //
 // Relies on: the layout of the cache, and the loop reaching seriesCur only through the cache.
 //
-// If that changes: Intercept rejects another layout. A second reference would be a data race.
+// If that changes: Control rejects another layout. A second reference would be a data race.
 //
 // Tests: TestScrapeCachesShareMemory in monitor/scraper.
 //
 // Upstream fix: track staleness in the cache entries, without maps.
+//
+// In Prometheus 3.17.0-rc.0, seriesCur and seriesPrev are slices of hashes, so there is no map to
+// release.
 func (s *ScrapeCache) ReleaseScratch() {
 	if pool := s.scratchPool(); pool != nil {
 		pool.Put(s.c.seriesCur)

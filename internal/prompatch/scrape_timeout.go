@@ -13,6 +13,19 @@ import (
 // ScrapeWithExtension is like Scrape with the loop's own timeout, which it doubles if extend returns
 // true. It calls extend on another goroutine, and only once that timeout has passed. The target and
 // scrape_timeout_seconds see the configured timeout.
+//
+// Why: a target may be slow only because a second node scrapes it during a fault. The scraper may
+// learn of that fault after the request has started, when the loop has already set its deadline.
+//
+// Relies on: the fields that Control reads, and the loop enforcing its timeout only through the
+// context of the request.
+//
+// If that changes: such scrapes time out, and their targets are marked as down. Only the tests
+// detect this.
+//
+// Tests: TestScrapeWithExtension.
+//
+// Upstream fix: a field of scrape.Options that provides the context of a request.
 func (l *ScrapeLoop) ScrapeWithExtension(at time.Time, extend func() bool) {
 	scrape, cancel := context.WithCancel(l.Pool)
 	defer cancel()

@@ -52,6 +52,8 @@ func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, err
 func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client *queueClient, log slog.Handler) (*queue, error) {
 	q := &queue{client: client, registry: prometheus.NewRegistry()}
 	logger := slog.New(log)
+	// In Prometheus 3.17.0-rc.0, NewWriteStorage also takes enableMetadataWALRecords and
+	// enableSTStorage. shipper.go and the tests of internal/prompatch call it too.
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, noFlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.URL = redactQuery(conf.URL) // The queue's metrics show it.

@@ -97,6 +97,8 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 
 func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 	o := t.ruler.opts
+	// In Prometheus 3.17.0-rc.0, rules.Rule has the further method Metadata. With the new option
+	// AutoRecordingMetadata, a group also bypasses Rule.Eval to derive the metadata of its results.
 	options := &rules.ManagerOptions{
 		NameValidationScheme:   cfg.conf.GlobalConfig.MetricNameValidationScheme,
 		ExternalURL:            cfg.externalURL,

@@ -20,6 +20,10 @@ import (
 // scrapeAppendable tags each scrape with its scrape slot, commits it through the queue, and lets
 // Stop abort pending commits. The context of a scrape pool cannot do that, because it is canceled
 // only after all appends have finished.
+//
+// In Prometheus 3.17.0-rc.0, a loop calls AppenderV2 after its request instead of before. The
+// upgrade must review what depends on the time of that call, such as withTrustedTime, and run all
+// tests of this package.
 type scrapeAppendable struct {
 	storage.AppendableV2
 	queue *commitQueue
