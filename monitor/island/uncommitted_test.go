@@ -89,8 +89,9 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	require.Equal(t, []int64{5}, stored(log.FSM)["slow"])
 }
 
-// A target dies together with the node that has scraped it, so the island's loop knows no series.
-func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
+// islandAfterTakeover returns an island that has scraped the series y of a target twice, after the
+// cluster has scraped x and y.
+func islandAfterTakeover(t *testing.T) *Island {
 	i, log := activeIsland(t, 1<<30), testnode.NewSolo(t)
 	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	require.NoError(t, err)
@@ -100,14 +101,22 @@ func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
 	scrapeTarget(t, i.opts.Appendable, 1000, "x", "y")
 	scrapeTarget(t, i, 16_000, "y")
 	scrapeTarget(t, i, 31_000, "y")
+	return i
+}
+
+// A target dies together with the node that has scraped it, so the island's loop knows no series.
+func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
+	i := islandAfterTakeover(t)
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 100, Timeout: time.Minute})
 	for at, want := range map[int64]int{15_999: 2, 16_000: 1, 31_000: 1} {
 		visible, err := rules.EngineQueryFunc(engine, i.Source())(t.Context(), `{__name__=~"x|y"}`, time.UnixMilli(at))
 		require.NoError(t, err)
 		require.Len(t, visible, want, at)
 	}
+}
 
-	// The island hands its last scrape over, once.
+func TestLastScrapeIsHandedOverUntilTheClusterHasOne(t *testing.T) {
+	i := islandAfterTakeover(t)
 	s := i.store.Load()
 	last := s.lastScrapes[target{"job", 1}]
 	require.True(t, i.lacksScrape(last.slot))
