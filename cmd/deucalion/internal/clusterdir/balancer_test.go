@@ -4,7 +4,11 @@
 package clusterdir
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,6 +66,71 @@ func (s *site) run(program string, args ...string) {
 	require.NoError(s, err, string(out))
 }
 
+// This is the part of HAProxy's own check that the generator can break, for machines without HAProxy.
+func TestHAProxyConfigRefersToWhatExists(t *testing.T) {
+	balancerSites(t, func(s *site, r *Result) {
+		dir := r.Balancer + "/haproxy"
+		config := parseHAProxyNames(s.args(dir + "/haproxy.cfg"))
+		require.NotEmpty(s, config.references)
+		require.Subset(s, config.definitions, config.references)
+		require.Len(s, slices.Compact(slices.Sorted(slices.Values(config.definitions))), len(config.definitions), "names are unique")
+
+		file := func(variable string) []byte {
+			return []byte(s.read(strings.Replace(config.variables[variable], "/etc/haproxy", dir, 1)))
+		}
+		_, err := tls.X509KeyPair(file("DEUCALION_LISTEN_CERT"), file("DEUCALION_LISTEN_CERT"))
+		require.NoError(s, err)
+		require.True(s, x509.NewCertPool().AppendCertsFromPEM(file("DEUCALION_NODE_CA")))
+	})
+}
+
+// haproxyNames holds the names in a configuration: of backends, of servers as BACKEND/SERVER, and of
+// variables as $NAME.
+type haproxyNames struct {
+	definitions []string
+	references  []string          // Without those in conditional blocks.
+	variables   map[string]string // The values.
+}
+
+func parseHAProxyNames(lines []string) haproxyNames {
+	names := haproxyNames{variables: map[string]string{}}
+	variable := regexp.MustCompile(`\$\{(\w+)\}`)
+	backend, depth := "", 0
+	for _, line := range lines {
+		words := strings.Fields(line)
+		switch words[0] {
+		case ".if":
+			depth++
+		case ".endif":
+			depth--
+		case "presetenv":
+			names.definitions = append(names.definitions, "$"+words[1])
+			names.variables[words[1]] = words[2]
+		case "backend":
+			backend = words[1]
+			names.definitions = append(names.definitions, backend)
+		case "server":
+			names.definitions = append(names.definitions, backend+"/"+words[1])
+		}
+		if depth > 0 {
+			continue
+		}
+		for i, word := range words {
+			if word == "use_backend" || word == "default_backend" || word == "track" {
+				names.references = append(names.references, words[i+1])
+			}
+		}
+		for _, match := range variable.FindAllStringSubmatch(line, -1) {
+			if match[1] != "DEUCALION_PREFIX" { // It may be empty.
+				names.references = append(names.references, "$"+match[1])
+			}
+		}
+	}
+	return names
+}
+
+// Without HAProxy, "make test" lists this test as skipped. The gate installs HAProxy, and fails on
+// the skip.
 func TestHAProxyAcceptsItsFiles(t *testing.T) {
 	haproxy := lookPath(t, "haproxy")
 	balancerSites(t, func(s *site, r *Result) {
