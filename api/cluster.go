@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
@@ -46,6 +45,9 @@ type ClusterStatus struct {
 	FilesWarnings []string `json:"files_warnings,omitempty"`
 	// StartupWarning says what the responding node waits for, until it first catches up with a leader.
 	StartupWarning string `json:"startup_warning,omitempty"`
+	// Findings lists all problems, including the warnings above, most severe first. It is nil if the
+	// responding node runs 0.7.0 or earlier; see Diagnose.
+	Findings []health.Finding `json:"findings"`
 }
 
 // clusterResponse is the data that /api/v1/cluster serves. Its Nodes field overrides that of
@@ -110,6 +112,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Quorum:    peers.QuorumOf(members),
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
+			Nodes:     members,
 
 			HeldUpgrade:    a.cluster.HeldUpgrade(),
 			Configuration:  &configuration,
@@ -121,24 +124,13 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	if a.cfg.Retention.Hidden != nil {
 		resp.RetentionWarning = a.cfg.Retention.Hidden().Warning()
 	}
-
-	var warnings []string
-	for _, warning := range []string{resp.Warning(), a.islandNotice(), resp.RetentionWarning, RolesWarning(members), ReceiversWarning(members)} {
-		if warning != "" {
-			warnings = append(warnings, warning)
-		}
-	}
-	warnings = slices.Concat(warnings, resp.FilesWarnings, cluster.SettingsWarnings(members))
+	resp.Findings = diagnose(&resp.ClusterStatus, a.id, a.islandNotice())
 	for _, m := range members {
-		node, decodeWarnings := newNodeStatus(m)
+		node, _ := newNodeStatus(m) // diagnose has reported the undecodable attributes.
 		resp.Nodes = append(resp.Nodes, node)
-		warnings = append(warnings, decodeWarnings...)
-		for _, c := range health.DegradedField.Get(m).Or(nil) {
-			warnings = append(warnings, c.Warning(m.ID))
-		}
 	}
 	w.Header().Set(headerNode, a.id)
-	respond(w, resp, warnings...)
+	respond(w, resp, health.Warnings(resp.Findings)...)
 }
 
 // startupWarning returns the reason from /-/ready while this node has not yet caught up with a leader.

@@ -311,6 +311,14 @@ type reported[T any] struct {
 	raw   json.RawMessage
 }
 
+// get returns the zero value if the node does not report the attribute.
+func (r *reported[T]) get() (value T) {
+	if r == nil {
+		return value
+	}
+	return r.Value
+}
+
 // MarshalJSON returns the value as the node sent it. Encoding Value instead would drop any fields
 // that a newer version has added to T.
 func (r *reported[T]) MarshalJSON() ([]byte, error) { return r.raw, nil }

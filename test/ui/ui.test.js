@@ -971,6 +971,7 @@ test('the long-term storage timeline shows local and uploaded ranges', async () 
     const response = await route.fetch();
     const json = await response.json();
     for (const n of json.data.nodes) n.history = history;
+    json.data.findings = [{ severity: 'critical', text: 'blocks are missing from object storage' }];
     await route.fulfill({ response, json });
   });
   await page.reload();
@@ -1035,10 +1036,12 @@ test('a settings mismatch is reported for the affected node', async () => {
     const response = await route.fetch();
     const json = await response.json();
     json.data.nodes.find((n) => n.id === 'n2').settings_differences = [{ setting: 'web.remote-write-receiver.replica-label', value: 'not set', in_effect: 'replica' }];
+    json.data.findings = [{ severity: 'warning', text: 'web.remote-write-receiver.replica-label is not set on node n2', remedy: 'configure all nodes alike' }];
     await route.fulfill({ response, json });
   });
   await pollNow(page);
-  await page.getByText('n2 differs from the cluster-wide settings in web.remote-write-receiver.replica-label.').waitFor();
+  await page.locator('.health.warn').getByText('web.remote-write-receiver.replica-label is not set on node n2.', { exact: true }).waitFor();
+  await page.getByText('Configure all nodes alike.', { exact: true }).waitFor();
   await page.getByRole('article', { name: 'Node n2' }).getByText('not set on this node, replica in effect').waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'settings');
@@ -1057,11 +1060,15 @@ test('a rollout shows the configuration in effect and the sections that differ',
       { id: 'n2', state: 'differs', differences: [{ section: 'rule_files' }, { section: 'scrape_configs', items: ['api', 'web'], omitted: 3 }] },
       { id: 'n3', state: 'reload_failed' },
     ];
+    json.data.findings = [
+      { severity: 'warning', node: 'n2', text: 'node n2 differs in rule_files, scrape_configs (api, web and 3 more)' },
+      { severity: 'warning', node: 'n3', text: 'node n3 failed its last reload' },
+    ];
     await route.fulfill({ response, json });
   });
   await pollNow(page);
-  await page.getByText('n2 differs from the configuration in effect in rule_files and scrape_configs.').waitFor();
-  await page.getByText('The last reload failed on n3').waitFor();
+  await page.getByText('Node n2 differs in rule_files, scrape_configs').waitFor();
+  await page.getByText('Node n3 failed its last reload').waitFor();
   await page.getByText('1 of 3 nodes agree.').waitFor();
   await page.getByRole('article', { name: 'Node n2' }).getByText('api, web and 3 more').waitFor();
   await page.getByRole('article', { name: 'Node n1' }).getByText('ipmi').waitFor();
@@ -1082,10 +1089,11 @@ test('a degraded node is shown with the reason, detail and duration', async () =
     const response = await route.fetch();
     const json = await response.json();
     json.data.nodes.find((n) => n.id === 'n2').degraded = degraded;
+    json.data.findings = degraded.map((d) => ({ severity: 'warning', node: 'n2', text: `node n2 is degraded (${d.reason}): ${d.detail}` }));
     await route.fulfill({ response, json });
   });
   await pollNow(page);
-  await page.getByText('n2 is degraded: slow_fsync and cannot_notify.').waitFor();
+  for (const { reason } of degraded) await page.getByText(`Node n2 is degraded (${reason})`).waitFor();
   assert.equal(await page.getByText(/healthy/).count(), 0);
   const card = page.getByRole('article', { name: 'Node n2' });
   for (const { reason, detail } of degraded) {
@@ -1093,8 +1101,24 @@ test('a degraded node is shown with the reason, detail and duration', async () =
     await card.getByText(detail).waitFor();
   }
   assert.equal(await page.getByRole('heading', { name: 'Degraded' }).count(), 1);
+  assert.equal(await card.locator('header .dot.warn').count(), 1);
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'degraded');
+  await close(page);
+});
+
+test('the warnings of an older node are shown', async () => {
+  const page = await open('cluster');
+  await page.getByText(/All 3 nodes are healthy/).waitFor();
+  await page.route('**/api/v1/cluster', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    delete json.data.findings;
+    await route.fulfill({ response, json: { ...json, warnings: ['a restart is pending on n2'] } });
+  });
+  await pollNow(page);
+  await page.locator('.health.warn').getByText('A restart is pending on n2.').waitFor();
+  await page.getByText('runs an older version').waitFor();
   await close(page);
 });
 
@@ -1107,6 +1131,8 @@ test('a node without a quorum is not called up to date, and island mode is shown
     const json = await response.json();
     Object.assign(json.data, { leader: '', reachable_voters: 1, failure_tolerance: 0 });
     for (const n of json.data.nodes) Object.assign(n, n.id === 'n2' ? { role: 'follower', lag: 0, island } : { role: 'unreachable' });
+    json.data.findings = [{ severity: 'critical', text: '1 of 3 voters are available' }];
+    if (island.since) json.data.findings.push({ severity: 'critical', node: 'n2', text: 'node n2 is in island mode' });
     await route.fulfill({ response, json });
   });
   await pollNow(page);
@@ -1197,7 +1223,7 @@ test('the UI keeps working when the leader is killed, and admin actions ask for 
   await page.getByText(/All 3 nodes are healthy/).waitFor();
   const old = await cluster.leader(follower);
   await old.kill();
-  await page.getByText(`${old.name} is unreachable. The cluster still has quorum`, { exact: false }).first().waitFor();
+  await page.getByText(`2 of 3 voters are available (unavailable: ${old.name}): one more failure stops all writes`, { exact: false }).first().waitFor();
   await page.getByRole('link', { name: 'Query' }).click();
   await page.locator('.cm-content').click();
   await page.keyboard.type('vector(42)');

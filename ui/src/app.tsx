@@ -7,7 +7,7 @@ import icon from './icon.svg';
 import { isDenied, message } from './api';
 import { clockOffset } from './clock';
 import { peerURLs, clusterStatus, useClusterPolling } from './cluster/status';
-import { checkHealth, nodeTone } from './cluster/health';
+import { healthSummary, nodeTone } from './cluster/health';
 import * as f from './format';
 import { shortcuts, useData, useShortcut } from './hooks';
 import { Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
@@ -138,7 +138,7 @@ function ClusterIndicator() {
   const { data, error } = clusterStatus.use();
   if (!data && !error) return null;
   const [label, failure] = isDenied(error) ? ['Access denied', message(error)] : ['Disconnected', 'This node is unreachable.'];
-  const worst = error ? { tone: 'bad', text: failure } : checkHealth(data!)[0];
+  const worst = error ? { tone: 'bad', text: failure } : healthSummary(data!)[0];
   const text = error ? label : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
   return (
     <a class={`cluster-indicator ${worst.tone}`} href={href('cluster')} title={`${text}. ${worst.text}`}>

@@ -152,8 +152,6 @@ export interface ClusterNode {
   blocks_bytes: number;
   level: number;
   config_hash?: string;
-  /** Absent if the node enforces no roles. */
-  roles_hash?: string;
   /** Cluster-wide settings whose value on this node differs from the value in effect. */
   settings_differences?: { setting: string; value: string; in_effect: string; inherited_from?: string[] }[];
   /** Faults that leave the node running but unable to do part of its work. */
@@ -184,8 +182,6 @@ export interface ClusterNode {
   digest?: { index: number; time: string; result: string; differing: boolean };
   /** Set if the node's previous process crashed. doing lists the operations that were in flight. */
   last_end?: { at: string; used_bytes?: number; limit_bytes?: number; doing: Work[] };
-  /** Work that is quarantined because nodes crashed while running it. */
-  held_back?: (Work & { nodes: string[]; until: string })[];
   /** The state of long-term storage. Set only if object storage is configured. */
   history?: History;
 }
@@ -249,6 +245,7 @@ export interface Rollout {
   agreed: boolean;
   nodes: { id: string; state: RolloutState; version?: number; detail?: string; differences?: ConfigSection[]; own?: ConfigSection[] }[];
 }
+export type Severity = 'critical' | 'warning' | 'info';
 export interface Cluster {
   configuration?: Rollout;
   leader: string;
@@ -266,8 +263,8 @@ export interface Cluster {
    */
   series?: { used: number; limit?: number; limited_by?: string; short?: string; top: { metric: string; series: number; label?: string }[] };
   senders?: Sender[];
-  files_warnings?: string[];
-  retention_warning?: string;
+  /** The problems of the cluster, most severe first. */
+  findings: { severity: Severity; node?: string; text: string; remedy?: string }[];
   nodes: ClusterNode[];
 }
 

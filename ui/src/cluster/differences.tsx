@@ -28,13 +28,6 @@ function Inherited({ from }: { from?: string[] }) {
   return from?.length ? <dd class="dim">Inherited from {from.join(', ')}. No vote until this node matches.</dd> : null;
 }
 
-/** Explains what a new node waits for. Returns undefined if it inherits none of the differences. */
-export function inheritanceAdvice(differences: { inherited_from?: string[] }[]) {
-  const holders = [...new Set(differences.flatMap((d) => d.inherited_from ?? []))].join(', ');
-  if (!holders) return undefined;
-  return `It is new, and inherits from ${holders}. Give it the same flags and files.`;
-}
-
 /** Returns the settings and sections that other nodes inherit from this node alone. */
 export function heldOnlyBy(cluster: Cluster, id: string) {
   const fromNode = (d: { inherited_from?: string[] }) => d.inherited_from?.join() === id;
@@ -49,7 +42,7 @@ export function heldOnlyBy(cluster: Cluster, id: string) {
 export const rolloutOf = (cluster: Cluster, node: ClusterNode) => cluster.configuration?.nodes.find((n) => n.id === node.id);
 
 /** Returns the differing sections of a node, without the settings that SettingsDifferences shows. */
-export const differingSections = (cluster: Cluster, node: ClusterNode) =>
+const differingSections = (cluster: Cluster, node: ClusterNode) =>
   rolloutOf(cluster, node)?.differences?.filter((d) => !node.settings_differences?.some((s) => s.setting === d.section)) ?? [];
 
 /** Lists the sections in which the node's files differ from the configuration in effect. */

@@ -10,7 +10,7 @@ import type { Cluster, ClusterNode, Role, RolloutState } from '../types';
 import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
 import { DegradedConditions } from './degraded';
 import { ConfigurationDifferences, rolloutOf, SettingsDifferences, heldOnlyBy } from './differences';
-import { checkHealth, nodeTone, type Finding } from './health';
+import { healthSummary, nodeTone, type Finding } from './health';
 import { clusterStatus } from './status';
 import { Replicas } from './replicas';
 import { Snapshots, type Snapshot } from './snapshots';
@@ -37,7 +37,7 @@ export default function ClusterPage() {
   const snapshots = useData<Snapshot[]>(admin ? '/admin/tsdb/snapshots' : null);
   const [pending, setPending] = useState<Action | null>(null);
   if (!data) return error ? null : <Loading />; // The ConnectionError banner shows the error.
-  const findings = checkHealth(data);
+  const findings = healthSummary(data);
   const commitIndex = Math.max(...data.nodes.map((n) => n.commit_index), 1);
   return (
     <>

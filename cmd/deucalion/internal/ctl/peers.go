@@ -23,7 +23,6 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
@@ -31,7 +30,6 @@ import (
 var (
 	migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
 	catchUpField  = attribute.NewField[snapshots.Progress]("catch_up")
-	historyField  = attribute.NewField[ship.Status]("history")
 )
 
 func peersCommand(stdout, stderr io.Writer) cli.Job {
@@ -90,17 +88,12 @@ func confirmedStatus(ctx context.Context, get func(context.Context) (*api.Cluste
 	if err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(first.Nodes, func(n peers.Status) bool { return lacksLeader(n, first.Leader) }) {
+	if !slices.ContainsFunc(findings(first), func(f health.Finding) bool { return f.Transient }) {
 		return first, nil
 	}
 	cluster.Sleep(ctx, time.Second)
 	second, _ := get(ctx) // An unconfirmed status is more useful than an error.
 	return cmp.Or(second, first), nil
-}
-
-// lacksLeader reports whether a responsive node that could follow the leader does not.
-func lacksLeader(n peers.Status, leader string) bool {
-	return n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.CanVote()
 }
 
 func printPeers(w io.Writer, a *api.ClusterStatus) {
@@ -120,51 +113,17 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(respondingLeader(a), "unknown"), cmp.Or(a.ClusterID, "unknown"))
 }
 
-func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
-	if a.StartupWarning != "" {
-		fmt.Fprintf(w, "warning: %s\n", a.StartupWarning)
+// findings returns the problems that the server reports. For an older server, it applies the
+// server's function to the status.
+func findings(a *api.ClusterStatus) []health.Finding {
+	if a.Findings == nil {
+		return api.Diagnose(a)
 	}
-	if detail := peers.QuorumOf(a.Nodes).Warning(); detail != "" {
-		fmt.Fprintf(w, "warning: %s\n", detail)
-	}
-	for _, n := range a.Nodes {
-		detail := linkWarning(n, respondingLeader(a))
-		if detail != "" {
-			fmt.Fprintf(w, "warning: %s\n", detail)
-		}
-		for _, c := range health.DegradedField.Get(n).Or(nil) {
-			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
-		}
-		history := historyField.Get(n).Or(ship.Status{})
-		if history.Err != "" {
-			fmt.Fprintf(w, "warning: an object storage task is failing on node %s: %s\n", n.ID, history.Err)
-		}
-	}
-	if a.RetentionWarning != "" {
-		fmt.Fprintf(w, "warning: %s\n", a.RetentionWarning)
-	}
-	if detail := api.RolesWarning(a.Nodes); detail != "" {
-		fmt.Fprintf(w, "warning: %s\n", detail)
-	}
-	if detail := api.ReceiversWarning(a.Nodes); detail != "" {
-		fmt.Fprintf(w, "warning: %s\n", detail)
-	}
-	for _, detail := range slices.Concat(a.FilesWarnings, cluster.SettingsWarnings(a.Nodes)) {
-		fmt.Fprintf(w, "warning: %s\n", detail)
-	}
+	return a.Findings
 }
 
-// linkWarning describes a running node that is cut off from a part of the cluster, or returns "".
-func linkWarning(n peers.Status, leader string) string {
-	const remedy = "check the network between the nodes, or run deucalion transfer-leader --id with a node that reaches all others"
-	switch {
-	case n.Restarting:
-	case n.Role == peers.RoleUnreachable && n.Alive:
-		return fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", n.ID, remedy)
-	case lacksLeader(n, leader):
-		return fmt.Sprintf("node %s is running, but does not follow the leader %s, so it can neither store samples nor help to commit them; %s", n.ID, leader, remedy)
-	}
-	return ""
+func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
+	cli.PrintWarnings(w, health.Warnings(findings(a)))
 }
 
 // peerNotes returns the NOTES column for a node: its problems and its long-running operations.

@@ -35,7 +35,11 @@ func TestPeersWarnsOfBrokenLinks(t *testing.T) {
 
 func TestPeersDoesNotBlameTheNetworkForARestart(t *testing.T) {
 	for _, role := range []string{peers.RoleFollower, peers.RoleUnreachable} {
-		require.Empty(t, linkWarning(peers.Status{ID: "n2", Role: role, Alive: true, Restarting: true}, "n1"))
+		var out strings.Builder
+		printClusterWarnings(&out, &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{
+			{ID: "n2", Role: role, Voter: true, Alive: true, Restarting: true},
+		}})
+		require.NotContains(t, out.String(), "network")
 	}
 }
 
@@ -51,7 +55,7 @@ func TestPeersDoesNotBlameTheNetworkForAnElection(t *testing.T) {
 				return &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{n}}, nil
 			})
 			require.NoError(t, err)
-			require.Equal(t, warns, linkWarning(status.Nodes[0], status.Leader) != "")
+			require.Equal(t, warns, len(findings(status)) > 0)
 		})
 	}
 }

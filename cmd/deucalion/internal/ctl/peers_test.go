@@ -4,6 +4,7 @@
 package ctl
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,6 +31,7 @@ n2    nonvoter     false  true   h2:1     h2:3  60       10   not voting: wiped;
 n3    unreachable  true   false  h3:1     -     -        -    no answer
 leader n1, cluster c
 warning: 1 of 2 voters are available (unavailable: n3): no quorum, so nothing can be written until there are 2; start the other nodes with their data; if their data is permanently lost, deucalion recover creates a single-node cluster from the data of one node
+warning: free disk space on node n2 is low; free up space or grow the volume
 `, out)
 
 	_, out, code = runWithResponse(t, 200, `{"status":"success","data":{"leader":"","nodes":[]}}`, "peers")
@@ -38,4 +40,17 @@ warning: 1 of 2 voters are available (unavailable: n3): no quorum, so nothing ca
 	_, out, code = runWithResponse(t, 404, "not found", "peers")
 	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, out, "404")
+}
+
+// The server decides what is wrong, so the unreachable voter causes no warning here.
+func TestPeersPrintsTheFindingsOfTheServer(t *testing.T) {
+	const response = `{"status":"success","data":{"nodes":[{"id":"n1","role":"unreachable","voter":true}],"findings":[
+		{"severity":"critical","text":"a\nb","remedy":"c"},{"severity":"warning","text":"d"},{"severity":"info","text":"e"}]}}`
+	const want = "warning: a\\nb; c\nwarning: d\n"
+	_, out, code := runWithResponse(t, 200, response, "peers")
+	require.Zero(t, code)
+	require.True(t, strings.HasSuffix(out, "cluster unknown\n"+want), out)
+	_, out, code = runWithResponse(t, 200, response, "peers", "--output=json")
+	require.Zero(t, code)
+	require.True(t, strings.HasPrefix(out, want+"["), out)
 }
