@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
@@ -191,17 +192,13 @@ func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
 func (i *Island) fetchRuleState(ctx context.Context, islands []peer) (kv.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	states, errs := make([]map[string][]byte, len(islands)), make([]error, len(islands))
-	var requests sync.WaitGroup
-	for n, p := range islands {
-		requests.Go(func() {
-			decode := func(_ http.Header, r io.Reader) error { return json.NewDecoder(r).Decode(&states[n]) }
-			if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
-				errs[n] = fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
-			}
-		})
-	}
-	requests.Wait()
+	states, errs := parallel.All(islands, func(p peer) (state map[string][]byte, _ error) {
+		decode := func(_ http.Header, r io.Reader) error { return json.NewDecoder(r).Decode(&state) }
+		if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
+			return state, fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
+		}
+		return state, nil
+	})
 	merged, err := ruler.MergeStates(states...)
 	return merged, errors.Join(append(errs, err)...)
 }

@@ -9,8 +9,8 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"sync"
 
+	"github.com/deucaliondb/deucalion/internal/util/parallel"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -63,18 +63,14 @@ func (h *relayHandler) relay(w http.ResponseWriter, r *http.Request) (status int
 	case len(endpoints) > 1 && !needsRelabeling:
 		return 0, errAmbiguous
 	}
-	results := make([]attempt, len(endpoints))
-	var wg sync.WaitGroup
-	for i, e := range endpoints {
-		wg.Go(func() { results[i].status, results[i].err = e.send(r.Context(), target, body, needsRelabeling) })
-	}
-	wg.Wait()
-	for _, result := range results {
+	statuses, errs := parallel.All(endpoints, func(e *endpoint) (int, error) { return e.send(r.Context(), target, body, needsRelabeling) })
+	for i, status := range statuses {
+		result := attempt{status: status, err: errs[i]}
 		if !result.delivered() {
 			return result.status, result.err
 		}
 	}
-	return results[0].status, nil
+	return statuses[0], nil
 }
 
 // errAmbiguous is returned for relabeled alerts if several entries of the configuration have the
