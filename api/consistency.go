@@ -149,7 +149,8 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	}
 	switch level {
 	case Bounded:
-		if s := a.cluster.Staleness(); s > opts.MaxStaleness {
+		s := a.cluster.Staleness()
+		if s > opts.MaxStaleness {
 			if a.islandNotice() != "" {
 				return errors.New(a.islandAdvice())
 			}

@@ -52,7 +52,8 @@ func (o *otlpHandler) storeOnLeader(w http.ResponseWriter, r *http.Request, e *e
 		}
 		e.finishDecoding()
 		o.limiter.release(e.request, e.reserved-decoded)
-		if cluster.Sleep(ctx, leaderRetryDelay); ctx.Err() != nil {
+		cluster.Sleep(ctx, leaderRetryDelay)
+		if ctx.Err() != nil {
 			return err
 		}
 		if _, err := o.proposer.ReadIndex(ctx); err != nil { // Waits for a leader with a quorum.
