@@ -28,14 +28,13 @@ const packageFile = "deucalion.deb"
 
 func applyCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion apply", "Bring the flags, users, keys and certificates of a cluster directory to all its machines, through your ssh and sudo. "+
-		"It runs \"deucalion init\", checks all machines, and shows the changes. It then installs and starts new nodes, reloads the others, and updates the load balancer. "+
-		"It changes nothing if a machine has newer files, and fails if it has missed a machine.")
+		"It runs \"deucalion init\", checks all machines, and shows the changes. It fails if it has missed a machine.")
 	o := apply.Options{Run: remote.SSH, Out: stdout}
 	dir := app.Arg("dir", "Directory that \"deucalion init\" has written.").Required().String()
-	app.Flag("package", "Debian package to install on all nodes, as for an upgrade. It is saved as "+packageFile+" in the directory, which new machines get by default.").
+	app.Flag("package", "Debian package to install on all nodes, even if it is an older version. It is saved as "+packageFile+" in the directory, which new machines get by default.").
 		PlaceHolder("<file>").StringVar(&o.Package)
-	app.Flag("no-start", "New node that gets its files, but is not started. Can be repeated.").PlaceHolder("<host>").StringsVar(&o.NoStart)
-	app.Flag("dry-run", "Only show what would change on the machines.").BoolVar(&o.DryRun)
+	app.Flag("no-start", "New node that gets its files, but is neither started nor waited for. Can be repeated.").PlaceHolder("<host>").StringsVar(&o.NoStart)
+	app.Flag("dry-run", "Only show what would change on the machines. The directory is still updated.").BoolVar(&o.DryRun)
 	app.Flag("force", "Replace the files of a machine even if they are newer, were edited there, or belong to another node.").BoolVar(&o.Force)
 	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files. It begins again while the node reports that its start progresses.").Default("1m").Duration()
 	return cli.Job{App: app, Action: "applying the directory", Work: func(ctx context.Context) error {

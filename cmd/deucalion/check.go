@@ -31,7 +31,7 @@ func checkConfigCommand(stdout, stderr io.Writer) cli.Job {
 		}
 	}
 	paths := app.Arg("file", "Prometheus configuration files. Default: --config.file, or else prometheus.yml.").Strings()
-	syntaxOnly := app.Flag("syntax-only", "Skip the files that the configuration refers to, such as rules, targets and secrets.").Bool()
+	syntaxOnly := app.Flag("syntax-only", "Skip the files that the configuration refers to, such as rules, targets and secrets. Files that flags name are still checked in full.").Bool()
 	report := newCheckReport(app, "duplicate-rules", "too-long-scrape-interval")
 	app.Action(func(*kingpin.ParseContext) error { return o.check() })
 	return cli.Job{App: app, Action: "checking the configuration", ExitCode: report.exitCode, Work: func(context.Context) error {

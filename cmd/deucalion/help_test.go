@@ -5,7 +5,6 @@ package main
 
 import (
 	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -59,20 +58,6 @@ func TestHelpNamesRequiredServerFlag(t *testing.T) {
 			introduction, _, _ := strings.Cut(help, "Commands")
 			line := regexp.MustCompile(`(?m)^  ` + c.Name + ` .*`).FindString(help)
 			require.Equal(t, needed, cli.ServerFlag.FindAllString(introduction+line, -1), path)
-		}
-	})
-}
-
-func TestCommandsReference(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/commands.md")
-	require.NoError(t, err)
-	eachCommand(commands(), nil, func(path []string, c cli.Command) {
-		require.Contains(t, string(page), "deucalion "+strings.Join(path, " "))
-		if c.Define == nil {
-			return
-		}
-		for _, f := range c.Define(io.Discard, io.Discard).App.Model().Flags {
-			require.True(t, f.Hidden || strings.Contains(string(page), "`--"+f.Name), "%s --%s is not documented", path, f.Name)
 		}
 	})
 }

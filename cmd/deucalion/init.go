@@ -33,12 +33,12 @@ func initCommand(stdout, _ io.Writer) cli.Job {
 	program := app.Flag("balancer-program", "Program that \"deucalion apply\" installs on the load balancer: haproxy, nginx, or none if you set it up yourself. "+
 		"Later runs remember it. Default: haproxy, unless the machine has the files of nginx.").
 		PlaceHolder("<program>").IsSetByUser(&programSet).Enum(clusterdir.HAProxy, clusterdir.Nginx, clusterdir.NoProgram)
-	app.Flag("dns-name", "Additional name or IP address for the certificates of all machines, such as an alias or a name for round-robin DNS. Can be repeated. "+
+	app.Flag("dns-name", "Additional name or IP address for the certificates of all machines, such as an alias or a name for round-robin DNS. Can be repeated, and replaces the earlier list. "+
 		"Later runs remember the list, and an empty value drops it.").PlaceHolder("<name>").StringsVar(&o.DNSNames)
-	backup := app.Flag("backup", "Destination of scheduled backups: the absolute path of a directory that all nodes share, "+
-		"or an object storage configuration file on this machine. Later runs remember it, and an empty value ends the backups.").
+	backup := app.Flag("backup", "Destination of daily backups, of which 30 are kept: the absolute path of a directory that all nodes share, "+
+		"or an object storage configuration file on this machine, which every run reads again. Later runs remember it, and an empty value ends the backups.").
 		PlaceHolder("<destination>").IsSetByUser(&backupSet).String()
-	app.Flag("remove", "Node or load balancer to drop from the files. Can be repeated. A node stays a member until \"deucalion remove-peer\" removes it.").
+	app.Flag("remove", "Node or load balancer to drop from the files. Can be repeated. Its directory is left for you to delete. A node stays a member until \"deucalion remove-peer\" removes it.").
 		PlaceHolder("<host>").StringsVar(&o.Remove)
 	app.Flag("renew", "Renew the certificates of all machines, even if they are not due. Certificates that you supplied are never replaced.").
 		BoolVar(&o.Renew)

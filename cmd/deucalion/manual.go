@@ -73,12 +73,8 @@ func printManual(w io.Writer) {
 func printManualCommands(w io.Writer, parent cli.Command) {
 	for _, c := range parent.Subcommands {
 		if c.Define != nil {
-			app := c.Define(io.Discard, io.Discard).App.Model()
-			usage := app.Name + " " + app.FlagSummary()
-			if len(app.Args) > 0 { // ArgSummary panics otherwise.
-				usage += " " + app.ArgSummary()
-			}
-			fmt.Fprintf(w, ".SS %s\n%s\n.PP\n%s\n", roff(app.Name), roff(usage), roff(app.Help))
+			app := c.NewJob(io.Discard, io.Discard).App.Model()
+			fmt.Fprintf(w, ".SS %s\n%s\n.PP\n%s\n", roff(app.Name), roff(synopsis(app)), roffParagraphs.Replace(roff(app.Help)))
 			for _, arg := range app.Args {
 				printManualItem(w, "<"+arg.Name+">", arg.Help, arg.Default)
 			}
@@ -86,6 +82,20 @@ func printManualCommands(w io.Writer, parent cli.Command) {
 		}
 		printManualCommands(w, c)
 	}
+}
+
+// synopsis returns the command line of app, with its required flags and its arguments.
+func synopsis(app *kingpin.ApplicationModel) string {
+	usage := strings.TrimSpace(app.Name + " " + app.FlagSummary())
+	if len(app.Args) == 0 { // ArgSummary would panic.
+		return usage
+	}
+	args := app.ArgSummary()
+	last := app.Args[len(app.Args)-1]
+	if _, ok := last.Value.(interface{ IsCumulative() bool }); ok {
+		args = strings.Replace(args, "<"+last.Name+">", "<"+last.Name+">...", 1)
+	}
+	return usage + " " + args
 }
 
 func printManualFlags(w io.Writer, app *kingpin.ApplicationModel) {
@@ -121,6 +131,9 @@ func printManualItem(w io.Writer, term, help string, defaults []string) {
 // roffEscapes keeps the formatter from interpreting characters or replacing them with typographic
 // ones, which could not be pasted into a shell.
 var roffEscapes = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, `"`, `\(dq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.")
+
+// roffParagraphs formats the paragraphs and lists of a help text that roff has escaped.
+var roffParagraphs = strings.NewReplacer("\n\n  \\- ", "\n.IP \\- 2\n", "\n  \\- ", "\n.IP \\- 2\n", "\n    ", "\n", "\n\n", "\n.PP\n")
 
 // roff escapes text. A line must not start with a period, which introduces a request.
 func roff(text string) string {

@@ -40,3 +40,8 @@ func TestManualCoversServerAndCommands(t *testing.T) {
 func TestManualEscapesRequests(t *testing.T) {
 	require.Equal(t, `\&.yml \-\-a=\(aq\en\(aq`+"\n"+`\&.b`, roff(`.yml --a='\n'`+"\n.b"))
 }
+
+func TestManualFormatsParagraphsAndLists(t *testing.T) {
+	got := roffParagraphs.Replace(roff("a\n\n  - b\n    c\n  - d\n\ne"))
+	require.Equal(t, "a\n.IP \\- 2\nb\nc\n.IP \\- 2\nd\n.PP\ne", got)
+}

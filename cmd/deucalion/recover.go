@@ -45,7 +45,7 @@ func recoverCommand(stdout, stderr io.Writer) cli.Job {
 	var r recoverOptions
 	app.Flag("yes", "Do not ask for confirmation.").BoolVar(&r.yes)
 	app.Flag("clone", "The directory is a copy of a cluster that still exists. The new cluster leaves the original's blocks in long-term storage and its backups alone, instead of taking them over. "+
-		"This is the default if the node has refused to start as a clone.").IsSetByUser(&r.cloneSet).BoolVar(&r.clone)
+		"This is the default if the node has refused to start as a clone, and --no-clone overrides that.").IsSetByUser(&r.cloneSet).BoolVar(&r.clone)
 	app.Flag("force", "Recover this node even if another has a newer log or has lost less. The data that only the other has is lost.").BoolVar(&r.force)
 	app.Flag("expect-index", "Fail if the node's last log index is lower than this. Use the highest index that you have seen on any node. 0 disables the check.").Uint64Var(&r.expectIndex)
 	app.Arg("dir", "Data directory (--storage.tsdb.path) of the node to recover, followed by those of the other surviving nodes.").Required().ExistingDirsVar(&r.dirs)

@@ -32,7 +32,10 @@ const (
 type Command struct {
 	Name, Help string
 	// Define declares the flags. It is nil for the root and for a mere group of subcommands.
-	Define      func(stdout, stderr io.Writer) Job
+	Define func(stdout, stderr io.Writer) Job
+	// Details follows the description that Define gives. It has paragraphs and lists in the syntax of
+	// Go doc comments, and starts with a line break.
+	Details     string
 	Subcommands []Command
 }
 
@@ -68,6 +71,15 @@ func (c Command) Find(args []string) (_ Command, rest []string) {
 	return c, args
 }
 
+// NewJob calls Define, which must not be nil, and completes the help with Details.
+func (c Command) NewJob(stdout, stderr io.Writer) Job {
+	j := c.Define(stdout, stderr)
+	if c.Details != "" {
+		j.App.Help += "\n" + c.Details
+	}
+	return j
+}
+
 // Run parses args, runs the command and returns the exit code.
 func (c Command) Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if c.Define == nil {
@@ -82,7 +94,7 @@ func (c Command) Run(ctx context.Context, args []string, stdout, stderr io.Write
 		return ExitUsage
 	}
 	screen := display.New(stderr)
-	j := c.Define(screen.Share(stdout), screen.Share(stderr))
+	j := c.NewJob(screen.Share(stdout), screen.Share(stderr))
 	var exit *int
 	j.App.UsageWriter(stdout).ErrorWriter(stderr)
 	j.App.HelpFlag.Short('h')

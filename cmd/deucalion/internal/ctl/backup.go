@@ -29,8 +29,8 @@ func backupCommand(stdout, stderr io.Writer) cli.Job {
 	app.Flag("to", "Destination. "+locationHelp).Required().StringVar(&o.to)
 	var keepSet bool
 	app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup, "+
-		"but the last one before a loss of samples stays for the undo window. 0 keeps all.").Default("0").IsSetByUser(&keepSet).IntVar(&o.keep)
-	app.Flag("if-due", "Back up only if the current --backup.interval of the cluster has no scheduled backup yet, and no other machine is taking one. "+
+		"but the last one before a loss of samples stays for the time in --storage.retention.undo-window. 0 keeps all.").Default("0").IsSetByUser(&keepSet).IntVar(&o.keep)
+	app.Flag("if-due", "Back up only if the current --backup.interval of the cluster has no scheduled backup yet, and no other machine is taking one. Otherwise exit with 0. "+
 		"For timers that run on several machines. Needs --keep, and a directory in --to must exist.").BoolVar(&o.ifDue)
 	app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").BoolVar(&o.selfContained)
 	tempDir := tempDirFlag(app)

@@ -92,7 +92,7 @@ func printMetricUsage(w io.Writer, r *usage.Report) error {
 
 func dropRulesCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion metric-usage drop-rules", "Print the metric_relabel_configs that drop metrics from a scrape job. This changes nothing. "+
-		"They do not drop samples that are pushed or recorded by a rule.")
+		"They do not drop samples that are received by remote write or OTLP, or recorded by a rule.")
 	names := app.Arg("metric", "Exact metric names.").Required().Strings()
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)

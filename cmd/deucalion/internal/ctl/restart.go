@@ -28,7 +28,7 @@ func restartCommand(stdout, _ io.Writer) cli.Job {
 // rollingJob adds the flags of a command that takes nodes down.
 func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, rolling.Limit) error) cli.Job {
 	var timeout rolling.Limit
-	app.Flag("timeout", "How long to wait for each node. The default only limits the time in which no node makes progress.").
+	app.Flag("timeout", "How long to wait for each node. The default only limits the time in which no start or catch-up makes progress.").
 		Default(defaultTimeout).IsSetByUser(&timeout.Total).DurationVar(&timeout.Time)
 	node := addNodeFlags(app)
 	app.Validate(func(*kingpin.Application) error {

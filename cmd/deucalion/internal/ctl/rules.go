@@ -91,7 +91,7 @@ type ruleComparison struct {
 }
 
 func newRuleComparison(app *kingpin.Application) *ruleComparison {
-	dir := app.Arg("dir", "Directory of rule files. The path of a file within it, without the extension, is its namespace.").Required().String()
+	dir := app.Arg("dir", "Directory of rule files. The namespace of a file is its top-level field \"namespace\", or else its path within the directory without the extension.").Required().String()
 	return &ruleComparison{dir: dir, scope: ruleScopeFlag(app), node: addNodeFlags(app)}
 }
 
