@@ -18,7 +18,7 @@
                                 data:
                                   type: object
                                   description: Cluster status.
-                                  required: [leader, cluster_id, level, voters, reachable_voters, failure_tolerance, series, senders, nodes]
+                                  required: [leader, cluster_id, level, voters, reachable_voters, failure_tolerance, series, senders, nodes, findings]
                                   properties:
                                     leader: {type: string, description: ID of the leader. Empty if the responding node knows none.}
                                     cluster_id: {type: string, description: Cluster ID. Empty until the cluster has formed.}
@@ -52,6 +52,18 @@
                                               metric: {type: string, description: Metric name.}
                                               series: {type: integer, description: Number of series.}
                                               label: {type: string, description: Label with the most distinct values in a sample of these series.}
+                                    findings:
+                                      type: array
+                                      description: 'All problems of the cluster, most severe first. The warnings of the response repeat them, except for those of the severity info. Versions up to 0.7.0 omit this field.'
+                                      items:
+                                        type: object
+                                        required: [severity, text]
+                                        properties:
+                                          severity: {type: string, enum: [critical, warning, info], description: How urgent the finding is.}
+                                          node: {type: string, description: ID of the node whose health the finding concerns.}
+                                          text: {type: string, description: The problem and its impact. The wording may change.}
+                                          remedy: {type: string, description: The next step for the operator.}
+                                          transient: {type: boolean, description: Set if a change of the leader can cause the finding for a moment.}
                                     startup_warning: {type: string, description: What the responding node waits for until it first catches up with a leader.}
                                     files_warnings: {type: array, items: {type: string}, description: 'Differences between the flags, users, keys and certificates of the nodes, and pending restarts.'}
                                     retention_warning: {type: string, description: Set while a change of the retention hides samples.}
@@ -521,6 +533,10 @@
                                 voters: 3
                                 reachable_voters: 2
                                 failure_tolerance: 0
+                                findings:
+                                  - severity: warning
+                                    text: '2 of 3 voters are available (unavailable: n3): one more failure stops all writes'
+                                    remedy: 'restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
                                 series:
                                   used: 120000
                                   limit: 900000

@@ -64,7 +64,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 func TestSourcePathsExist(t *testing.T) {
 	const sourcePath = "[` ](?:\\./)?((?:api|cluster|cmd|deploy|fsm|history|internal|monitor|server|storage|test|ui)/[\\w./-]*)`"
 	checked := 0
-	for _, page := range append(pages(t), "README.md", "SECURITY.md") {
+	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CONTRIBUTING.md", "deploy/sharding/README.md") {
 		for _, name := range captures(sourcePath, read(t, page)) {
 			_, err := fs.Stat(repository, path.Clean(name))
 			assert.NoError(t, err, page)
