@@ -7,7 +7,9 @@ package simulation_test
 
 import (
 	"net"
+	"net/http"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -52,10 +54,38 @@ func TestFleetGetsNoUnusedConnections(t *testing.T) {
 		w.repair()
 		w.fleet.declare(begin, singleFault, m)
 		time.Sleep(time.Minute)
-		for c := range w.fleet.unused.Range {
-			w.Errorf("unused connection from %s", c.(net.Conn).RemoteAddr())
-		}
+		// A request normally follows its handshake within a millisecond.
+		require.Less(w, w.fleet.unused.longest(), 100*time.Millisecond, "the longest time for which a connection was unused")
 	})
+}
+
+// unusedConnections measures for how long the connections of a server stay open without a request.
+type unusedConnections struct {
+	mu      sync.Mutex
+	since   map[net.Conn]time.Time // The open connections that have sent no request yet.
+	maxPast time.Duration          // The longest time of the other connections.
+}
+
+// track is an http.Server.ConnState.
+func (u *unusedConnections) track(c net.Conn, state http.ConnState) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if state == http.StateNew {
+		u.since[c] = time.Now()
+	} else if since, ok := u.since[c]; ok {
+		u.maxPast = max(u.maxPast, time.Since(since))
+		delete(u.since, c)
+	}
+}
+
+func (u *unusedConnections) longest() time.Duration {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	longest := u.maxPast
+	for _, since := range u.since {
+		longest = max(longest, time.Since(since))
+	}
+	return longest
 }
 
 // A node that cannot connect to its peers scrapes all targets, some seconds before they notice.

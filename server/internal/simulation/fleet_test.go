@@ -109,7 +109,7 @@ type fleet struct {
 	start     time.Time
 	exporters map[string]*exporter // By instance.
 	server    *http.Server
-	unused    sync.Map // The open connections that have sent no request yet.
+	unused    unusedConnections
 	// startClients starts the sender and the reader. It is called once the machines exist.
 	startClients func()
 	outage       *fleetOutage // Set only by runOutage.
@@ -157,7 +157,8 @@ func (w *world) startFleet(jobs []fleetJob) (stop func()) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/metrics", f.serveMetrics)
 	mux.HandleFunc("/api/v2/alerts", f.receiveAlerts)
-	f.server = &http.Server{Handler: mux, ConnState: f.trackUnused}
+	f.unused.since = map[net.Conn]time.Time{}
+	f.server = &http.Server{Handler: mux, ConnState: f.unused.track}
 	for host, ip := range siteIPs {
 		l, err := w.net.Host(host, ip).Listen(ip + ":80")
 		require.NoError(w, err)
@@ -174,14 +175,6 @@ func (w *world) startFleet(jobs []fleetJob) (stop func()) {
 		cancel()
 		clients.Wait()
 		_ = f.server.Close()
-	}
-}
-
-func (f *fleet) trackUnused(c net.Conn, state http.ConnState) {
-	if state == http.StateNew {
-		f.unused.Store(c, true)
-	} else {
-		f.unused.Delete(c)
 	}
 }
 
