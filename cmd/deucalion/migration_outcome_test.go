@@ -78,26 +78,42 @@ func TestMigrationWithTheUsualExpiredBlock(t *testing.T) {
 	require.NotContains(t, body, "warnings")
 }
 
-// A corrupt block does not stop the migration of the others, and both the node and the import
-// command report it.
+// migrateWithCorruptBlock starts a node on Prometheus data in dir whose first block is corrupt, and
+// waits for the end of the migration. repair restores that block.
+func migrateWithCorruptBlock(t *testing.T, dir string) (p *process, repair func()) {
+	writePrometheusData(t, dir, "old", 7)
+	indexFile := filepath.Join(adopt.Blocks(dir)[0], "index")
+	index, err := os.ReadFile(indexFile)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(indexFile, index[:len(index)/2], 0o666))
+	p = launch(t, dir, "--web.enable-admin-api")
+	p.ready(t)
+	awaitLogLine(t, p, "The migration from Prometheus is incomplete")
+	return p, func() { require.NoError(t, os.WriteFile(indexFile, index, 0o666)) }
+}
+
+// A corrupt block does not stop the migration of the others, and the node reports it.
 func TestMigrationReportsUnreadableData(t *testing.T) {
 	dir := t.TempDir()
-	writePrometheusData(t, dir, "old", 7)
-	block := adopt.Blocks(dir)[0]
-	index, err := os.ReadFile(filepath.Join(block, "index"))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(block, "index"), index[:len(index)/2], 0o666))
-	p := launch(t, dir, "--web.enable-admin-api")
-	base := p.ready(t)
-	awaitLogLine(t, p, "The migration from Prometheus is incomplete")
+	p, _ := migrateWithCorruptBlock(t, dir)
+	base, block := p.ready(t), adopt.Blocks(dir)[0]
 	require.Contains(t, p.log.String(), `err="`+filepath.Base(block))
 	require.NotContains(t, p.log.String(), migrationDoneMessage)
 	_, metrics, err := get(base + "/metrics")
 	require.NoError(t, err)
 	require.Contains(t, metrics, `deucalion_adopt_incomplete_blocks{reason="error"} 1`)
+	_, body, err := get(base + "/api/v1/query?query=count_over_time(old[1d])<420")
+	require.NoError(t, err)
+	require.Contains(t, body, `"value"`, "the other samples are migrated")
+}
 
-	// The command reads a directory that consists of symbolic links, and does not write to it.
-	require.NoError(t, os.WriteFile(filepath.Join(block, "index"), index, 0o666))
+// The command completes a migration from a directory of symbolic links. It reports a dangling link,
+// and does not write to the directory.
+func TestImportFollowsSymbolicLinks(t *testing.T) {
+	dir := t.TempDir()
+	p, repair := migrateWithCorruptBlock(t, dir)
+	base := p.ready(t)
+	repair()
 	links := t.TempDir()
 	for _, target := range append(adopt.Blocks(dir), filepath.Join(dir, "wal"), filepath.Join(dir, "unmounted", "01ARZ3NDEKTSV4RRFFQ69G5FAV")) {
 		require.NoError(t, os.Symlink(target, filepath.Join(links, filepath.Base(target))))
