@@ -28,13 +28,15 @@ func helpCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion help", "Show the help of a command, or list the commands.")
 	words := app.Arg("command", `A command, such as "peers" or "backup list".`).Strings()
 	app.Action(func(*kingpin.ParseContext) error {
-		if c, rest := commands().Find(*words); len(rest) > 0 {
+		c, rest := commands().Find(*words)
+		if len(rest) > 0 {
 			return c.UnknownCommand(rest[0])
 		}
 		return nil
 	})
 	return cli.Job{App: app, Action: "showing the help", Work: func(ctx context.Context) error {
-		if c, _ := commands().Find(*words); c.Name != "" {
+		c, _ := commands().Find(*words)
+		if c.Name != "" {
 			c.Run(ctx, []string{"--help"}, stdout, stderr)
 			return nil
 		}

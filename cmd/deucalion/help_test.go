@@ -53,7 +53,8 @@ func TestHelpNamesRequiredServerFlag(t *testing.T) {
 		help, _, _ := runCLI(t, append([]string{"help"}, path...)...)
 		require.Equal(t, needed, cli.ServerFlag.FindAllString(help, -1), path)
 
-		if group, _ := commands().Find(path[:1]); group.Define == nil {
+		group, _ := commands().Find(path[:1])
+		if group.Define == nil {
 			help, _, _ = runCLI(t, "help", group.Name)
 			introduction, _, _ := strings.Cut(help, "Commands")
 			line := regexp.MustCompile(`(?m)^  ` + c.Name + ` .*`).FindString(help)
