@@ -114,7 +114,8 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 	latest := m.due.Add(l.Interval * 4 / 5)
 	if !s.standing.get().independent {
 		ctx, cancel := context.WithTimeout(ctx, min(catchUpTimeout, time.Until(latest)))
-		if index, err := s.cluster.ReadIndex(ctx); err == nil {
+		index, err := s.cluster.ReadIndex(ctx)
+		if err == nil {
 			_ = s.records.Wait(ctx, index) // The state machine discards a second scrape.
 		}
 		cancel()

@@ -114,7 +114,7 @@ func (c *peerClient) ask(ctx context.Context, m cluster.Member, path string, bod
 	return client.Ask(ctx, id, uri, body)
 }
 
-// route returns how to reach a path of m: through the node that relays its reports, if there is one.
+// route returns how to reach a path of m: through the node that relays its reports, if any.
 func (c *peerClient) route(m cluster.Member, path string) (client peerjson.Client, id, uri string) {
 	client = peerjson.Client{AskPeer: c.AskPeer, MaxBytes: maxResponseBytes}
 	if m.Relay == "" {

@@ -176,7 +176,8 @@ func (a *attempt) endTurnWhenApplied() {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.maxStall)
 	defer cancel()
-	if index, err := s.cluster.ReadIndex(ctx); err == nil {
+	index, err := s.cluster.ReadIndex(ctx)
+	if err == nil {
 		_ = s.records.Wait(ctx, index) // After a timeout, the next scrape waits too.
 	}
 }

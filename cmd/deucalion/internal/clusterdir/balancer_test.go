@@ -66,7 +66,8 @@ func (s *site) run(program string, args ...string) {
 	require.NoError(s, err, string(out))
 }
 
-// This is the part of HAProxy's own check that the generator can break, for machines without HAProxy.
+// This is the part of HAProxy's own check that the generator can break, for machines without
+// HAProxy.
 func TestHAProxyConfigRefersToWhatExists(t *testing.T) {
 	balancerSites(t, func(s *site, r *Result) {
 		dir := r.Balancer + "/haproxy"
@@ -84,8 +85,8 @@ func TestHAProxyConfigRefersToWhatExists(t *testing.T) {
 	})
 }
 
-// haproxyNames holds the names in a configuration: of backends, of servers as BACKEND/SERVER, and of
-// variables as $NAME.
+// haproxyNames holds the names in a configuration: of backends, of servers as BACKEND/SERVER, and
+// of variables as $NAME.
 type haproxyNames struct {
 	definitions []string
 	references  []string          // Without those in conditional blocks.
