@@ -42,7 +42,7 @@ func linter(name string, load int) job {
 var quick = group{"test", "short unit tests, a failover and the admin calls", []job{
 	{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: core},
 	{name: "failover", packages: "test/robustness/fault", only: "TestFailover", programs: serverWith(), load: core},
-	{name: "unit", packages: "...", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone},
+	{name: "unit", packages: "... -" + dedupModel, except: models, short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone},
 }}
 
 var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
@@ -83,6 +83,8 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},
+	{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
+	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, load: core},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
 	chart,

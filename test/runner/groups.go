@@ -15,6 +15,8 @@ const (
 	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
 	models = "TestTwin|TestTwinMarkers|TestTwinErasure"
+	// dedupModel replays every seed that has ever failed, even in a short run.
+	dedupModel = "fsm/internal/hamodel"
 	// containerLoad keeps two jobs with several clusters in containers from sharing two cores. The
 	// summary shows much less for them, because it omits the CPU time of containers.
 	containerLoad = 130
@@ -44,10 +46,10 @@ var (
 // short. Split a group that takes more than 20 minutes on two cores.
 var groups = []group{
 	{"test-unit", "unit tests and models", []job{
-		{name: "unit", packages: "... -fsm/internal/hamodel", except: models, build: unitBuild, inMemory: true, parallel: 8, load: alone},
+		{name: "unit", packages: "... -" + dedupModel, except: models, build: unitBuild, inMemory: true, parallel: 8, load: alone},
 		{name: "twin", packages: "fsm", only: models, build: unitBuild, inMemory: true, seeded: true, runs: "10", load: core},
 		{name: "tools", packages: "test/tools/onestep test/tools/typecheck", load: core},
-		{name: "dedup-model", packages: "fsm/internal/hamodel", build: unitBuild, inMemory: true, runs: "40", load: core},
+		{name: "dedup-model", packages: dedupModel, build: unitBuild, inMemory: true, runs: "40", load: core},
 		{
 			name: "discovery", packages: "cmd/deucalion server", build: completeBuild, load: core,
 			only: "TestKubernetesClientLogs|TestConfigWithEverything|TestMisspelledDiscoveryDoesNotBlameTheBuild",
