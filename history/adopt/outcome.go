@@ -89,7 +89,7 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"dir", mg.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(),
 			"remedy", "to keep these samples, enlarge the volume and raise --storage.tsdb.retention.size; otherwise delete the old files")
 	} else if o.expired {
-		flag := "--storage.tsdb.retention.time (or .size)"
+		flag := "--storage.tsdb.retention.time (or .size, or storage.tsdb.retention if the configuration sets it)"
 		if o.bucket {
 			flag = "--objstore.retention"
 		}

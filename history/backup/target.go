@@ -182,7 +182,7 @@ func (t *restoreTarget) policy() expiry.Policy {
 
 // Remedy says how to make the target cluster keep the samples that its retention excludes.
 func (p Plan) Remedy() string {
-	flag := "--storage.tsdb.retention.time (or .size)"
+	flag := "--storage.tsdb.retention.time (or .size, or storage.tsdb.retention if the configuration sets it)"
 	if p.Bucket {
 		flag = "--objstore.retention"
 	}

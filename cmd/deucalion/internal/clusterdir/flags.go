@@ -33,7 +33,6 @@ const initialExtraArgs = `# Your flags for all nodes, one per line. After a chan
 #
 # If a flag names a file in /etc/deucalion, put that file beside this one, and all nodes get a copy.
 #
-#--storage.tsdb.retention.time=1y
 #--objstore.config-file=/etc/deucalion/bucket.yml
 `
 

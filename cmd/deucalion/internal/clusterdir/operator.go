@@ -21,7 +21,8 @@ const (
 )
 
 const initialConfig = `# Add your jobs and Alertmanagers here, and your rules to rules/. To apply a change, run
-# "deucalion config push" with this directory. The retention is a flag in ../extra.args.
+# "deucalion config push" with this directory. To keep samples for longer than 15 days, add
+# "retention: {time: 90d}" to storage.tsdb.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

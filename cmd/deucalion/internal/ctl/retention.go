@@ -128,6 +128,9 @@ func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bo
 	if advice.Size != "" {
 		fmt.Fprintf(w, "So does this size limit, which has no undo window:\n  --storage.tsdb.retention.size=%s\n", advice.Size)
 	}
+	if advice.Time != "" || advice.Size != "" {
+		fmt.Fprintln(w, "You can also set it as storage.tsdb.retention in the configuration, which overrides both flags.")
+	}
 	cli.PrintWarnings(w, advice.Warnings)
 	return err
 }
