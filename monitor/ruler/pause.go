@@ -85,7 +85,7 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	s.paused.Store(paused)
 	switch {
 	case previous == nil && paused != nil:
-		t.logger.Warn("Pausing rules on pushed series until 30 seconds after the outage",
+		t.logger.Warn("Holding rules on series from remote write or OTLP until 30 seconds after the outage",
 			"group", g.Name(), "file", g.File(), "rules", len(paused.rules), "since", pushed.since.UTC())
 	case previous != nil && paused == nil:
 		t.logger.Info("Resuming the paused rules", "group", g.Name(), "file", g.File())

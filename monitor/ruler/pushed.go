@@ -195,7 +195,7 @@ func orTargetInfo(selector labels.Selector) labels.Selector {
 
 func (p *pushedReaders) reportUnknownOrigin(selector labels.Selector, err error) {
 	p.term.ruler.metrics.failures.Inc()
-	p.term.logger.Error("Cannot find out whether a selector matches only pushed series; its rules keep running",
+	p.term.logger.Error("Cannot find out whether a selector matches only series from remote write or OTLP; its rules keep running",
 		"selector", fmt.Sprint(selector), "err", err)
 }
 

@@ -128,7 +128,7 @@ export function HeldNotice({ rules }: { rules: Rule[] }) {
 export function HeldBadge({ rule }: { rule: Rule }) {
   if (!rule.held) return null;
   return (
-    <Badge tone="warn" title="This rule reads pushed series that lack samples">
+    <Badge tone="warn" title="This rule reads series from remote write or OTLP that lack samples">
       paused
     </Badge>
   );
