@@ -126,6 +126,8 @@ func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
 	timeout, lookback := r.GetTimeoutSeconds(), r.GetLookbackDeltaSeconds()
 	switch {
 	case len(r.GetStoreMatchers()) > 0, len(r.GetShardInfo()) > 0:
+		// Store matchers choose among the stores behind a Thanos Query, and a cluster has none.
+		// Vertical sharding divides a query by series, as the shards already do.
 		return nil, status.Error(codes.Unimplemented, "store matchers and vertical query sharding are not supported")
 	case min(timeout, lookback) < 0, !fitsDuration(max(timeout, lookback)):
 		return nil, status.Error(codes.InvalidArgument, "timeout or lookback delta is out of range")

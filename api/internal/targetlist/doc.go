@@ -8,4 +8,8 @@
 // once for each small Batch of its targets, and sends each response as a frame. The node that serves
 // the client copies the targets from these responses without decoding their labels. Nodes of 0.5.0
 // and earlier send one plain response, which is merged like a single large batch.
+//
+// A target that has moved to another node keeps the result of its last scrape. If its former node
+// is gone, the cause of a failed scrape is unknown until the next one. The list of metadata lacks a
+// moved target until its next scrape, and has a warning until then.
 package targetlist
