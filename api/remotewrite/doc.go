@@ -33,6 +33,9 @@
 // All deltas of one request and millisecond are added up, even equal ones. A delta that is rejected
 // as too_old still counts toward the sum if the same request has a newer delta of its series.
 //
+// A sum restarts if its series was idle and was dropped from memory, or if its newest sample is
+// deleted, stale or not finite. A native histogram also restarts if its explicit bounds change.
+//
 // If the explicit bounds of a classic histogram change, only the new buckets start at zero.
 //
 // If the senders have a replica label, a delta that starts before the newest stored sample is

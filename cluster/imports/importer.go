@@ -17,6 +17,9 @@
 //	<Dir>/imports/<id>/list         the import as JSON, written once all files are durable
 //	<Dir>/imports/<id>/index        the entry's log index, written soon after it is applied
 //	<Dir>/imports/<id>.upload/      incoming data; removed at the next startup
+//
+// An import that may deduplicate waits for such imports on other nodes (turn.go). The duplicates of
+// existing samples leave tombstones. An archive may be compressed with gzip.
 package imports
 
 import (

@@ -36,6 +36,17 @@
 // retention time hides in whole blocks, so a block that also has visible samples stays complete,
 // unless the policy hides samples too.
 //
+// If --storage.retention.undo-window changes together with the retention, the longer of the old and
+// the new window applies. A lower value applies to the bucket only after the old window has passed
+// once, or after a tombstone cleanup.
+//
+// If a majority loses --objstore.config-file, a window begins in which the nodes drop no samples,
+// and DeucalionRetentionHidesSamples fires. The nodes upload the samples when the flag is back.
+//
+// Two kinds of samples return even if a change is reverted after the window. Blocks in the bucket
+// that were not yet deleted or rewritten serve their samples again once that time range has left
+// the nodes. The files of a migrated Prometheus are imported again if they still exist.
+//
 // # Where the other parts of retention are
 //
 // This package only decides, and proposes log entries. From the settings to the freed space:

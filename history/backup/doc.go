@@ -43,6 +43,9 @@
 //   - A retention time or the retention policy is shortened.
 //   - The size limit is lowered in a cluster without a bucket.
 //
+// A scheduled backup whose pruning fails still counts as successful, and sets
+// deucalion_backup_pruning_failed.
+//
 // # Restoring
 //
 // A restore imports the blocks in batches, oldest first, and compares them with the cluster. After
@@ -52,4 +55,12 @@
 // A repeated restore skips the blocks whose digests match those of the cluster, without downloading
 // them. The manifest has no digests of the blocks from long-term storage, so those are kept in the
 // temporary directory. Without them, such blocks are downloaded and imported again (resume.go).
+//
+// A restore needs only a quorum. Samples that go to the target's bucket are checked only through
+// the node that the command calls. Stored rule groups are restored last, and a backup has only
+// their latest version, so --until does not apply to them.
+//
+// A restore from a bucket alone has no list of the expected blocks. It warns of gaps of an hour or
+// more, but cannot detect the loss of the first block, the last block, or one that overlaps
+// another.
 package backup

@@ -13,6 +13,13 @@
 // minutes, even beyond the cache size, unless it needs the disk space. Each repetition of the query
 // therefore gets further. If the headers of a query do not fit on the disk, they count toward its
 // memory limit.
+//
+// A query whose chunks do not fit into the cache downloads them again for each selector.
+//
+// If the bucket does not respond at all, the first query times out after 30 seconds, and later
+// queries fail within a second. Until a new cluster has listed its bucket, queries for older times
+// carry a warning, and remote reads fail. So they do while a block's meta.json is invalid, unless
+// its external labels are intact and name another cluster.
 package cold
 
 import (

@@ -71,8 +71,17 @@
 //     inherits the deletes. It ignores those of a trial cluster, which is one that ran beside
 //     another cluster and ended first.
 //
+// A copy of a cluster that "deucalion recover --clone" has recovered treats the original's blocks
+// as foreign. It uploads nothing until it has other external labels or another bucket, or has
+// adopted the blocks. Without --clone, the copy takes over the blocks, as the survivor of a quorum
+// loss must. If both then run, both pause compaction and deletion. A copy that runs while the
+// original is down takes its place, and the original has one deletion delay to take back the blocks
+// that the copy rewrote.
+//
 // The record is written after each delete, so it can lack the last deletes of a lost cluster. A
 // restore adds them from the backup.
+//
+// A delete also hides samples in foreign blocks that arrive later, until the cluster forgets it.
 //
 // After a tombstone cleanup, the leader drops a delete from the catalog and the record once no
 // block in the bucket needs it, and no earlier than the length of the undo window after the delete.

@@ -11,6 +11,9 @@
 // A change of the policy can also delay the rewrites for rules that did not change. The labels of
 // expired series can remain in the index of a rewritten local block.
 //
+// A received sample that the policy has expired is discarded. Its sender gets an error only if the
+// sample is also outside the out-of-order window.
+//
 // A file is rejected if earlier rules provably match all series of a rule. That check must not
 // become stricter, because nodes would then fail to start with files that are valid today.
 //

@@ -12,6 +12,11 @@
 // (history.go), and compares its results with the stored samples (compare.go, repair.go). It
 // recommends a delete only if that provably loses nothing (proof.go).
 //
+// The results are those of live evaluation, including stale markers, limit and query_offset. Other
+// rules do not see results that the retention has expired. A backfill ends up to a minute before
+// the present, because the latest scrapes may not be stored yet. A node runs one backfill query at
+// a time, with a lower priority than live rules.
+//
 // Other old samples take other paths: monitor/island merges those of island mode, cluster/imports
 // imports blocks, and history/ship uploads old blocks to the bucket.
 //

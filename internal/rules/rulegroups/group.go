@@ -4,6 +4,15 @@
 // Package rulegroups defines the rule groups that the rules API stores in the replicated state:
 // their encodings, their validation and their limits.
 //
+// Besides the limits that the Max constants set, a group needs at least one rule, a mapping has at
+// most 1,000 labels or annotations, and names are UTF-8 without control characters. The regular
+// expressions of all groups share the limit of one request on their expansion; in templates, only
+// literal strings count. A namespace must not be the path of a rule file, because /api/v1/rules
+// shows both in the field "file".
+//
+// Each node checks the totals before it commits, so simultaneous changes on different nodes can
+// exceed them by one change each.
+//
 // Package rulestore changes the stored groups, and monitor/ruler evaluates them.
 package rulegroups
 

@@ -4,6 +4,9 @@
 // Package cardinality counts the series of a time range by metric and label, and estimates their
 // churn and their size on disk. It reads each matching series once. Its memory grows with the
 // distinct label pairs, and is reserved from the budget of queries.
+//
+// A series can also count as new if it has no sample in the 15 minutes before the range. The
+// estimated size counts samples in memory as if they were flushed, and omits the Raft log.
 package cardinality
 
 import (

@@ -7,6 +7,11 @@
 // To bound its memory, a node truncates the texts and limits the distinct queries. Beyond that
 // limit, it drops the queries that are not in the top MaxTopN of any ranking. Each measurement of
 // CPU time occupies a thread, so only a limited number of goroutines is measured at once.
+//
+// A query counts when it finishes, even if it has failed or was canceled. Its CPU time includes
+// parallel workers and the encoding of the response. It excludes waiting, background garbage
+// collection, and the downloads and index lookups for object storage. Its peak memory is an
+// estimate, which can be too high for a query that has failed.
 package querystats
 
 import (

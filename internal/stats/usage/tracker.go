@@ -11,6 +11,19 @@
 // and selectors that match no series yet. A selector that names no metric is a pattern, whose
 // metrics are looked up in the background.
 //
+// Some reads use fewer metrics than they select:
+//
+//   - A query or rule that only counts, with count, group, count_over_time or present_over_time,
+//     uses just the metrics that it names exactly. A name pattern such as node_.* does count in a
+//     rule, in a dashboard, and in a query that also reads other values. A filter on the values, as
+//     in count({job="api"} > 0), makes it a normal query.
+//   - A request for series, labels or exemplars uses only the metrics that its selectors name.
+//   - Status pages, backups, digests and the completion of metric names use no metrics. Neither do
+//     the web UI's Metrics and Cardinality pages, or its completion of labels.
+//
+// Rules and the query calls of alert templates use the metrics that they may select, even before
+// they run. If a metric's name comes entirely from a label, it counts only once the query runs.
+//
 // Each node keeps its recent uses in memory, and commits them to kv.MetricUses with a coarse
 // resolution. A report merges the committed uses with the recent uses of all nodes. All times are
 // Unix milliseconds.
@@ -19,7 +32,7 @@
 // shutdown. It loses its uncommitted uses if it crashes, or stops while the cluster cannot commit.
 // The cluster remembers about 100,000 names. Beyond that, it discards the oldest uses, and moves
 // the start of the recording forward. Backups omit the uses, because their released format has no
-// place for them.
+// place for them. After a crash, the last use can be an hour early, which --unused-for allows for.
 //
 // Package cardinality reports the size of each metric, and querystats the cost of each query.
 package usage
