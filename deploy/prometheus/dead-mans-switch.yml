@@ -25,9 +25,9 @@ groups:
       severity: none
     annotations:
       summary: 'This alert always fires.'
-      #> Act when this alert **stops**. Check in turn that the *Alerts* page shows it as firing,
-      #> that `/api/v1/alertmanagers` lists your Alertmanagers, and that they pass it to the
-      #> receiver. Repair the first step that fails.
+      #> Act when this alert **stops**, because rules are then not evaluated, or notifications are
+      #> not delivered. Check in turn that the *Alerts* page shows it as firing, that
+      #> `/api/v1/alertmanagers` lists your Alertmanagers, and that they [pass it to the
+      #> receiver](monitoring.md#dead-mans-switch). Repair the first step that fails.
       description: 'If it stops, rules are not being evaluated or notifications are not being delivered. Either the cluster is down, or the path to or from Alertmanager is broken.'
-      #> See [how to set it up](monitoring.md#dead-mans-switch).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondeadmansswitch

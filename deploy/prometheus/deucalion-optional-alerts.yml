@@ -16,9 +16,8 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} has no leader.'
       #> Run `deucalion peers`. If it shows a leader, the alert comes from a node that is cut off.
+      #> Otherwise writes fail, so follow [`DeucalionNoQuorum`](#deucalionnoquorum).
       description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
-      #> [`DeucalionNoQuorum`](#deucalionnoquorum) has the further steps, and says what keeps
-      #> working.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   # DeucalionNoLeader covers a cluster without a leader.
   - alert: DeucalionNotCommitting
@@ -29,7 +28,8 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
-      #> Repair the storage or the network. No restart is needed.
+      #> Writes and default reads fail, and `/-/ready` on each node names the cause. Repair the hung
+      #> disks, or the network if it drops large packets. No restart is needed.
       description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
       #> To test the network, run `ping -M do -s 1472 node2` on another node. The size is the MTU,
       #> here 1500, minus 28.
@@ -42,7 +42,7 @@ groups:
     annotations:
       summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
       description: 'Start the voters that "deucalion peers" lists as missing or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID". The reachable voters are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed.'
-      #> Postpone any maintenance. See [Remove a node](membership.md#remove-a-node).
+      #> Postpone any maintenance.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
@@ -52,10 +52,9 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
       description: 'Check that the node can reach the leader. If its commit index is further and further above its applied index, check its CPU and disk instead. The node rejects bounded reads with status 503.'
-      #> The cluster port is 9190, and the indexes are in `deucalion_raft_commit_index` and
-      #> `deucalion_fsm_applied_index`. On a slow node, also look for [write
-      #> stalls](#deucalionwritesstalled) and a [waiting import](#deucalionimportwaiting). `bounded`
-      #> is the default consistency level.
+      #> The indexes are in `deucalion_raft_commit_index` and `deucalion_fsm_applied_index`. On a
+      #> slow node, also look for [write stalls](#deucalionwritesstalled) and a [waiting
+      #> import](#deucalionimportwaiting).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10
@@ -77,10 +76,8 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
       description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap.'
-      #> See [quorum loss](quorum-loss.md) and [full disks](full-disk.md). The *Rules* page marks
-      #> the [paused rules](senders.md#rules-on-received-series). Alerts on scraped targets keep
-      #> working. A node that is cut off fires this alert about itself if it cannot scrape the
-      #> leader.
+      #> See [held rules](senders.md#rules-on-received-series). A node that is cut off fires this
+      #> alert about itself if it cannot scrape the leader.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
@@ -88,9 +85,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
-      #> Check that the leader's `deucalion_rules_evaluating` is 1. No other action is needed,
-      #> because evaluation rebuilds the state. If the alert recurs, [report
-      #> it](troubleshooting.md#report-a-problem).
+      #> Check that the leader's `deucalion_rules_evaluating` is 1. Evaluation then rebuilds the
+      #> state, but pending alerts start over, and firing alerts may resolve and fire again. If the
+      #> alert recurs, [report](troubleshooting.md#report-a-problem) the error in the node's log.
       description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
   - alert: DeucalionStoredRulesFailing
@@ -100,9 +97,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
-      #> Configure the node like the others, or change the [group](rules-api.md). Usually the node's
-      #> `--enable-feature` or `metric_name_validation_scheme` differs, or a namespace equals the
-      #> path of a rule file.
+      #> The node's log names the [groups](rules-api.md) and the reason. Usually its
+      #> `--enable-feature` or `metric_name_validation_scheme` differs from that of the other nodes,
+      #> or a namespace equals the path of a rule file.
       description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
       #> The node hands over the leadership. If no node can load a group, the alerts of that group
       #> resolve.
@@ -116,8 +113,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
-      #> Repair or remove that Alertmanager. If `prometheus_notifications_queue_length` is at the
-      #> queue's capacity, it is too slow.
+      #> Repair or remove that Alertmanager. The log of the leader has the error. If
+      #> `prometheus_notifications_queue_length` is at the queue's capacity, the Alertmanager is too
+      #> slow.
       description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
   # The gauge includes a running check, so the hold is longer than the time limit of a check.
@@ -137,11 +135,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
-      #> Check that the disk has no errors and honors fsync, and keep the `*.damaged` files until
-      #> the node is ready and its `deucalion_cluster_recovering` is 0. If a majority is affected,
-      #> [salvage their data](quorum-loss.md#salvage-corrupt-data).
+      #> The node [repairs itself](../background/failures.md#corruption) without a loss of data, but
+      #> its disk has altered or lost a write. Check that the disk has no errors and honors fsync.
+      #> Keep the `*.damaged` files until the node is ready and its `deucalion_cluster_recovering`
+      #> is 0. If a majority is affected, [salvage their data](quorum-loss.md#salvage-corrupt-data).
       description: 'The node moved the corrupt files aside, and its log gives their old and new location. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. No data is lost, but the disk has altered or lost a write. The corrupt files are deleted one undo window after the repair.'
-      #> The node may be unable to vote until it has caught up.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
   - alert: DeucalionWritesNearLimit
     expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
@@ -150,10 +148,10 @@ groups:
       severity: warning
     annotations:
       summary: 'In-flight writes on {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit.'
-      #> If a sender is delivering a backlog, wait until it has finished. Otherwise remove the
-      #> bottleneck, or lower `max_shards` on the senders.
+      #> Above the limit, writers get status 503. If a sender is delivering a backlog, wait.
+      #> Otherwise check `deucalion_raft_log_write_duration_seconds`, the leader's CPU usage and the
+      #> [flushes](#deucalionmemtableswaiting), or lower `max_shards` on the senders.
       description: 'Above the limit, writers get status 503. Writes arrive faster than the cluster commits them. Check the log write latency on a majority of the nodes, the CPU usage of the leader, and the number of frozen memtables.'
-      #> `deucalion_raft_log_write_duration_seconds` has the latency.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesnearlimit
   - alert: DeucalionLogWriteSlow
     expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(deucalion_raft_log_write_duration_seconds_bucket[5m]))) > 0.5
@@ -162,8 +160,9 @@ groups:
       severity: warning
     annotations:
       summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
-      #> If the node is the leader, run `deucalion transfer-leader`. Check `iostat -x` and the
-      #> kernel log, and use a faster or dedicated disk.
+      #> If the node is the leader, run `deucalion transfer-leader`, because it delays every write.
+      #> So does a slow majority. Check `iostat -x` and the kernel log for another process, a
+      #> failing device or exhausted burst credits, and use a faster or dedicated disk.
       description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
   - alert: DeucalionNewestSampleOff
@@ -173,9 +172,10 @@ groups:
       severity: warning
     annotations:
       summary: 'The newest sample on {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the current time, although samples are arriving.'
-      #> Query `deucalion_fsm_max_time_seconds - time()`. If the result is positive, find and
-      #> correct the wrong clock. If it is negative, current queries are empty until the senders
-      #> have caught up.
+      #> Query `deucalion_fsm_max_time_seconds - time()`. If the result is positive, correct the
+      #> clock of the writer or of the monitoring Prometheus, because valid samples may be rejected
+      #> as too old. If it is negative, only a backfill or senders with a backlog are writing, and
+      #> current queries are empty until they have caught up.
       description: 'The newest timestamp determines which samples are too old. If it is in the future, a writer or this Prometheus has a wrong clock, and valid samples may be rejected. If it is in the past, only old data is being written, by a backfill or by senders with a backlog.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewestsampleoff
   - alert: DeucalionReplicaSilent
@@ -185,10 +185,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Replica {{ $labels.sender }} has sent nothing to cluster {{ $labels.job }} for {{ $value | humanizeDuration }}.'
-      #> Restart or reconnect that server of the [HA pair](ha-deduplication.md).
       description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
-      #> For a decommissioned replica, that takes an hour, or the out-of-order window if that is
-      #> longer.
+      #> That takes an hour, or the out-of-order window if that is longer.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
   - alert: DeucalionScrapesOutOfMemory
     expr: increase(deucalion_scrape_given_up_total[5m]) > 0
@@ -198,7 +196,6 @@ groups:
     annotations:
       summary: 'Scrapes on {{ $labels.instance }} are failing for lack of memory.'
       description: 'The Targets page shows which targets are affected, and why. Make them expose fewer series, split them, or add memory.'
-      #> The largest targets are affected, and have `up == 0`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionscrapesoutofmemory
   - alert: DeucalionWritesThrottled
     expr: sum by (job, reason) (increase(deucalion_cluster_throttled_proposals_total[5m])) > 0
@@ -207,9 +204,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is throttling remote write ({{ $labels.reason }}).'
-      #> For `leader_flush` or `apply_queue`, try `deucalion transfer-leader`. With `apply_queue`,
-      #> the log is applied too slowly. For `majority_flush`, look for [failing
-      #> flushes](#deucalionflushfailing).
+      #> Senders get status 503 and fall behind, which is expected while one delivers a backlog.
+      #> Otherwise, for `leader_flush` or `apply_queue`, try `deucalion transfer-leader`. For
+      #> `majority_flush`, look for [failing flushes](#deucalionflushfailing). Then add memory or
+      #> use faster disks.
       description: 'Samples arrive faster than they are flushed, so senders get status 503 and fall behind. This is expected while a sender delivers a backlog. Otherwise add memory or use faster disks.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesthrottled
   - alert: DeucalionReadsRefused
@@ -220,8 +218,7 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
       description: 'For "too_large", select fewer series, a shorter range or a longer step, because a single query needs more memory than a node has. For "busy" or "memory", run fewer queries at once, for example with recording rules for frequent dashboard queries.'
-      #> [Find the expensive queries](find-expensive-queries.md) that hold the memory, or add
-      #> memory. The rejected queries get status 422 or 503.
+      #> [Find the expensive queries](find-expensive-queries.md), or add memory.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -231,8 +228,7 @@ groups:
     annotations:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
       description: 'Give all nodes the same limit, because old samples are dropped only when a majority exceeds it. If the limits are equal, this node needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
-      #> `deucalion_cluster_retention_limit_bytes` has each node's limit. If compaction is failing,
-      #> [free space](full-disk.md) for it. The disk keeps filling meanwhile.
+      #> `deucalion_cluster_retention_limit_bytes` has each node's limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
   - alert: DeucalionMemtablesWaiting
     expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
@@ -241,8 +237,9 @@ groups:
       severity: warning
     annotations:
       summary: '{{ $value }} memtables of {{ $labels.instance }} are waiting to be flushed.'
-      #> Use a faster disk or ingest fewer samples, if `deucalion_storage_flush_seconds` shows that
-      #> the flushes are slow. The queue is more than half full.
+      #> Look for [failing flushes](#deucalionflushfailing). If `deucalion_storage_flush_seconds`
+      #> shows slow ones, use a faster disk or ingest fewer samples. Writes stall when the queue is
+      #> full.
       description: 'Writes stall when the limit is reached. The disk is too slow for the write load, or flushes are failing (see DeucalionFlushFailing).'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmemtableswaiting
   - alert: DeucalionWritesStalled
@@ -253,7 +250,7 @@ groups:
     annotations:
       summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
       description: 'If only the leader stalls, run "deucalion transfer-leader". Then reduce writes or deletes, add memory, use a faster disk, or fix failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
-      #> Writes wait when all memtables are full, or for deletes. The node logs `Write stall`.
+      #> Deletes also stall writes. The node logs `Write stall`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
@@ -275,8 +272,8 @@ groups:
       description: 'Check whether the snapshots of the node succeed. The log is not being truncated, and a restart replays all entries after the newest snapshot.'
       #> A high `deucalion_raft_snapshot_age_seconds` points to [failing
       #> snapshots](#deucalionsnapshotfailing). If the leader's
-      #> `deucalion_remote_storage_behind_entries` is high, fix the slow `remote_write` endpoint for
-      #> which the log is kept. The alert fires above 4 GiB.
+      #> `deucalion_remote_storage_behind_entries` is high, the log is kept for a [slow
+      #> endpoint](#deucalionremotewritebehind).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
@@ -285,8 +282,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
-      #> If queries fail with status 503, check the network and the credentials of the
-      #> [bucket](long-term-storage.md#bucket-outages). For status 422, [restore the lost
+      #> If queries of old samples fail with status 503, check the network and the credentials of
+      #> the [bucket](long-term-storage.md#bucket-outages). For status 422, [restore the lost
       #> object](#deucalionhistoryblocksmissing).
       description: 'Queries for old data fail, while queries for local data still work. The error and the log of the node give the cause. Queries recover automatically once it is fixed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
@@ -297,10 +294,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot apply deletes or retention to {{ $value }} blocks until they are adopted.'
-      #> Run `deucalion bucket adopt --dry-run` to see the blocks. [Adopting
-      #> them](long-term-storage.md#ownership) **cannot be undone**.
+      #> The samples are hidden from queries, but stay in the bucket. Run `deucalion bucket adopt
+      #> --dry-run` to see the blocks. If another server needs them, silence the alert. Otherwise
+      #> [adopt them](long-term-storage.md#adopt-blocks), which **cannot be undone**.
       description: 'The samples are hidden from queries, but stay in object storage because this cluster did not write the blocks. If no other server needs them, run `deucalion bucket adopt`.'
-      #> If another server needs the blocks, silence the alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryawaitsadoption
   # A disk rollback fences the cluster for one hour, which must not trigger this alert.
   - alert: DeucalionHistorySecondWriter
@@ -331,10 +328,8 @@ groups:
     annotations:
       summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
       description: 'Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node. The node is too far behind to replay the log, and needs a snapshot from the leader.'
-      #> The node is not ready until then. It needs room for `deucalion_raft_catchup_missing_bytes`,
-      #> in addition to `--storage.min-free`. If you must [free disk space](full-disk.md), start
-      #> with user snapshots. The node [deletes outdated data
-      #> itself](../background/failures.md#snapshot-catch-up) once all other nodes are healthy.
+      #> The node needs [free space](full-disk.md) for `deucalion_raft_catchup_missing_bytes`, in
+      #> addition to `--storage.min-free`.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
@@ -353,9 +348,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
-      #> Wait while there is a leader, and `deucalion_raft_catchup_missing_bytes` has not reached 0.
-      #> `--cluster.snapshot-max-rate` limits the speed. Do not restart other nodes, because the
-      #> cluster tolerates one failure fewer.
+      #> The node has [lost its Raft state](../background/failures.md#lost-raft-state), and cannot
+      #> vote until it has caught up, so **do not restart other nodes**. Wait while
+      #> `deucalion_raft_catchup_fetched_bytes_total` increases, at up to
+      #> `--cluster.snapshot-max-rate`. Otherwise see
+      #> [`DeucalionCatchUpStuck`](#deucalioncatchupstuck).
       description: 'The node lost its log or its vote, or was started with an empty directory, and cannot vote until it has caught up. Check whether deucalion_raft_catchup_fetched_bytes_total is increasing. If not, see DeucalionCatchUpStuck.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrecovering
   - alert: DeucalionSettingDiffers
@@ -366,10 +363,9 @@ groups:
     annotations:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
       description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
-      #> A shorter retention time then [hides samples](retention.md#undo-a-change-of-the-retention),
-      #> and a lower size limit deletes them. A
-      #> [setting](../reference/configuration.md#cluster-wide-settings) in a flag needs `deucalion
-      #> restart`, and one in a file needs a reload.
+      #> **A shorter retention time then [hides
+      #> samples](retention.md#undo-a-change-of-the-retention), and a lower size limit deletes
+      #> them.**
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
@@ -379,8 +375,6 @@ groups:
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
       description: 'Give all nodes the same --web.roles.file. roles_hash in /api/v1/cluster shows the roles of each node. The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything.'
-      #> See [roles](security.md#roles), and how to [change files on all
-      #> nodes](operations.md#change-flags-users-or-certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
   - alert: DeucalionRolesReloadFailed
     expr: deucalion_web_roles_last_reload_successful == 0
@@ -390,8 +384,9 @@ groups:
     annotations:
       summary: '{{ $labels.instance }} cannot load its roles file.'
       description: 'Fix the file named by --web.roles.file. The log of the node has the error. The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart.'
-      #> If the file is missing, [copy the node's directory
-      #> again](operations.md#change-flags-users-or-certificates). The file reloads automatically.
+      #> If the file is missing, [apply the cluster
+      #> directory](operations.md#change-flags-users-or-certificates) again. The file reloads
+      #> automatically.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
@@ -411,10 +406,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
-      #> Fix the endpoint, or the leader's credentials and network, before the
+      #> Fix the error in the log of the leader before the
       #> [backlog](../background/how-it-works.md#backlog) reaches its limit. If `deucalion peers`
-      #> shows the leader as degraded with `cannot_remote_write`, the endpoint [works for another
-      #> node](../background/failures.md#failed-remote-write).
+      #> shows the leader as degraded with `cannot_remote_write`, the endpoint works for another
+      #> node, so check the leader's credentials and network.
       description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
   # A new leader can drop samples before its counter is first scraped. increase() misses those, so

@@ -9,9 +9,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Kubernetes service discovery is failing, so targets or Alertmanagers may be missing.'
-      #> Allow the nodes to `list` and `watch` the resource that their log names, with Helm in
-      #> `rbac.extraClusterRules`. No restart is needed.
+      #> Search the log of a node for `forbidden`, and allow the nodes to `list` and `watch` that
+      #> resource, with Helm in `rbac.extraClusterRules`. No restart is needed.
       description: 'The usual cause is a missing permission. Search the log of a node for "forbidden".'
       #> If the log has no such line, check the API server. `up == 0` cannot fire for missing
-      #> targets. The Helm chart and the Kustomize files load this alert into the nodes.
+      #> targets.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionkubernetesdiscoveryfailing

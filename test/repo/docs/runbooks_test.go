@@ -4,6 +4,7 @@
 package docs_test
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -91,16 +92,16 @@ func (a alert) runbookEntry(t *testing.T, file string, optional bool) string {
 
 	severity := a.Labels["severity"]
 	require.NotEmpty(t, severity, a.Alert)
+	summary := "*" + annotationMarkdown(t, a.Annotations["summary"]) + "*"
+	if severity != "warning" { // The page's introduction names this default.
+		summary += " Severity: " + severity + "."
+	}
 	if optional {
-		severity += ", optional"
+		summary += " Optional."
 	}
-	paragraphs := []string{
-		"### " + a.Alert,
-		fmt.Sprintf("*%s* Severity: %s.", annotationMarkdown(t, a.Annotations["summary"]), severity),
-		notesMarkdown(before),
-		annotationMarkdown(t, a.Annotations["description"]),
-		notesMarkdown(after),
-	}
+	// Notes before the description replace it, because the entry would otherwise give each step twice.
+	action := cmp.Or(notesMarkdown(before), annotationMarkdown(t, a.Annotations["description"]))
+	paragraphs := []string{"### " + a.Alert, summary, action, notesMarkdown(after)}
 	paragraphs = slices.DeleteFunc(paragraphs, func(p string) bool { return p == "" })
 	return strings.Join(paragraphs, "\n\n")
 }

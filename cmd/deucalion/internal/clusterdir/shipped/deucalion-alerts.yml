@@ -8,8 +8,8 @@
 # See docs/how-to/monitoring.md.
 #
 # docs/how-to/runbooks.md is generated from the annotations, and from the comments that begin with
-# "#>". These are Markdown that only the page has, before or after the description, as they stand
-# here. Whichever comes first should give the action.
+# "#>". These are Markdown that only the page has. Those before a description replace it there, and
+# those after it add to it. An entry should begin with the action.
 groups:
 - name: deucalion-cluster
   rules:
@@ -23,11 +23,12 @@ groups:
     annotations:
       summary: 'No node of cluster {{ $labels.job }} can be scraped.'
       #> Request `/-/healthy` from each node. If the nodes answer, check the network and the TLS
-      #> settings of the server that monitors them. Otherwise read their logs.
+      #> settings of the server that monitors them. Otherwise read their logs, and start them with
+      #> their data directories. A quorum of the voters is enough, and acknowledged writes are safe
+      #> on their disks.
       description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
-      #> While the nodes are down, nothing is scraped, evaluated or served. The other alerts about
-      #> the cluster resolve, because they have no data. If data directories are lost, see [disaster
-      #> recovery](disaster-recovery.md).
+      #> The other alerts about the cluster resolve, because they have no data. If data directories
+      #> are lost, see [disaster recovery](disaster-recovery.md).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
   # A node that is cut off cannot tell that it is not the last survivor, so it fires this alert about
   # itself. The majority's DeucalionNodeDown for the same instance inhibits the alert, and must
@@ -43,18 +44,14 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
       description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
-      #> **Do not wipe a node**, because an empty node cannot vote. If the nodes cannot return with
-      #> their data directories, [recover from the quorum loss](quorum-loss.md).
+      #> **Do not wipe a node**, because an empty node cannot vote. If nodes are down, follow
+      #> [Recover from quorum loss](quorum-loss.md). If they are running:
       #>
-      #> - If there is no leader, check that the nodes reach each other on port 9190, and have the
-      #> same cluster key.
-      #> - If there is a leader, look for [a hung disk or a wrong MTU](#deucalionnotcommitting).
+      #> - Without a leader, check that the nodes reach each other on port 9190, and have the same
+      #> cluster key.
+      #> - With a leader, look for [a hung disk or a wrong MTU](#deucalionnotcommitting).
       #> - If the other nodes are ready, only the named one is cut off, so check the [inhibition
       #> rules](monitoring.md#one-notification-per-fault).
-      #>
-      #> The alert fires for each running node while no scraped node is ready and sees commits.
-      #> Alerts on scraped series continue in [island mode](../background/failures.md#island-mode),
-      #> unlike [those on series from remote write and OTLP](senders.md#rules-on-received-series).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
   # dropped it. If it has neither, the alert has no instance.
@@ -75,10 +72,11 @@ groups:
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}A node{{ end }} of cluster {{ $labels.job }} is down or cut off.'
       #> Run `deucalion peers`. If it shows the node as healthy, only the scrape is failing, so
-      #> check port 9090. Otherwise read the node's log, and check its network and port 9190.
+      #> check port 9090. Otherwise read the node's log, check its network and port 9190, and start
+      #> or [replace it](membership.md#replace-a-node).
       description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
-      #> [Replace a node](membership.md#replace-a-node) has the steps. The alert ends five minutes
-      #> after the node's return.
+      #> The cluster keeps working while it has a quorum, but another failure may stop it. The alert
+      #> ends five minutes after the node's return.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   # A node that has just crashed has no current series, so look back with last_over_time.
   - alert: DeucalionRestarting
@@ -88,8 +86,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
       description: 'Read the end of the log, which gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, usually by the OOM killer (add memory), the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
-      #> Each [crash](troubleshooting.md#crashes-and-quarantine) interrupts scrapes, and may cause
-      #> an election.
+      #> See [crashes](troubleshooting.md#crashes-and-quarantine).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
   - alert: DeucalionNodeNotReady
     expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
@@ -105,9 +102,6 @@ groups:
       #> [stuck catch-up](#deucalioncatchupstuck), a [waiting import](#deucalionimportwaiting), [no
       #> confirmation from a leader](#deucalionnodestale), or [lost Raft
       #> state](#deucalionrecovering).
-      #>
-      #> The cluster has less redundancy, and the load balancer sends no requests to a node that is
-      #> not ready.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   # DeucalionDiskLow covers the excluded reason.
   - alert: DeucalionNodeDegraded
@@ -118,7 +112,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
-      #> Look up the `reason` under [degraded nodes](troubleshooting.md#degraded-nodes).
+      #> Look up the `reason` under [degraded nodes](troubleshooting.md#degraded-nodes). The node's
+      #> log and its `/api/v1/cluster` have the details.
       description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
   - alert: DeucalionLeaderFlapping
@@ -128,11 +123,11 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
-      #> If one node is at fault, run `deucalion transfer-leader`. Then fix the cause, or raise
-      #> `--cluster.election-timeout` on all nodes.
+      #> `deucalion_cluster_elections_started_total` shows the reasons. Look for a leader that is
+      #> starved of CPU or [disk I/O](#deucalionlogwriteslow), packet loss, or a crash loop. If one
+      #> node is at fault, run `deucalion transfer-leader`. Then fix the cause, or raise
+      #> `--cluster.election-timeout`. Each election pauses writes, rules and remote write.
       description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
-      #> Elections also pause rules and remote write. One rolling restart does not explain this many
-      #> changes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
   - alert: DeucalionNodeIDConflict
     expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
@@ -141,8 +136,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
       description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
-      #> If one node runs on a copy of the other's directory or machine, see
-      #> [clones](data-directory.md#if-a-node-refuses-to-start-as-a-clone).
+      #> For a copy, see [clones](data-directory.md#if-a-node-refuses-to-start-as-a-clone).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -200,8 +194,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Rules of the group {{ $labels.rule_group }} are failing in cluster {{ $labels.job }}.'
-      #> Correct the rule. If it exceeds a limit, select fewer series, or raise the limit on all
-      #> nodes.
+      #> Correct the error that the *Rules* page shows. If the rule exceeds a limit, select fewer
+      #> series, or raise the limit. A failing rule sends no alerts and records no series.
       description: 'A failing rule sends no alerts and records no series. The Rules page and the log of the leader show the rule and its error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesfailing
   - alert: DeucalionNotificationsNotDelivered
@@ -211,8 +205,9 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
-      #> Restore the access to Alertmanager, including the credentials. One node with access is
-      #> enough. Until then, watch the *Alerts* page of the web UI.
+      #> Fix the error in the log of the leader: check the Alertmanagers, the network, the
+      #> credentials and the `alerting` section. One node with access is enough. Until then,
+      #> **nobody is notified**, so watch the *Alerts* page of the web UI.
       description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
   - alert: DeucalionNoAlertmanager
@@ -224,11 +219,8 @@ groups:
       summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
       description: 'Add an Alertmanager to the alerting section of the configuration, or check the service discovery and the relabeling in that section. No node has discovered one, so nobody is notified when an alert fires.'
       #> The nodes log the errors of service discovery, and `/api/v1/alertmanagers` lists the
-      #> Alertmanagers that relabeling has dropped. One node that discovers an Alertmanager is
-      #> enough.
-      #>
-      #> Alerts still appear on the *Alerts* page and in the series `ALERTS`. If the cluster is not
-      #> meant to notify anyone, remove this alert.
+      #> Alertmanagers that relabeling has dropped. If the cluster is not meant to notify anyone,
+      #> remove this alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
 
 - name: deucalion-integrity
@@ -252,10 +244,9 @@ groups:
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
       description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
-      #> A node that has just caught up from a snapshot needs no rebuild, because it [repairs
-      #> itself](../background/failures.md#snapshot-catch-up), and `deucalion peers` says so. After
-      #> a [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the alert. Until
-      #> then, the result of a query depends on which node answers it.
+      #> If `deucalion peers` says that the node [repairs
+      #> itself](../background/failures.md#snapshot-catch-up), it needs no rebuild. After a
+      #> [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -265,8 +256,7 @@ groups:
       summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
       description: 'Fix any other unhealthy node first. Once all others are healthy, this node exits so that its supervisor restarts it, and repairs the block from its peers. Until then, its reads of the block fail instead of returning wrong results. Its log names the file. Check the disk, because it has altered or lost data. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones.'
       #> Keep the `*.damaged` files until all nodes are ready and `deucalion digest` finds no
-      #> difference. For a single node, see [salvaging](quorum-loss.md#salvage-corrupt-data) and
-      #> [restoring](backup.md#restore).
+      #> difference. For a single node, see [salvaging](quorum-loss.md#salvage-corrupt-data).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
@@ -274,10 +264,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      #> Correct the permissions or the limit on open files, if the node's log names them. After I/O
-      #> errors, replace the disk and [rebuild the node](#rebuild-a-node).
+      #> Apply the remedy in the node's log, such as correcting the permissions or the limit on open
+      #> files. After I/O errors, replace the disk and [rebuild the node](#rebuild-a-node). Queries
+      #> of those blocks may fail on this node, but nothing is moved or deleted.
       description: 'The periodic verification of the blocks (the scrub) could not read some files, or could not record its position. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
-      #> Queries of those blocks may fail on this node.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   # The hold is longer than the range, because an election can fail one attempt.
   - alert: DeucalionIslandMergeFailing
@@ -287,11 +277,12 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
-      #> Check the free disk space and the permissions of `island/` on each former island. Once you
-      #> have fixed the error, the [merge](../background/failures.md#the-island-merge) is retried.
+      #> Search the logs for `island`, and check the free disk space and the permissions of
+      #> `island/` on each former island. The leader also reports the failures of other nodes. The
+      #> [merge](../background/failures.md#the-island-merge) is retried by itself, and until then,
+      #> queries of the outage may be incomplete.
       description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
-      #> To find the error, search the log for `island`. The leader also reports the failed merges
-      #> of other nodes.
+      #> **Do not wipe or remove a former island**, because it may have the only copy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmergefailing
 
 - name: deucalion-writes
@@ -314,7 +305,8 @@ groups:
       #> [throttling](#deucalionwritesthrottled). For `error`, fix the logged cause. If nothing
       #> fails, see [write stalls](#deucalionwritesstalled).
       description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. Usually samples arrive faster than the cluster commits or flushes them. Check the log of the node, the latency of the disks and the CPU usage of the leader.'
-      #> Scrapes and rules may lose samples.
+      #> Senders retry, and lose nothing until their queues overflow. Scrapes and rules may lose
+      #> samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
   - alert: DeucalionSamplesRefused
     expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
@@ -347,8 +339,8 @@ groups:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
       description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
       #> See how to [find the label](reduce-cardinality.md), [delete series](delete-series.md) or
-      #> [shard](sharding.md). [The limit](size.md#memory-based-limits) applies to the number of
-      #> series and to the size of their labels.
+      #> [shard](sharding.md). [The limit](size.md#memory-based-limits) also applies to the size of
+      #> the labels.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
   - alert: DeucalionNewSeriesRefused
@@ -376,11 +368,8 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
       description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
-      #> There is no impact while there is a quorum. The *TSDB status* page shows what the node uses
-      #> its memory for; see also [sizing](size.md) and [reducing
-      #> cardinality](reduce-cardinality.md). If most series come from remote write or OTLP, silence
-      #> the alert, because [an island](../background/failures.md#limits-of-island-mode) does not
-      #> copy those.
+      #> See [sizing](size.md) and [reducing cardinality](reduce-cardinality.md). If most series
+      #> come from remote write or OTLP, silence the alert, because an island does not copy those.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
@@ -408,13 +397,10 @@ groups:
       severity: critical
     annotations:
       summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within four hours.'
-      #> Follow **[Free a full disk](full-disk.md)**.
-      description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
-      #> While writes are rejected, rules on received series are
-      #> [paused](senders.md#rules-on-received-series). A node that leaves the work to the others is
-      #> not ready, and its `/-/ready` also lists the disk usage. The other disks may follow this
-      #> one, because all nodes store the same samples. The alert ends 15 minutes after there is
+      #> Follow **[Free a full disk](full-disk.md)**. The other disks may follow this one, and the
+      #> cluster rejects writes once a majority is low. The alert ends 15 minutes after there is
       #> space.
+      description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
   # Four days cover a long weekend. Writes stop at --storage.min-free, by default 1 GiB at most.
   - alert: DeucalionDiskFullSoon
@@ -427,12 +413,10 @@ groups:
       severity: warning
     annotations:
       summary: 'The disk of {{ $labels.instance }} will be full within four days.'
-      #> Follow [Free a full disk](full-disk.md) now, because the cluster may otherwise reject
+      #> Follow [Free a full disk](full-disk.md#what-fills-the-disk) before the cluster rejects
       #> writes.
       description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
-      #> A shorter retention also frees space before the end of the [undo
-      #> window](retention.md#confirm-an-intended-change) when a disk is about to run low. The
-      #> forecast extends the last day, so it overestimates after an import, or just before the
+      #> The forecast extends the last day, so it overestimates after an import, or just before the
       #> retention frees space.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
   - alert: DeucalionRetentionHidesSamples
@@ -444,9 +428,9 @@ groups:
     annotations:
       summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
       description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
-      #> See how to [revert a mistake](retention.md#undo-a-change-of-the-retention). If the change
-      #> is intended, silence the alert. The removal is permanent. The alert also fires if no node
-      #> can count the hidden samples.
+      #> **The removal is permanent.** [Undo the
+      #> change](retention.md#undo-a-change-of-the-retention), or silence the alert if the change is
+      #> intended. The alert also fires if no node can count the hidden samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
@@ -454,8 +438,8 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot write blocks.'
-      #> [Free disk space](full-disk.md), unless the flush or compaction fails for another reason.
       description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
+      #> See [Free a full disk](full-disk.md).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
   - alert: DeucalionSnapshotFailing
     expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
@@ -465,8 +449,6 @@ groups:
     annotations:
       summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
       description: 'Fix the error in the log of the node. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/. The Raft log cannot be truncated, and grows until the disk is full.'
-      #> See [Free a full disk](full-disk.md). Snapshots are hard links, so keep the whole data
-      #> directory on one file system.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
 
 - name: deucalion-history
@@ -493,10 +475,9 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
       description: 'Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. The retention size must also hold the out-of-order window.'
-      #> **Data loss is imminent**, so also take a [backup](backup.md) elsewhere. If
-      #> `deucalion_retention_size_waiting_for_upload` is 1, the size limit is about to [drop the
-      #> samples](long-term-storage.md#retention). Otherwise they are dropped when
-      #> `deucalion_retention_upload_stall_seconds` reaches its limit.
+      #> **[Data loss](long-term-storage.md#retention) is imminent**, so also take a
+      #> [backup](backup.md) elsewhere. If `deucalion_retention_size_waiting_for_upload` is 1, the
+      #> cause is the size limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
@@ -504,8 +485,10 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
-      #> [Restore the uploads](#deucalionhistorynotshipped). To recover the samples, raise the
-      #> retention on a majority, and then [restore a backup](backup.md#restore).
+      #> [Restore the uploads](#deucalionhistorynotshipped) or raise the retention, because the loss
+      #> continues until then. The log of INSTANCE gives the time range, and the limit that forced
+      #> the drop. To recover the samples, raise the retention on a majority, and then [restore a
+      #> backup](backup.md#restore).
       description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
   # All nodes report this gauge. Use the leader's value to alert once per cluster.
@@ -517,9 +500,8 @@ groups:
     annotations:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
       description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
-      #> `deucalion bucket verify` finds corrupt and unreadable blocks. See [lost and corrupt
-      #> objects](long-term-storage.md#lost-and-corrupt-objects). `disputed` blocks [need a
-      #> decision](../../CHANGELOG.md#with-a-bucket).
+      #> See [lost and corrupt objects](long-term-storage.md#lost-and-corrupt-objects). `disputed`
+      #> blocks [need a decision](../../CHANGELOG.md#with-a-bucket).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
@@ -528,9 +510,7 @@ groups:
     annotations:
       summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
       description: 'Stop the program, which is usually Thanos Compact, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
-      #> Then look for missing blocks with `deucalion bucket ls`, because the program may have
-      #> deleted some before the leader removed their marks. See [sharing a
-      #> bucket](long-term-storage.md#sharing-a-bucket).
+      #> Then run `deucalion bucket ls`, because the program may already have deleted blocks.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
 
 - name: deucalion-backups
@@ -546,14 +526,10 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} has no recent backup.'
       description: 'Read the log of deucalion-backup.service on the nodes, or that of the CronJob. No backup has been verified for one and a half times --backup.interval. If the backups were stopped on purpose, remove the flag from all nodes.'
-      #> If `journalctl -u deucalion-backup` has no entries on a node, check that it has
-      #> `/etc/deucalion/backup.args`, and that `systemctl list-timers` shows
-      #> `deucalion-backup.timer`. Once you have [corrected the error](backup.md#troubleshooting),
-      #> the next timer takes the backup, and `sudo systemctl start deucalion-backup` takes it at
-      #> once.
-      #>
-      #> Until then, you can restore only an older [scheduled backup](backup.md#schedule-backups),
-      #> or none.
+      #> If a node has no such log, check that it has `/etc/deucalion/backup.args`, and that
+      #> `systemctl list-timers` shows `deucalion-backup.timer`. Once you have [corrected the
+      #> error](backup.md#troubleshooting), `sudo systemctl start deucalion-backup` takes the backup
+      #> at once.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
   - alert: DeucalionBackupPruningFailed
     expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
@@ -564,7 +540,7 @@ groups:
       summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
       description: 'Correct the error in the log of deucalion-backup.service on the nodes, or in that of the CronJob. The destination grows with every backup.'
       #> [The cause](backup.md#troubleshooting) is usually a file of another owner, or an unreadable
-      #> manifest. Once it is corrected, the next backup removes the old ones.
+      #> manifest.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
 - name: deucalion-configuration
@@ -581,9 +557,8 @@ groups:
       summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
       description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
       #> With a [pushed configuration](change-configuration.md), check that every node has
-      #> `--config.source=cluster`, and read the log of the node that differs. Results vary only if
-      #> no version of the configuration and rule files has a majority. See also the entries for
-      #> [roles](#deucalionrolesdiffer) and [cluster-wide settings](#deucalionsettingdiffers).
+      #> `--config.source=cluster`, and read the log of the node that differs. **Before you change a
+      #> retention**, see [cluster-wide settings](#deucalionsettingdiffers).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
   # generations with the same number, which come from two copies of the cluster directory.
@@ -600,9 +575,7 @@ groups:
     annotations:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}Cluster {{ $labels.job }}{{ end }} does not run with the current users, keys or flags.'
       description: 'Run "deucalion apply .", and "deucalion restart" if it says so. A node has missed a change, has edited files, or has yet to be restarted. "deucalion peers" names the cause. A password that was revoked may still work there.'
-      #> Senders with a new password lose samples on that node. The alert fires 10 minutes after an
-      #> incomplete [change of flags, users or
-      #> certificates](operations.md#change-flags-users-or-certificates).
+      #> Senders with a new password lose samples on that node.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
   # This alert fires before DeucalionNodeDegraded, which it inhibits.
   - alert: DeucalionConfigurationReloadFailed
@@ -616,8 +589,7 @@ groups:
       description: 'Fix the file that the log of the node names, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set. The previous configuration stays in effect.'
       #> With systemd, `ssh node1 sudo systemctl reload deucalion` sends the signal. If the error is
       #> in a pushed configuration, push a corrected one, or run `deucalion config rollback`. Until
-      #> then, the node may fail to restart. See also the entry for
-      #> [roles](#deucalionrolesreloadfailed).
+      #> then, the node may fail to restart. See also [roles](#deucalionrolesreloadfailed).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   # A certificate that lives for less than 120 days is probably renewed by a program, which does so
   # before the last quarter of its lifetime.
@@ -629,13 +601,8 @@ groups:
     annotations:
       summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
       description: 'Run "deucalion apply ." in the cluster directory, or renew the certificate with your own CA. The node needs no restart. Once the certificate has expired, clients or other nodes cannot connect.'
-      #> The command also [renews](security.md#certificates) the certificate of the load balancer.
-      #> Clients use the `web` port, and the nodes the `cluster` port. The label `certificate` is
-      #> `server` or `client` for the node's own certificate or an intermediate in its file, and
-      #> ends in `_ca` for a CA.
-      #>
-      #> The alert fires in the last 30 days, but not before the last quarter of the certificate's
-      #> lifetime. `deucalion_tls_certificate_expiry_timestamp_seconds` has the time.
+      #> Clients use the `web` port, and the nodes the `cluster` port. See
+      #> [Certificates](security.md#certificates).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
   - alert: DeucalionMigrationIncomplete
     expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
@@ -644,13 +611,10 @@ groups:
       severity: warning
     annotations:
       summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
-      #> Look at the `reason` label of the node's `deucalion_adopt_incomplete_blocks`. For
-      #> `pending`, wait while `deucalion peers` shows progress. For `error` and `retention`, search
-      #> its log for `Prometheus`, and apply the
-      #> [remedy](../start/migrate-from-prometheus.md#if-the-migration-is-incomplete).
+      #> Wait while `deucalion peers` shows progress. Otherwise see [If the migration is
+      #> incomplete](../start/migrate-from-prometheus.md#if-the-migration-is-incomplete). **Keep the
+      #> old blocks or snapshot, because they may be the only copy of these samples.**
       description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
-      #> **The old blocks or snapshot may be the only copy of these samples.** If you do not need
-      #> the samples, delete their blocks, which ends the alert and the warnings.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
 
 - name: deucalion-remote-write
@@ -663,12 +627,12 @@ groups:
       severity: warning
     annotations:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
-      #> Fix the endpoint. If `prometheus_remote_storage_shards` equals
+      #> Read the log of the leader, and fix the endpoint before its
+      #> [backlog](../background/how-it-works.md#backlog) reaches the limit, or it permanently
+      #> misses samples. If `prometheus_remote_storage_shards` equals
       #> `prometheus_remote_storage_shards_max`, raise `max_shards` or `max_samples_per_send` in its
       #> `queue_config`. A reload keeps the backlog.
       description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
-      #> The alert fires at a delay of five minutes. The endpoint permanently misses samples once
-      #> the [backlog](../background/how-it-works.md#backlog) reaches its limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   # A new leader can lose samples before its counters are first scraped, which increase() misses.
   - alert: DeucalionRemoteWriteLosing
@@ -682,16 +646,11 @@ groups:
       severity: warning
     annotations:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
-      #> Fix the endpoint, or tune its `queue_config`. To cover longer outages, set
-      #> `--raft.unshipped-log-size` on all nodes to [more than two hours of the
-      #> log](size.md#disk-and-network).
+      #> The log of the leader has the cause. The endpoint has [rejected
+      #> samples](#deucalionremotewritedropping), its
+      #> [backlog](../background/how-it-works.md#backlog) has reached a limit, or a node became the
+      #> leader just after a catch-up. To cover longer outages, set `--raft.unshipped-log-size` to
+      #> [more than two hours of the log](size.md#disk-and-network).
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
-      #> See the entry for [rejected samples](#deucalionremotewritedropping).
-      #> `deucalion_remote_storage_delay_seconds` shows the
-      #> [backlog](../background/how-it-works.md#backlog). Low disk space, or an election just after
-      #> a catch-up, can also cause the gap.
-      #>
-      #> The alerts about `remote_write` cover only the live samples. If an endpoint has a gap after
-      #> an outage, check `deucalion_island_unsent_samples_total` and the logs of all nodes, and see
-      #> [merged samples](../background/failures.md#merged-samples).
+      #> No alert covers the [samples of an island merge](../background/failures.md#merged-samples).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
