@@ -58,6 +58,9 @@
 //     that still replicates has space for it.
 //   - If the file "writers" of the store is corrupt or truncated, as it can be after a crash, the
 //     node logs a warning and keeps all samples, but the merge may store some intervals twice.
+//   - The merge adds a successful scrape as a whole, unless the cluster has a successful one of
+//     that interval. It adds rule results only for the time without a quorum, because the cluster
+//     otherwise had the better input.
 //   - The merge adds all samples with exposed timestamps that the cluster lacks. It drops the
 //     samples whose time has not come yet, because the island's clock was ahead.
 //   - The merge works for a fifth of the time, and needs disk space for only one window. An

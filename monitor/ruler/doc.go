@@ -26,6 +26,10 @@
 //     maxPendingSamples samples (pending.go).
 //   - If a reload or a shutdown cancels an evaluation, the remaining rules count as failed
 //     (interrupt.go).
+//   - A selector holds its rule if it has matched only received series, or results of held rules,
+//     since an hour before the outage.
+//   - A quorum confirms the leadership before each evaluation and notification, so a deposed leader
+//     sends nothing.
 //   - Before the leader resolves an alert of a former island, it waits for the island merge, and
 //     for the global scrape_interval plus scrape_timeout (island_alerts.go).
 //   - If the other nodes were shut down or lack disk space, a new island resends the firing alerts
