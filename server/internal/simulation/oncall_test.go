@@ -27,7 +27,13 @@ import (
 //
 //   - No true page of the pair is missing or over a minute later, except for pushed series during a
 //     quorum loss and the 30 seconds after it.
-//   - Over all seeds, the cluster sends no more false notifications than the pair.
+//   - Over all seeds, the cluster sends no more false notifications than the pair. A notification
+//     is false if it pages without cause, or resolves an alert that is still true.
+//
+// The faults are onCallEvents. The rules read pushed and scraped series, recorded ratios, joins,
+// silent senders, replaced pods and batch jobs. A model of Alertmanager groups and expires the
+// alerts. The Prometheus servers (stockServer) scrape and evaluate at the same times as the
+// cluster, and need no time to replay a WAL.
 //
 // It logs each differing notification, and the tables for performance.md.
 func TestOnCall(t *testing.T) {

@@ -8,5 +8,6 @@
 // unless differences_test.go ties that line to a passage of docs/reference/differences.md.
 //
 // TestForwarding lets both send to remote_write endpoints that are slow or reject requests, through
-// an outage, a failover and a reload.
+// an outage, a failover and a reload. Every endpoint must catch up and get every sample, in at most
+// maxRequestRatio times as many requests as from Prometheus. The metrics must show the true delay.
 package parity
