@@ -27,7 +27,7 @@
 //   - If a reload or a shutdown cancels an evaluation, the remaining rules count as failed
 //     (interrupt.go).
 //   - A selector holds its rule if it has matched only received series, or results of held rules,
-//     since an hour before the outage.
+//     since seriesLifetime before the outage (pushed.go).
 //   - A quorum confirms the leadership before each evaluation and notification, so a deposed leader
 //     sends nothing.
 //   - Before the leader resolves an alert of a former island, it waits for the island merge, and
