@@ -18,8 +18,8 @@
 //
 // If the bucket does not respond at all, the first query times out after 30 seconds, and later
 // queries fail within a second. Until a new cluster has listed its bucket, queries for older times
-// carry a warning, and remote reads fail. So they do while a block's meta.json is invalid, unless
-// its external labels are intact and name another cluster.
+// carry a warning, and remote reads fail. The same applies while a block's meta.json is invalid,
+// unless its external labels are intact and name another cluster.
 package cold
 
 import (
