@@ -63,9 +63,12 @@ groups:
       severity: warning
     annotations:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
-      description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
       #> Compare all clocks with an external source, because two wrong ones
-      #> [outvote](../background/failures.md#clock-skew) the correct one.
+      #> [outvote](../background/failures.md#clock-skew) the correct one. Correct the wrong clocks,
+      #> and make sure that NTP is running. The node then resumes by itself.
+      description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
+      #> Until then, it is not ready, and hands over the leadership and all but its `localhost`
+      #> targets. It returns status 503 for samples whose validity depends on which clock is right.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
   - alert: DeucalionRulesHeld
@@ -99,7 +102,8 @@ groups:
       summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
       #> The node's log names the [groups](rules-api.md) and the reason. Usually its
       #> `--enable-feature` or `metric_name_validation_scheme` differs from that of the other nodes,
-      #> or a namespace equals the path of a rule file.
+      #> or a namespace equals the path of a rule file. Configure the node like the others, or
+      #> change the group.
       description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
       #> The node hands over the leadership. If no node can load a group, the alerts of that group
       #> resolve.
@@ -113,9 +117,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
-      #> Repair or remove that Alertmanager. The log of the leader has the error. If
-      #> `prometheus_notifications_queue_length` is at the queue's capacity, the Alertmanager is too
-      #> slow.
+      #> Repair or remove that Alertmanager, or correct the credentials. The log of the leader has
+      #> the error. If `prometheus_notifications_queue_length` is at the queue's capacity, the
+      #> Alertmanager is too slow.
       description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
   # The gauge includes a running check, so the hold is longer than the time limit of a check.
@@ -329,7 +333,9 @@ groups:
       summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
       description: 'Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node. The node is too far behind to replay the log, and needs a snapshot from the leader.'
       #> The node needs [free space](full-disk.md) for `deucalion_raft_catchup_missing_bytes`, in
-      #> addition to `--storage.min-free`.
+      #> addition to `--storage.min-free`. Start with the user snapshots that you do not need. The
+      #> node [deletes its outdated data itself](../background/failures.md#snapshot-catch-up) once
+      #> all other nodes are healthy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
     expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
@@ -362,10 +368,14 @@ groups:
       severity: warning
     annotations:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
-      description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
-      #> **A shorter retention time then [hides
+      #> Compare both values in `deucalion peers`. The node's value takes effect once a majority of
+      #> the voters has it. **A shorter retention time then [hides
       #> samples](retention.md#undo-a-change-of-the-retention), and a lower size limit deletes
       #> them.**
+      #>
+      #> Give all nodes the intended value. A flag takes effect only after `deucalion restart`, and
+      #> a file after a reload.
+      description: 'Give all nodes the intended value, then reload or restart them. "deucalion peers", settings_differences in /api/v1/cluster and the log of the node show both values. Cluster-wide settings follow a majority of the voters, so this value takes effect only once a majority has it.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1

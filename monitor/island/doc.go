@@ -32,7 +32,7 @@
 //   - A majority that is alive but stalled delays island mode to at least three election timeouts.
 //     The island that covers for it takes 90 seconds to notice targets that it has not discovered.
 //   - The rules of an island wait for its first scrapes if it replaces another island, or has had
-//     no samples for over a minute. The wait is the global scrape_timeout plus 5 seconds.
+//     no samples for maxSampleAge. The wait is at most the global scrape_timeout plus 5 seconds.
 //   - An island that reaches neither Alertmanager nor another node holds its alerts until 15
 //     seconds after its network returns, and discards them if it rejoins by then.
 //   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one.

@@ -3,5 +3,5 @@
 
 // Package balancers runs the same clients and faults through HAProxy, nginx, a TCP balancer and
 // round-robin DNS. It also tests the details of the shipped files for HAProxy and nginx, with fake
-// nodes.
+// nodes: both retry only what is safe to repeat, and HAProxy follows changed addresses.
 package balancers

@@ -4,6 +4,11 @@
 // Package install runs the commands of the installation guide, and of the guides that build on it,
 // on Debian machines with systemd, ssh, sudo and apt. The machines are Docker containers.
 //
+// One cluster goes through a push, changes of flags and users, a change while a machine is off, an
+// outdated cluster directory, a crash, reboots, a rebuild, a replaced machine, a scheduled backup
+// and an upgrade (testGuides). Others are upgraded from 0.6.0 and 0.7.0. The Ansible playbook must
+// roll out a valid file, and stop at an invalid one.
+//
 // "make test-deploy RUN=install" provides a Docker engine and these variables:
 //
 //   - DEUCALION_PACKAGE: the path of the Debian package.

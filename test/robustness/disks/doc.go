@@ -9,6 +9,9 @@
 // as under systemd. To save time, a case first writes twelve days of history, and then shrinks the
 // disks to little more than the nodes need. Further writes use up the rest.
 //
+// The cases have one, two or all disks low. Nodes must also restart and alert with no free byte,
+// and with too few inodes.
+//
 // The tests need root. With -short, only one case runs for each layout. With -artifacts, "go test"
 // keeps the nodes' logs of the cases that fail.
 package disks
