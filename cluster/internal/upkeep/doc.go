@@ -27,9 +27,9 @@
 //
 // A catch-up downloads more than the node has missed in two cases. If the leader has compacted new
 // samples and old ones into one block, that block is fetched whole. If the node has missed more
-// than 1,024 deletes, it cannot bring its own blocks up to date, and downloads all. If the log
-// after the snapshot outgrows the snapshot or the free disk space, the node also fetches the
-// difference to a newer snapshot.
+// than 1,024 deletes or 1 MiB of their selectors, it cannot bring its own blocks up to date, and
+// downloads all. If the log after the snapshot outgrows the snapshot or the free disk space, the
+// node also fetches the difference to a newer snapshot.
 //
 // A node that has downloaded all blocks then checks only the last hour against its peers, because
 // the checksums prove that it has an exact copy. Package cluster/digest runs that check.
