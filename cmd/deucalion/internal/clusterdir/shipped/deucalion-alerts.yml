@@ -232,10 +232,12 @@ groups:
       severity: warning
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
+      #> Check whether `deucalion_fsm_failed` is 1 on other nodes too. **If a majority is affected,
+      #> wipe nothing.** If the other nodes are healthy, [rebuild this node](#rebuild-a-node). In
+      #> both cases, [report the bug](troubleshooting.md#report-a-problem).
       description: 'If a quorum of the others is intact, run "deucalion rebuild" for this node. A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests.'
-      #> Check `deucalion_fsm_failed` on the other nodes before you [rebuild](#rebuild-a-node). **If
-      #> a majority is affected, wipe nothing.** In both cases, [report the
-      #> bug](troubleshooting.md#report-a-problem).
+      #> A log entry violated an invariant, and the node's log identifies it. The node has left
+      #> Raft, and no longer serves requests.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
   - alert: DeucalionDigestMismatch
     expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
@@ -282,7 +284,8 @@ groups:
       #> [merge](../background/failures.md#the-island-merge) is retried by itself, and until then,
       #> queries of the outage may be incomplete.
       description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
-      #> **Do not wipe or remove a former island**, because it may have the only copy.
+      #> **Do not wipe or remove a former island before it has merged its samples**, because it may
+      #> have the only copy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmergefailing
 
 - name: deucalion-writes
@@ -555,10 +558,14 @@ groups:
       severity: warning
     annotations:
       summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
+      #> `deucalion peers` and the *Cluster* page show the differences. **If the retention differs,
+      #> first see [cluster-wide settings](#deucalionsettingdiffers)**, because the wrong value can
+      #> delete samples. Give all nodes the same files and flags, and the same environment variables
+      #> in `external_labels`, then reload or restart them. Until then, results and permissions can
+      #> depend on which node does the work.
       description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
       #> With a [pushed configuration](change-configuration.md), check that every node has
-      #> `--config.source=cluster`, and read the log of the node that differs. **Before you change a
-      #> retention**, see [cluster-wide settings](#deucalionsettingdiffers).
+      #> `--config.source=cluster`, and read the log of the node that differs.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
   # generations with the same number, which come from two copies of the cluster directory.
