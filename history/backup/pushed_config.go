@@ -51,26 +51,31 @@ func (t *restoreTarget) pushConfig(ctx context.Context, stored bundle.Stored, hi
 	}
 	// With this ID, the directory that pushed the files to the lost cluster is not taken for a stale one.
 	request := bundle.Request{ID: stored.Origin, Files: files}
+	if len(history) > 0 {
+		// An earlier push or restore has used that ID. After a rollback, it would count as a conflict.
+		request.ID, request.Base = rand.Text(), history[0].Number
+	}
 	receivers, err := t.newReceivers(ctx, request, len(history) > 0)
 	if err != nil {
 		return err
 	}
-	outcome := "; the target cluster now scrapes its targets and sends its alerts"
-	switch {
-	case len(receivers) == 0:
-	case confirm != nil && !confirm(receivers):
-		outcome = " without its Alertmanagers and remote_write endpoints; the target cluster now scrapes its targets"
-		if request.Files, err = files.WithoutReceivers(); err != nil {
+	omitted, effect := "", "scrapes its targets and sends its alerts"
+	isDeclined := len(receivers) > 0 && confirm != nil && !confirm(receivers)
+	if isDeclined {
+		omitted, effect = " without its Alertmanagers and remote_write endpoints", "scrapes its targets"
+		request.Files, err = files.WithoutReceivers()
+		if err != nil {
 			return err
 		}
-	case len(history) > 0: // An earlier restore has used the ID, and has left out the receivers.
-		request.ID, request.Base = rand.Text(), history[0].Number
 	}
 	result, err := postConfig[bundle.Result](ctx, t.node, "push", request)
 	if err != nil {
 		return err
 	}
-	t.report.plan.Config = fmt.Sprintf("restored as version %d%s", result.Version.Number, outcome)
+	t.report.plan.Config = fmt.Sprintf("restored as version %d%s; the target cluster now %s", result.Version.Number, omitted, effect)
+	if result.Version.Number == request.Base {
+		t.report.plan.Config = fmt.Sprintf("unchanged, because the target cluster has it as version %d%s", request.Base, omitted)
+	}
 	return result.Err()
 }
 

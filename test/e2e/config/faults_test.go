@@ -150,14 +150,18 @@ func TestBackupAndRestore(t *testing.T) {
 	target := startNode(t, followPushes)
 	restore(target, "--skip-config")
 	require.Zero(t, runningVersion(t, target))
-	for range 2 {
-		require.Contains(t, restore(target), "pushed configuration: restored as version 1")
-	}
+	require.Contains(t, restore(target), "pushed configuration: restored as version 1")
+	require.Contains(t, restore(target), "pushed configuration: unchanged, because the target cluster has it as version 1")
 	deucalion(t, 0, target, "config", "diff", "--check", d.path)
 	awaitSample(t, target, "release", 1)
 	d.record(2)
 	d.push(0, target) // The directory is not stale.
 	require.Contains(t, restore(target), "not restored, because the target cluster has its own version 2")
+
+	// A rollback returns to the files of the backup, under another request ID.
+	deucalion(t, 0, target, "config", "rollback")
+	require.Contains(t, restore(target), "unchanged, because the target cluster has it as version 3")
+	require.EqualValues(t, 3, runningVersion(t, target))
 }
 
 func TestBucketAndPolicyStayWithTheNode(t *testing.T) {
