@@ -41,7 +41,9 @@ func Diagnose(s *ClusterStatus) []health.Finding { return diagnose(s, "", "") }
 // is that of the responding node self, and says more than the node's report.
 func diagnose(s *ClusterStatus, self, islandNotice string) []health.Finding {
 	d := &diagnosis{status: s, findings: []health.Finding{}}
-	d.add(health.Critical, "", s.StartupWarning)
+	if s.StartupWarning != "" { // It is a list of causes, so no semicolon marks its remedy.
+		d.findings = append(d.findings, health.Finding{Severity: health.Critical, Node: self, Text: s.StartupWarning})
+	}
 	d.checkQuorum()
 	if islandNotice != "" {
 		d.findings = append(d.findings, health.Finding{Severity: health.Critical, Node: self, Text: islandNotice})
@@ -57,7 +59,7 @@ func diagnose(s *ClusterStatus, self, islandNotice string) []health.Finding {
 		hasNotice := m.ID == self && islandNotice != ""
 		if !node.Island.get().Since.IsZero() && !hasNotice {
 			d.addFor(node, health.Critical, "is in island mode: it scrapes and alerts on its own; "+
-				"it rejoins the cluster when it reaches a quorum that has enough disk space")
+				"start the missing nodes, repair the network or free disk space, and it rejoins by itself")
 		}
 		d.checkFaults(node)
 		d.checkProgress(node)
@@ -120,7 +122,10 @@ func (d *diagnosis) checkQuorum() {
 	case !quorum.Lost():
 		d.add(health.Critical, "", noLeader+"an election takes a few seconds at most, unless the network between the nodes is broken")
 	}
-	d.add(criticalIf(quorum.Lost()), "", quorum.Warning())
+	// A starting node gives the missing quorum as its own reason.
+	if !strings.Contains(d.status.StartupWarning, quorum.Warning()) {
+		d.add(criticalIf(quorum.Lost()), "", quorum.Warning())
+	}
 }
 
 // checkLinks reports a node that is cut off from a part of the cluster. checkQuorum reports the
@@ -135,7 +140,7 @@ func (d *diagnosis) checkLinks(m peers.Status) {
 	couldFollow := leader != "" && !leaderIsDown && m.ID != leader && m.CanVote()
 	switch {
 	case unreachable && m.Alive && !m.Restarting:
-		d.add(health.Warning, m.ID, fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", m.ID, linkRemedy))
+		d.add(health.Warning, m.ID, fmt.Sprintf("node %s seems to be running, but does not respond to this node; if it is not overloaded, %s", m.ID, linkRemedy))
 	case unreachable && !m.Voter:
 		d.add(health.Warning, m.ID, fmt.Sprintf("node %s, which is not a voter, is unreachable; restart it, or remove it if it is permanently lost", m.ID))
 	case unreachable, m.Restarting:
@@ -211,8 +216,12 @@ func (d *diagnosis) checkBucket(n nodeStatus) {
 }
 
 // checkConfiguration leaves a node that differs only in cluster-wide settings to
-// cluster.SettingsWarnings, which names the values.
+// cluster.SettingsWarnings, which names the values, and one that is degraded by its differences to
+// checkFaults.
 func (d *diagnosis) checkConfiguration(n nodeStatus) {
+	isDegraded := slices.ContainsFunc(n.Degraded.get(), func(c health.Condition) bool {
+		return c.Reason == health.ScrapeConfigDiffers || c.Reason == health.RulesDiffer || c.Reason == health.RemoteWriteDiffers
+	})
 	isSection := func(x rollout.Difference) bool {
 		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s settingDifference) bool { return s.Setting == x.Name })
 	}
@@ -221,7 +230,7 @@ func (d *diagnosis) checkConfiguration(n nodeStatus) {
 		case own.ID != n.ID:
 		case own.State == rollout.ReloadFailed:
 			d.addFor(n, health.Warning, "%s; its log has the details", own.Detail)
-		case slices.ContainsFunc(own.Differences, isSection):
+		case !isDegraded && slices.ContainsFunc(own.Differences, isSection):
 			d.addFor(n, health.Warning, "%s; give all nodes the same files, and reload them", own.Detail)
 		}
 	}

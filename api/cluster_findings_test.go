@@ -47,7 +47,7 @@ func TestDiagnose(t *testing.T) {
 		want                   []string
 	}{
 		"healthy":          {},
-		"starting":         {status: `"startup_warning":"node n1: not ready"`, want: []string{`critical \[\] node n1: not ready`}},
+		"starting":         {status: `"startup_warning":"node n1: not ready; n2 is silent"`, want: []string{`critical \[n1\] node n1: not ready; n2 is silent \| $`}},
 		"voter down":       {n3: down + `,"err":"no response"`, want: []string{oneMissing + ` \| .*remove-peer --id=n3`}},
 		"non-voter down":   {n3: down + `,"voter":false`, want: []string{`warning \[n3\] node n3, which is not a voter, is unreachable`}},
 		"no quorum":        {status: `"leader":""`, n1: down, n3: down, want: []string{`critical \[\] 1 of 3 voters .* no quorum.* \| start the other`}},
@@ -113,6 +113,11 @@ func TestDiagnose(t *testing.T) {
 				`{"id":"n3","state":"differs","detail":"differs in rule_files","differences":[{"section":"rule_files"}]}]}`,
 			want: []string{`warning \[n2\] node n2 failed`, `warning \[n3\] node n3 differs in rule_files`},
 		},
+		"degraded by its files": {
+			status: `"configuration":{"nodes":[{"id":"n3","state":"differs","differences":[{"section":"scrape_configs"}]}]}`,
+			n3:     `"degraded":[{"reason":"scrape_config_differs","detail":"job a"}]`,
+			want:   []string{`warning \[n3\] node n3 is degraded \(scrape_config_differs\): job a`},
+		},
 		"setting": {
 			status: `"configuration":{"nodes":[{"id":"n3","state":"differs","differences":[{"section":"retention"}]}]}`, n3: setting,
 			want: []string{`warning \[\] retention is 1d on node n3, but the cluster-wide value is 2d`},
@@ -140,4 +145,11 @@ func TestDiagnose(t *testing.T) {
 func TestWarningsKeepTheirTextAndLeaveOutInformation(t *testing.T) {
 	s := statusWith(t, `"files_warnings":["a; b; c","d"]`, "", `"version":"0.8.0"`)
 	require.Equal(t, s.FilesWarnings, health.Warnings(Diagnose(s)))
+}
+
+func TestStartingNodeReportsTheLostQuorumOnce(t *testing.T) {
+	const down = `"role":"unreachable","alive":false`
+	s := statusWith(t, `"leader":""`, down, down)
+	s.StartupWarning = "node n2: " + peers.QuorumOf(s.Nodes).Warning() + "; peer n1 cannot be reached"
+	require.Equal(t, []string{s.StartupWarning}, health.Warnings(Diagnose(s)))
 }

@@ -525,7 +525,7 @@
                             example:
                               status: success
                               warnings:
-                                - '2 of 3 voters are available (unavailable: n3): one more failure stops all writes; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
+                                - '2 of 3 voters are available (unavailable: n3): one more failure stops all writes; restart or replace the missing nodes, or remove those that will not return: deucalion remove-peer --id=n3'
                               data:
                                 leader: n1
                                 cluster_id: 5f0c2a9d41b7e836
@@ -536,7 +536,7 @@
                                 findings:
                                   - severity: warning
                                     text: '2 of 3 voters are available (unavailable: n3): one more failure stops all writes'
-                                    remedy: 'restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=n3'
+                                    remedy: 'restart or replace the missing nodes, or remove those that will not return: deucalion remove-peer --id=n3'
                                 series:
                                   used: 120000
                                   limit: 900000

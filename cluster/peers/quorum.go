@@ -97,7 +97,7 @@ func (q Quorum) Warning() string {
 		s += fmt.Sprintf("%d more can fail before writes stop", q.FailureTolerance)
 	}
 	if len(q.unreachable) > 0 {
-		s += "; restart the missing nodes, or remove those that are permanently lost: deucalion remove-peer --id=" + q.unreachable[0]
+		s += "; restart or replace the missing nodes, or remove those that will not return: deucalion remove-peer --id=" + q.unreachable[0]
 	}
 	return s
 }
