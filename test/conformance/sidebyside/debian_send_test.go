@@ -25,10 +25,23 @@ import (
 
 // TestRemoteWriteToPrometheus uses a stock Prometheus as the cluster's remote-write endpoint. It
 // kills the leader repeatedly, once together with the endpoint. Prometheus rejects out-of-order
-// samples, so any reordering shows up as data loss.
+// samples, so any reordering shows up as data loss. Debian's version lacks remote write 2.0, and
+// therefore needs an out-of-order window for the samples that a new leader repeats.
 func TestRemoteWriteToPrometheus(t *testing.T) {
 	t.Parallel()
-	sink := harness.Stock(t, local.StockOptions{Config: "{}", Flags: []string{"--web.enable-remote-write-receiver"}})
+	for name, receiver := range map[string]local.StockOptions{
+		"current": {Bin: harness.BuildStock(t), Config: "{}"},
+		"debian":  {Config: "storage: {tsdb: {out_of_order_time_window: 1h}}"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			receiver.Flags = []string{"--web.enable-remote-write-receiver"}
+			sendThroughFailovers(t, harness.Stock(t, receiver))
+		})
+	}
+}
+
+func sendThroughFailovers(t *testing.T, sink *local.Stock) {
 	file := filepath.Join(t.TempDir(), "prometheus.yml")
 	config := fmt.Appendf(nil, "global: {external_labels: {cluster: main}}\nremote_write: [{url: 'http://%s/api/v1/write'}]\n", sink.Addr)
 	require.NoError(t, os.WriteFile(file, config, 0o644))
