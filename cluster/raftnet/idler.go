@@ -97,3 +97,9 @@ func (w watchedLog) StoreLogs(ls []*raft.Log) error {
 	w.idler.wakeLocked()
 	return nil
 }
+
+func (i *idler) isStopped() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.stopped
+}

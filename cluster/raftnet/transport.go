@@ -53,8 +53,8 @@ type Transport struct {
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
 func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
-// StopIdling ends all current and future pauses of requests and heartbeats. It must be called when
-// Raft starts to shut down, because Raft waits for them.
+// StopIdling ends all current and future pauses of requests and heartbeats, and makes further ones
+// fail. It must be called when Raft starts to shut down, because Raft waits for them.
 func (t Transport) StopIdling() {
 	t.idler.StopIdling()
 	t.heartbeats.stop()
@@ -105,6 +105,11 @@ func (t Transport) AppendEntries(
 		resp.Term, resp.Success = args.Term, true
 		return nil
 	}
+	// Raft picks at random between its shutdown and pending work, and waits for each request. An
+	// unresponsive follower could therefore delay the shutdown by any number of timeouts.
+	if t.isStopped() {
+		return raft.ErrTransportShutdown
+	}
 	size, full, err := t.loadBatch(args, t.limits.get(id))
 	if err != nil {
 		return err
@@ -113,7 +118,7 @@ func (t Transport) AppendEntries(
 	req.Addr = t.withClusterID(args.Addr)
 	start := time.Now()
 	err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
-	if err != nil && t.awaitReturn(id, &req) {
+	if err != nil && t.awaitReturn(id, &req) && !t.isStopped() {
 		start = time.Now()
 		err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
 	}
