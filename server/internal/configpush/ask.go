@@ -48,11 +48,14 @@ func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request a
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// MembersChanged would be slower, because it announces silence only at the next periodic check.
 	go func() {
 		defer cancel()
-		for ctx.Err() == nil && c.Alive(id) {
-			cluster.Sleep(ctx, pollInterval)
+		for changed := c.MembersChanged(); c.Alive(id); changed = c.MembersChanged() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
 		}
 	}()
 	value, err = wire.CallJSON[T](ctx, c.Calls(), id, name, request)
