@@ -77,6 +77,18 @@ func TestCredentials(t *testing.T) {
 	require.ErrorContains(t, err, "remove them from --url")
 }
 
+func TestWebPageSuggestsWrongURL(t *testing.T) {
+	for code, isWrongURL := range map[int]bool{http.StatusOK: true, http.StatusNotFound: true, http.StatusBadGateway: false} {
+		site := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(code)
+			fmt.Fprint(w, "\n<!DOCTYPE html><title>Grafana</title>")
+		})
+		_, err := call(t.Context(), site.URL, "")
+		require.ErrorContains(t, err, "Grafana")
+		require.Equal(t, isWrongURL, strings.Contains(err.Error(), "check that --url"), err)
+	}
+}
+
 func TestRedirectsKeepCredentialsOnTheServer(t *testing.T) {
 	var reached atomic.Int32
 	other := serve(t, func(w http.ResponseWriter, r *http.Request) {

@@ -75,6 +75,9 @@ func (s *Server) statusRemedy(e *client.StatusError) string {
 	case e.Code == http.StatusNotFound && strings.Contains(e.Message, "page not found"):
 		return "check that --url is the address of a Deucalion node, including its --web.route-prefix, " +
 			"and that the node is not older than this command"
+	// A web page with any other status may be a proxy's explanation of a failure.
+	case (e.Code == http.StatusOK || e.Code == http.StatusNotFound) && strings.HasPrefix(e.Message, "<"):
+		return "check that --url is the address of a Deucalion node, including its --web.route-prefix"
 	case errors.Is(Sentinel(e), access.ErrAdminDisabled):
 		// The response is that of Prometheus, which does not name the flag.
 		return "start the server with --web.enable-admin-api"
