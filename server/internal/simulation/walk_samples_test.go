@@ -119,7 +119,7 @@ func (r *walk) send(samples points) {
 }
 
 // importBlock imports floats. Where the cluster has a visible sample, the block has another value,
-// which must never appear.
+// which no query may return.
 func (r *walk) importBlock() bool {
 	series := r.someSeries(histogramSeries, histogramSeries)
 	mint, maxt := r.rangeUpTo(r.somePoint().t)
@@ -133,6 +133,9 @@ func (r *walk) importBlock() bool {
 		v := samples[p]
 		if r.model.isCertain(p) && !r.model.expired(p) {
 			v = -v
+			if p.t < r.localFrom {
+				r.model.overridden[p] = v
+			}
 		}
 		rows[p.series] = append(rows[p.series], sample{p.t, v})
 	}
