@@ -101,7 +101,7 @@ func (r *restorer) withoutRestored(ctx context.Context, units []restoreUnit, isL
 	return slices.DeleteFunc(units, func(u restoreUnit) bool {
 		proofs, ok := restored[u.key]
 		if ok {
-			r.report.result.Identical += len(u.parts)
+			r.report.result.Identical += countUnserved(u.parts)
 			r.excluded.addRestored(proofs)
 			m.skip(bytesOf(u.parts))
 		}

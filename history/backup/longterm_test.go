@@ -36,7 +36,18 @@ type samples map[string][]int64
 
 const minute = 60_000
 
-func (s samples) write(t *testing.T, partition int) string {
+func (s samples) write(t *testing.T, partition int) string { return s.writeWith(t, partition, 0) }
+
+// shifted is a sample whose value is higher by offset.
+type shifted struct {
+	chunks.Sample
+	offset float64
+}
+
+func (s shifted) F() float64 { return s.Sample.F() + s.offset }
+
+// writeWith writes a block in which each value is the timestamp plus offset.
+func (s samples) writeWith(t *testing.T, partition int, offset float64) string {
 	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
 	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition},
 		func() storage.SeriesSet {
@@ -44,7 +55,7 @@ func (s samples) write(t *testing.T, partition int) string {
 			for name, times := range s {
 				var list []chunks.Sample
 				for _, at := range times {
-					list = append(list, chunks.GenerateSamples(int(at*minute), 1)...)
+					list = append(list, shifted{chunks.GenerateSamples(int(at*minute), 1)[0], offset})
 				}
 				sets = append(sets, &oneSeries{
 					series: storage.NewListSeries(labels.FromStrings("__name__", name), list), SeriesSet: storage.EmptySeriesSet(),
@@ -75,7 +86,10 @@ func (s source) mirror(index uint64) *bucket.Origin {
 // upload stores a block in long-term storage. Without an origin, it looks like the block of a
 // Thanos sidecar.
 func (s source) upload(partition int, content samples, origin *bucket.Origin, extraLabels ...string) catalog.Block {
-	dir := content.write(s.t, partition)
+	return s.uploadDir(content.write(s.t, partition), origin, extraLabels...)
+}
+
+func (s source) uploadDir(dir string, origin *bucket.Origin, extraLabels ...string) catalog.Block {
 	m := bucket.Meta{Thanos: bucket.Thanos{Labels: labels.FromStrings(append(extraLabels, "cluster", "eu")...).Map()}}
 	m.Thanos.Extensions.Origin = origin
 	var err error

@@ -53,6 +53,12 @@ func (p blockRange) rank() uint64 {
 	return math.MaxInt64 // After the blocks in the bucket, and before imported blocks.
 }
 
+// comparePrecedence orders block ranges as queries do. The blocks of HA replicas only fill gaps.
+func comparePrecedence(a, b blockRange) int {
+	isReplica := func(p blockRange) int { return min(len(p.entry.Replica), 1) }
+	return cmp.Or(isReplica(a)-isReplica(b), cmp.Compare(a.rank(), b.rank()), catalog.ComparePrecedence(a.entry, b.entry))
+}
+
 // stagedBlock is a block on the local disk that is ready to be imported.
 type stagedBlock struct {
 	dir        string
@@ -148,9 +154,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 			err = errors.Join(err, q.Close())
 		}
 	}()
-	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), catalog.ComparePrecedence(a.entry, b.entry))
-	}) {
+	for _, p := range slices.SortedStableFunc(slices.Values(parts), comparePrecedence) {
 		if p.entry.Replica != "" {
 			continue
 		}

@@ -278,10 +278,12 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, r.source.references))
 	step := progress.Begin(ctx, "Choosing the blocks to restore", int64(len(parts)), "blocks")
 	defer step.End()
+	var served []blockRange
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		step.Add(1)
 		switch {
 		case p.longTerm && !r.served.belongsOnNodes(p) && r.served.leaveToTarget(ctx, p.entry):
+			served = append(served, p)
 		case p.maxt < cutoff:
 			r.report.plan.Expired++
 			r.report.result.Expired += r.excluded.countSkipped(ctx, p)
@@ -302,5 +304,5 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 			r.report.plan.BackupBlocks++
 		}
 	}
-	return parts
+	return r.served.withOverriding(parts, served)
 }

@@ -4,9 +4,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 
@@ -86,6 +88,40 @@ func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool 
 	return true
 }
 
+// withOverriding adds to parts the ranges of the served blocks that take precedence over them.
+// Without those, a merge would yield values that the source never served. The result is sorted by time.
+func (f *servedFilter) withOverriding(parts, served []blockRange) []blockRange {
+	// A range that is added can itself be overridden, so the lowest precedence comes first.
+	for _, x := range slices.Backward(slices.SortedFunc(slices.Values(served), comparePrecedence)) {
+		mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
+		for _, p := range parts {
+			overlap := x.clip(p.bounds())
+			if x.entry.Mirror && !p.longTerm { // The backup's first block spans time for which it has no samples.
+				overlap.mint = max(overlap.mint, f.source.kept)
+			}
+			if overlap.mint <= overlap.maxt && comparePrecedence(x, p) < 0 {
+				mint, maxt = min(mint, overlap.mint), max(maxt, overlap.maxt)
+			}
+		}
+		if mint <= maxt {
+			x.served = true
+			parts = append(parts, x.clip(mint, maxt))
+		}
+	}
+	slices.SortStableFunc(parts, func(a, b blockRange) int { return cmp.Compare(a.mint, b.mint) })
+	return parts
+}
+
+// countUnserved omits the ranges of withOverriding, which the plan already counts as served.
+func countUnserved(parts []blockRange) (n int) {
+	for _, p := range parts {
+		if !p.served {
+			n++
+		}
+	}
+	return n
+}
+
 // readInventory has the target cluster list its bucket, as "deucalion bucket ls" does.
 func (f *servedFilter) readInventory(ctx context.Context) {
 	defer progress.Begin(ctx, "Checking the bucket of the target cluster", 0, "blocks").End()
@@ -119,7 +155,7 @@ func (f *servedFilter) withoutServed(ctx context.Context, staged []*stagedBlock)
 		if err != nil || d != (difference{}) {
 			return false
 		}
-		f.report.result.Identical += len(b.parts)
+		f.report.result.Identical += countUnserved(b.parts)
 		return true
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
@@ -70,6 +71,42 @@ func TestRestoreTrustsOnlyUnmaskedBlocks(t *testing.T) {
 			require.Equal(t, "m", target.restored())
 		}
 	}
+}
+
+func TestRestoreKeepsThePrecedenceOfServedBlocks(t *testing.T) {
+	s, first := newSource(t), samples{"m": {1}}
+	imported := s.mirror(80)
+	imported.Mirror, imported.Imported = false, true
+	s.uploadDir(samples{"m": {1, 2}}.writeWith(t, 0, 0.5), imported)
+	target := bucketTarget(t, "1d", s.upload(0, first, nil))
+	target.inBucket = []string{first.write(t, 0)}
+	require.NoError(t, target.restore(s.bucket, Restore{}))
+
+	require.Len(t, target.imported, 1)
+	var values []float64
+	require.NoError(t, withQuerier(target.imported[0], math.MinInt64, math.MaxInt64, func(q storage.Querier) error {
+		set := q.Select(t.Context(), true, nil, everySeries)
+		for set.Next() {
+			for it := set.At().Iterator(nil); it.Next() != chunkenc.ValNone; {
+				_, v := it.At()
+				values = append(values, v)
+			}
+		}
+		return set.Err()
+	}))
+	require.Equal(t, []float64{minute, 2*minute + 0.5}, values)
+}
+
+// The last upload before the backup ends within the backup's first block.
+func TestRestoreBesideTheOldBucketReadsNoUpload(t *testing.T) {
+	s := newSource(t, samples{"m": {30}})
+	upload := s.upload(0, samples{"m": {10, 30}}, s.mirror(50))
+	s.LongTerm = &client.LongTerm{Kept: 25 * minute}
+	s.backUp(s.bucket)
+	edit(t, s.bucket, upload.ULID.String()+"/index", flipBit)
+	target := bucketTarget(t, "1d", upload)
+	require.NoError(t, target.restore(s.bucket, Restore{}))
+	require.Equal(t, "m", target.restored())
 }
 
 func TestRestoreReportsExclusions(t *testing.T) {

@@ -30,6 +30,8 @@ type blockRange struct {
 	mint, maxt int64 // Both inclusive.
 	// entry is the catalog entry of a block from long-term storage.
 	entry catalog.Block
+	// served reports that the target serves the block, which is read only for its precedence in a merge.
+	served bool
 	// digest is set once the range is staged. See stager.stage.
 	digest digest.Range
 }
