@@ -39,6 +39,7 @@ var restartSymptoms = []string{
 	"failed to make requestVote RPC",
 	"new leader elected, stepping down",
 	"peer has newer term",
+	"rejecting vote request since our last", // The winner's first entry can overtake its vote request.
 	// Gossip.
 	health.PeerUnreachableMessage,
 	"Conflicting address for", // Package gossip logs an error if both addresses are alive.
