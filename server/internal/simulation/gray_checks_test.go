@@ -236,10 +236,14 @@ func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 		limit = 2 * intervals
 	}
 	// The sample of a request that arrives just after the start can have a timestamp before it.
+	// delayedAppendable can move that of a request just before the end past it.
 	const maxLatency = 250 * time.Millisecond
-	requests := slices.DeleteFunc(slices.Clone(p.services.scrapes[target]), func(t time.Time) bool { return t.Sub(p.start) < maxLatency })
+	requests := slices.DeleteFunc(slices.Clone(p.services.scrapes[target]), func(t time.Time) bool {
+		return t.Sub(p.start) < maxLatency || p.end.Sub(t) < maxScrapeDelay
+	})
 	if n := during(requests); n > limit {
-		p.failf("target %s got %d requests in %d intervals, want at most %d", target, n, intervals, limit)
+		p.failf("target %s got %d requests in %d intervals, want at most %d; requests: %v; samples: %v",
+			target, n, intervals, limit, requests, stored)
 	}
 }
 
