@@ -32,6 +32,7 @@ type deltaCluster struct {
 	handlers  [3]http.Handler // registered by HandlePeers
 	leader    atomic.Int32
 	forwarded atomic.Int32
+	elected   atomic.Pointer[chan struct{}] // closed at the next election
 
 	// onSums, if set, runs before the next fenced entry is applied. An error fails the proposal.
 	onSums func(data []byte) error
@@ -44,6 +45,7 @@ type deltaCluster struct {
 // newDeltaCluster applies change, which may be nil, to the configuration of node 0.
 func newDeltaCluster(t *testing.T, s entry.Settings, change func(*remotewrite.Config)) *deltaCluster {
 	c := &deltaCluster{Node: solo.New(t, s, storage.Options{})}
+	c.elected.Store(new(make(chan struct{})))
 	for i := range c.nodes {
 		c.nodes[i] = newReceiver(t, func(cfg *remotewrite.Config) {
 			cfg.FSM, cfg.Proposer, cfg.Cluster = c.FSM, c, deltaPeer{c, i}
@@ -60,6 +62,7 @@ func newDeltaCluster(t *testing.T, s entry.Settings, change func(*remotewrite.Co
 func (c *deltaCluster) elect(node int32) {
 	c.leader.Store(node)
 	c.NextTerm()
+	close(*c.elected.Swap(new(make(chan struct{}))))
 }
 
 func (c *deltaCluster) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
@@ -109,8 +112,7 @@ var (
 	_ remotewrite.FullCluster  = deltaPeer{}
 )
 
-// MembersChanged never signals, because no request of a deltaCluster hangs.
-func (deltaPeer) MembersChanged() <-chan struct{} { return nil }
+func (p deltaPeer) MembersChanged() <-chan struct{} { return *p.c.elected.Load() }
 
 func (p deltaPeer) Leader() (string, bool) { return strconv.Itoa(int(p.c.leader.Load())), true }
 
