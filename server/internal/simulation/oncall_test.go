@@ -203,6 +203,9 @@ func (*onCall) shutDown(machines []*machine) {
 		stopping.Go(m.stop)
 	}
 	stopping.Wait()
+	// A machine keeps its network for a moment after its services have stopped. Only a refused
+	// connection tells the survivor that the others have no leader, so that it can renew their alerts.
+	time.Sleep(100 * time.Millisecond)
 }
 
 func (*onCall) cutPower(machines []*machine) {
