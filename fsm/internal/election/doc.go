@@ -126,8 +126,9 @@
 //     long as the standby lags. The standby's first scrape of a regained target can look like a
 //     counter reset, if it is stored or a query sees it.
 //   - End of a series: A series that only a crashed replica sent gets no stale marker, so it stays
-//     visible for five minutes. While no samples arrive, a series can vanish up to half an interval
-//     earlier than on the standby.
+//     visible for five minutes. So does a series that ends after one scrape by each replica, if the
+//     elected one has crashed, because its interval is not known yet. While no samples arrive, a
+//     series can vanish up to half an interval earlier than on the standby.
 //   - Queries for the present: If the elected replica is late, a query may see a sample of the
 //     standby that is never stored. The next query can then return a slightly lower counter.
 package election

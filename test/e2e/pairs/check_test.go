@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/value"
 
@@ -141,6 +142,22 @@ func firstScrapes(arrived map[string][]sent) map[string]span {
 				}
 				out[family] = span{min(s.from, x.t), max(s.to, x.t)}
 			}
+		}
+	}
+	return out
+}
+
+// unendedPods returns, by target, how long the pods may stay visible that no replica scraped twice,
+// and that only one of the two ended. See "End of a series" in package election.
+func unendedPods(arrived map[string][]sent) map[int][]span {
+	const lookbackDelta = 5 * time.Minute
+	out := map[int][]span{}
+	for key, all := range arrived {
+		scrapes := slices.DeleteFunc(slices.Clone(all), func(x sent) bool { return x.stale })
+		onceEach := len(scrapes) == 2 && scrapes[0].by != scrapes[1].by
+		if metricOf(key) == "pair_pod_memory" && onceEach && len(all) == 3 {
+			n := targetOf(key)
+			out[n] = append(out[n], span{all[2].t, all[2].t + lookbackDelta.Milliseconds()})
 		}
 	}
 	return out

@@ -165,6 +165,9 @@ func (j *judge) bounds(series string, a answer) (b bounds, ok bool) {
 	if j.churns && j.beginsDuring(n, around(a.t, back+1, 0)) {
 		return b, false
 	}
+	if j.ends && slices.ContainsFunc(j.unended[n], span{a.t, a.t}.overlaps) {
+		return b, false
+	}
 	if back > 0 && j.farm.dead(n, input) {
 		// The offsets decide whether a range reaches across an outage, and has two samples.
 		// They also decide whether a pod that ends right after it has a second sample.

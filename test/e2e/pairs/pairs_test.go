@@ -88,6 +88,7 @@ func runPair(t *testing.T, bin, protocol string, rng func(stream int) *rand.Rand
 	arrived := arrivals(t, a.link, b.link)
 	achieved := &conditions{
 		incomplete: firstScrapes(arrived),
+		unended:    unendedPods(arrived),
 		reference:  f.timeline(decode(undisturbed)),
 		replicas:   [2]timeline{f.timeline(a.link.samples(t)), f.timeline(b.link.samples(t))},
 		restarts:   [2][]span{a.restarts, b.restarts},

@@ -42,6 +42,8 @@ type comparison struct {
 	negated bool
 	// churns is true if expr reads short-lived histograms. See firstScrapes.
 	churns bool
+	// ends is true if expr shows when a pod ends. See unendedPods.
+	ends bool
 	// rules is true if expr reads the results of rules.
 	rules bool
 	// tolerance widens the bounds of each term. Its argument is the longest scrape delay that was
@@ -74,8 +76,8 @@ var comparisons = []comparison{
 	{expr: `up`},
 	{expr: `absent(pair_requests_total{n="2"})`, negated: true},
 	// Nobody marks a pod of hiddenTarget as stale if it ends while replica b is down.
-	{expr: `pair_pod_memory{n!="0"}`},
-	{expr: `sum(pair_pod_memory{n=~"2|3|4"})`, terms: `pair_pod_memory{n=~"2|3|4"}`},
+	{expr: `pair_pod_memory{n!="0"}`, ends: true},
+	{expr: `sum(pair_pod_memory{n=~"2|3|4"})`, terms: `pair_pod_memory{n=~"2|3|4"}`, ends: true},
 
 	{expr: `pair:ms:increase`, rules: true, tolerance: func(delay float64) float64 { return float64(every) * increaseError(delay) }},
 	{expr: `pair:requests:sum`, rules: true},

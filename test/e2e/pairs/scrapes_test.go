@@ -131,6 +131,7 @@ type conditions struct {
 	replicas   [2]timeline
 	restarts   [2][]span
 	incomplete map[string]span // See firstScrapes.
+	unended    map[int][]span  // See unendedPods.
 }
 
 // around returns the span from before intervals before t to after intervals after it.
