@@ -22,8 +22,9 @@ export function store<T>(value: T): Store<T> {
     },
     use() {
       const [, rerender] = useState({});
+      // The value can change between the render and the effect, which runs a frame later.
+      const seen = value;
       useEffect(() => {
-        const seen = value;
         const f = () => rerender({});
         subscribers.add(f);
         if (!Object.is(seen, value)) f();
