@@ -203,8 +203,8 @@ func (*onCall) shutDown(machines []*machine) {
 		stopping.Go(m.stop)
 	}
 	stopping.Wait()
-	// A machine keeps its network for a moment after its services have stopped. Only a refused
-	// connection tells the survivor that the others have no leader, so that it can renew their alerts.
+	// A machine keeps its network for a moment after its services have stopped. The remaining node
+	// resends the firing alerts only if a refused connection shows that its peers have no quorum.
 	time.Sleep(100 * time.Millisecond)
 }
 
