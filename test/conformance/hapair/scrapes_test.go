@@ -14,6 +14,10 @@ import (
 // reactionTime is the time that a busy machine gets to commit a scrape, or to act on a fault.
 const reactionTime = 2 * time.Second
 
+// crashGuardDelay is how long crash-loop protection delays the first request to a target after a
+// crash, while another node sends its own. See peerAttemptWait in cluster/suspects.
+const crashGuardDelay = time.Second
+
 // scrapeCounts sums up the intervals of all remote targets.
 type scrapeCounts struct {
 	intervals    int
@@ -116,15 +120,22 @@ func (d disruption) mayBeRetransmitted(j job, r request) bool {
 // that could not commit its scrape, because it stopped or had no quorum.
 func (d disruption) extraRequests(j job, requests []request) int {
 	uncommitted := map[machine]bool{}
-	for _, spans := range []map[machine]span{d.stopped, d.isolated} {
-		for m, s := range spans {
-			affected := span{s.start.Add(-j.latency - reactionTime), s.end}
-			for _, r := range requests {
-				if r.from == m.host.Addr && affected.contains(r.at) {
-					uncommitted[m] = true
-				}
+	mark := func(m machine, start, end time.Time) {
+		affected := span{start.Add(-j.latency - reactionTime), end}
+		for _, r := range requests {
+			if r.from == m.host.Addr && affected.contains(r.at) {
+				uncommitted[m] = true
 			}
 		}
+	}
+	for m, s := range d.stopped {
+		mark(m, s.start, s.end)
+	}
+	for m, s := range d.isolated {
+		if d.quorumLost { // The survivor learns of the crashes while it is still an island.
+			s.end = s.end.Add(crashGuardDelay)
+		}
+		mark(m, s.start, s.end)
 	}
 	return len(uncommitted)
 }
