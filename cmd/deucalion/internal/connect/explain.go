@@ -106,7 +106,7 @@ func (s *Server) connectionRemedy(err *url.Error) string {
 	case strings.HasSuffix(err.Error(), "tls: no application protocol"): // crypto/tls exports no such error.
 		return "check that --url has the node's HTTP port, and not its cluster port"
 	case s.defaulted && errors.Is(err, syscall.ECONNREFUSED):
-		return `no address is set, and no node is running on this machine: set --url, or run "source operator/env" in the cluster directory`
+		return `no address is set, and no node listens on the default one: set --url, or run "source operator/env" in the cluster directory`
 	case s.portIsDefault && network != nil && network.Op == "dial" && !errors.As(err, new(*net.DNSError)):
 		return "check that the node is running; --url means port " + defaultPort + " unless it has a port, or starts with http:// or https://"
 	case errors.Is(err, syscall.ECONNREFUSED):
