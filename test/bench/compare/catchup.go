@@ -95,13 +95,10 @@ func CatchUp(ctx context.Context, o CatchUpOptions) error {
 	return b.digest(ctx)
 }
 
-// logFlags returns flags that shrink the Raft log, so that an hour of a small load does not fit in
-// it. A load of the default size needs no flags.
+// logFlags returns flags that limit the Raft log, so that an hour of the load does not fit in it.
+// Without an explicit limit, the nodes would keep that hour for the node that is down.
 func (o *CatchUpOptions) logFlags() []string {
-	bytes := o.Size / 32
-	if bytes >= defaultLog {
-		return nil
-	}
+	bytes := min(o.Size/32, defaultLog)
 	return []string{
 		fmt.Sprintf("--raft.snapshot-log-bytes=%dB", bytes), fmt.Sprintf("--raft.trailing-log-bytes=%dB", bytes),
 		fmt.Sprintf("--raft.log-segment-bytes=%dB", max(bytes, 1<<20)),
