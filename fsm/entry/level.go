@@ -14,7 +14,7 @@ const Level = 20
 // LevelPreviousRelease is the level of the last release before this one. As long as a cluster is at
 // that level, its nodes must store nothing that the release cannot read, so that it can be downgraded.
 // It equals Level until this version adds a level.
-const LevelPreviousRelease = 19
+const LevelPreviousRelease = 20
 
 // LevelOldestHeld is the level of 0.6.0, the oldest release to which an upgrade can be undone. A
 // cluster keeps this level or any higher one until the upgrade is confirmed. Meanwhile its nodes must

@@ -8,13 +8,14 @@ package framework
 const Tags = "disable_grpc_modules,remove_all_sd"
 
 // Releases are the commits of the releases in docs/contributing/releasing.md, oldest first.
-var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d"}
+var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d", "2cfaef28"}
 
 // LastRelease is the commit of the latest release.
 var LastRelease = Releases[len(Releases)-1]
 
-// OlderFormat is the latest release with a lower log format level than LastRelease.
-const OlderFormat = "42de8e7b"
+// OlderFormat is the release from which the tests upgrade to a higher log format level, and go back.
+// It is the oldest one that allows the way back, because that one can read the least.
+const OlderFormat = Release06
 
 // Release06 is the commit of 0.6.0, for the tests of what only an upgrade from that release involves.
 const Release06 = "42de8e7b"

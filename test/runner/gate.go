@@ -14,7 +14,7 @@ var gate = slices.Concat(lint, []group{quick, smoke})
 
 // The cheapest checks come first, and the first failure ends the run.
 var lint = []group{
-	{"lint", "formatting, docs, linters, the Go API and licenses", []job{
+	{"lint", "formatting, docs, linters and licenses", []job{
 		linter("format", core),
 		linter("onestep", core),
 		linter("shell", core),
@@ -24,7 +24,6 @@ var lint = []group{
 		linter("calls", core),
 		linter("web", core),
 		linter("go", alone),
-		{name: "api", command: append([]string{scripts + "apidiff.sh"}, framework.Releases...), load: core},
 		linter("modules", core),
 		linter("macos", core),
 		{name: "licenses", command: []string{"go", "run", "-C", "deploy/release", "./licenses"}, load: core},

@@ -16,6 +16,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +31,9 @@ import (
 // This file collects the JSON fields that running nodes return. surface_declared_test.go adds the
 // fields that appear only in rare states.
 
+// blockID matches a key that is the ID of a block, which differs in every run.
+var blockID = regexp.MustCompile(`^[0-9A-Z]{26}$`)
+
 // jsonFields returns the path and the type of each value in the documents, such as
 // ".data.nodes[].id string". A null has no type and is left out.
 func jsonFields(t *testing.T, documents ...[]byte) []string {
@@ -41,7 +45,7 @@ func jsonFields(t *testing.T, documents ...[]byte) []string {
 		case map[string]any:
 			found[path+" object"] = true
 			for name, field := range value {
-				walk(path+"."+name, field)
+				walk(path+"."+blockID.ReplaceAllString(name, "*"), field)
 			}
 		case []any:
 			found[path+" array"] = true

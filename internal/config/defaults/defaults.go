@@ -8,7 +8,7 @@ package defaults
 const (
 	// Version is the version of a program that was built without -ldflags. It is a copy of the file
 	// VERSION; TestCopiesOfVersion compares them.
-	Version = "0.8.0-dev"
+	Version = "0.9.0-dev"
 	// ConfigFile is the Prometheus configuration file if none is named. It need not exist.
 	ConfigFile = "prometheus.yml"
 	// SingleNodeAddress is the cluster address of a node that has neither peers nor credentials.
