@@ -41,7 +41,7 @@ func (n *Node) preflight() *membership.Preflight {
 	c := &n.cfg
 	return &membership.Preflight{
 		ID: n.id, Started: n.started, Dir: c.Dir, RaftDir: n.raftDir(), ListenAddress: c.ListenAddress, AdvertiseAddress: c.AdvertiseAddress,
-		Peers: c.Peers, BootstrapExpect: c.BootstrapExpect, NoClusterFlags: c.NoClusterFlags, Orchestrated: c.Siblings != nil,
+		Peers: c.Peers, BootstrapExpect: c.BootstrapExpect, Keyless: c.keyless, Orchestrated: c.Siblings != nil,
 		Dialer: c.dialer(), Identity: n.identity, Life: n.life, Log: n.log.Stores(), Snapshots: n.snapshots, Recovery: n.recovery,
 	}
 }

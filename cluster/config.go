@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -59,17 +60,16 @@ type Config struct {
 	// that is a wildcard, to an address of this machine that the peers can reach (see
 	// gossip.Advertise). A host name is resolved on every dial.
 	ListenAddress, AdvertiseAddress string
-	// Credentials returns the TLS credentials for a node ID. The default, wire.InsecureCredentials,
-	// accepts every peer.
+	// Credentials returns the TLS credentials for a node ID. A node without them admits no other
+	// node, and listens on loopback by default. Open then fails if the node expects peers, or is a
+	// member of a larger cluster.
 	Credentials func(id string) (*wire.Credentials, error)
+	keyless     bool // Whether Credentials was nil before withDefaults.
 	// Peers lists other nodes as host:port. Every address that a name resolves to is tried, and
 	// attempts are repeated indefinitely.
 	Peers []string
 	// Siblings discovers additional peers and reports nodes that will not come back. It may be nil.
 	Siblings Siblings
-	// NoClusterFlags declares that the operator has configured neither peers, credentials nor an
-	// address. Open then fails for a member of a larger cluster, which must have lost its flags.
-	NoClusterFlags bool
 	// EphemeralDir declares that an empty Dir means that its former content is permanently lost,
 	// because there is no volume that could be attached again.
 	EphemeralDir bool
@@ -193,6 +193,11 @@ type Siblings interface {
 	Dropped(ctx context.Context, nodes []string) ([]string, error)
 }
 
+// ExpectsPeers reports whether c configures a node that looks for other nodes, or waits for them.
+func (c Config) ExpectsPeers() bool {
+	return len(c.Peers) > 0 || c.Siblings != nil || c.BootstrapExpect > 1
+}
+
 // withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	c.loopback = cmp.Or(c.loopback, membership.LoopbackID())
@@ -207,6 +212,13 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if err := gossip.CheckPeers(c.Peers); err != nil {
 		return c, err
+	}
+	if c.Credentials == nil {
+		if c.ExpectsPeers() {
+			return c, errors.New("a node with peers needs credentials; set Credentials to a function that calls wire.KeyFileCredentials")
+		}
+		c.Credentials, c.keyless = wire.RandomCredentials, true
+		c.ListenAddress = cmp.Or(c.ListenAddress, defaults.SingleNodeAddress)
 	}
 	c.ListenAddress = cmp.Or(c.ListenAddress, "0.0.0.0:9190")
 	c.LogStore = cmp.Or(c.LogStore, raftlog.WAL)
@@ -232,9 +244,6 @@ func (c Config) withDefaults() (Config, error) {
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, 10*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
-	}
-	if c.Credentials == nil {
-		c.Credentials = wire.InsecureCredentials
 	}
 	if c.Hooks.Room == nil {
 		c.Hooks.Room = durable.DiskSpace

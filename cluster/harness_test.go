@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -71,6 +72,9 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 	}
 	if cfg.ListenAddress == "" {
 		cfg.ListenAddress = "127.0.0.1:0"
+	}
+	if cfg.Credentials == nil {
+		cfg.Credentials = wire.InsecureCredentials
 	}
 	if t.net != nil {
 		ip, _, err := net.SplitHostPort(cfg.ListenAddress)

@@ -6,7 +6,8 @@
 #
 # Runs three nodes on the loopback interface until Ctrl-C, and restarts any node that exits. The
 # HTTP ports are 9090, 9092 and 9094, and the cluster ports are 9190, 9192 and 9194. Node n1 keeps
-# its data in DIR/n1 and logs to DIR/n1.log, and likewise for n2 and n3.
+# its data in DIR/n1 and logs to DIR/n1.log, and likewise for n2 and n3. The nodes share
+# the key in DIR/cluster.key, which is created if it is missing.
 #
 # By default, the nodes scrape each other and evaluate the alerts in deploy/prometheus.
 # DEUCALION_FLAGS adds flags to all nodes; pass --config.file there to use another configuration.
@@ -50,6 +51,10 @@ scrape_configs:
   static_configs: [{targets: ['127.0.0.1:${ports[0]}', '127.0.0.1:${ports[1]}', '127.0.0.1:${ports[2]}']}]
 EOF
   extra+=(--config.file="$dir/prometheus.yml")
+fi
+if ! [[ " ${extra[*]-} " =~ \ --cluster\.(key-|tls-config|insecure) ]]; then
+  "$bin" keygen "$dir/cluster.key" >/dev/null # It keeps an existing key.
+  extra+=(--cluster.key-file="$dir/cluster.key")
 fi
 start() { # NUMBER
   local i=$1

@@ -5,7 +5,6 @@ package server
 
 import (
 	"cmp"
-	"log/slog"
 	"time"
 
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
@@ -171,20 +170,3 @@ func (c *Config) addSafeguards(d Config) {
 }
 
 func setDefault[T comparable](field *T, value T) { *field = cmp.Or(*field, value) }
-
-// restrictListener keeps a single node without credentials on loopback, because it needs no inbound
-// connections. A node with peers only gets a warning, because released programs run that way.
-func (c *ClusterConfig) restrictListener(logger *slog.Logger) {
-	n := &c.Node
-	hasCredentials := n.Credentials != nil || c.KeySecret != ""
-	if hasCredentials || n.ListenAddress != "" {
-		return
-	}
-	expectsPeers := len(n.Peers) > 0 || n.Siblings != nil || c.Kubernetes || n.BootstrapExpect > 1
-	if expectsPeers {
-		logger.Warn("This node accepts connections from other machines without authentication, so anyone on the network can read and change all data; " +
-			"set Cluster.Node.Credentials to a function that calls wire.KeyFileCredentials")
-		return
-	}
-	n.ListenAddress, n.NoClusterFlags = defaults.SingleNodeAddress, true
-}

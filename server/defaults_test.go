@@ -6,15 +6,11 @@ package server
 import (
 	"cmp"
 	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/statefulset"
-	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
@@ -28,33 +24,6 @@ func effective(t *testing.T, cfg Config) (Config, error) {
 		return Config{}, err
 	}
 	return s.cfg, nil
-}
-
-func TestClusterPortWithoutCredentials(t *testing.T) {
-	peers := []string{"node2:9190"}
-	for name, c := range map[string]struct {
-		cluster ClusterConfig
-		address string // If it is empty, package cluster listens on all interfaces.
-		warns   bool
-	}{
-		"minimal":        {address: "127.0.0.1:9190"},
-		"DefaultConfig":  {cluster: DefaultConfig().Cluster, address: "127.0.0.1:9190"},
-		"peers":          {cluster: ClusterConfig{Node: cluster.Config{Peers: peers}}, warns: true},
-		"siblings":       {cluster: ClusterConfig{Node: cluster.Config{Siblings: &statefulset.Set{}}}, warns: true},
-		"three nodes":    {cluster: ClusterConfig{Node: cluster.Config{BootstrapExpect: 3}}, warns: true},
-		"Kubernetes":     {cluster: ClusterConfig{Kubernetes: true}, warns: true},
-		"key in Secret":  {cluster: ClusterConfig{Kubernetes: true, KeySecret: "key"}},
-		"credentials":    {cluster: ClusterConfig{Node: cluster.Config{Peers: peers, Credentials: wire.InsecureCredentials}}},
-		"chosen address": {cluster: ClusterConfig{Node: cluster.Config{Peers: peers, ListenAddress: ":9000"}}, address: ":9000"},
-	} {
-		var log strings.Builder
-		got, err := effective(t, Config{Cluster: c.cluster, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		require.NoError(t, err, name)
-		require.Equal(t, c.warns, strings.Contains(log.String(), "without authentication"), name)
-		require.Equal(t, c.address, got.Cluster.Node.ListenAddress, name)
-		// A member of a larger cluster must fail to start on loopback, where its peers cannot reach it.
-		require.Equal(t, c.address == "127.0.0.1:9190", got.Cluster.Node.NoClusterFlags, name)
-	}
 }
 
 func TestMinimalConfig(t *testing.T) {
@@ -73,8 +42,7 @@ func TestMinimalConfig(t *testing.T) {
 	require.Equal(t, want.Web.ReadTimeout, got.Web.ReadTimeout)
 	require.Equal(t, want.Web.API.Write.Accept, got.Web.API.Write.Accept)
 	require.Equal(t, want.Web.API.RemoteRead, got.Web.API.RemoteRead)
-	// TestClusterPortWithoutCredentials checks the listener. Package cluster fills in the other two.
-	want.Cluster.Node.ListenAddress, want.Cluster.Node.NoClusterFlags = got.Cluster.Node.ListenAddress, true
+	// Package cluster fills in these two.
 	want.Cluster.Node.LogStore, want.Cluster.Node.ElectionTimeout = "", 0
 	require.Equal(t, want.Cluster, got.Cluster)
 }

@@ -91,7 +91,6 @@ func New(cfg Config) (*Server, error) {
 	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
 	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
 	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
-	cfg.Cluster.restrictListener(cfg.Logger)
 	s := &Server{
 		cfg: cfg, logger: cfg.Logger, parser: cfg.Features.parser(),
 		features:       featureRegistry(cfg.Features, cfg.File.AutoReload),

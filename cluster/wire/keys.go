@@ -51,11 +51,23 @@ func KeyFileCredentials(file, id string) (*Credentials, error) {
 	})
 }
 
+// RandomCredentials returns credentials derived from a new key that is stored nowhere, so no other
+// process is accepted.
+func RandomCredentials(id string) (*Credentials, error) {
+	key := make([]byte, keySize)
+	_, _ = rand.Read(key) // Documented never to fail.
+	return fixedCredentials(key, id)
+}
+
 // InsecureCredentials returns credentials derived from a well-known key. They provide no
 // authentication.
 func InsecureCredentials(id string) (*Credentials, error) {
+	return fixedCredentials(make([]byte, keySize), id)
+}
+
+func fixedCredentials(key []byte, id string) (*Credentials, error) {
 	return newCredentials(func() ([]byte, error) { return nil, nil }, func([]byte) (tlsConfigs, error) {
-		return configsFromKeys([][]byte{make([]byte, keySize)}, id)
+		return configsFromKeys([][]byte{key}, id)
 	})
 }
 

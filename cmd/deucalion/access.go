@@ -5,8 +5,6 @@ package main
 
 import (
 	"errors"
-	"net"
-	"slices"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -23,7 +21,7 @@ type clusterAccess struct {
 }
 
 func (a *clusterAccess) flags(app *kingpin.Application) {
-	app.Flag("cluster.key-file", "File with the key that all nodes of the cluster share. Create it with \"deucalion keygen\". To rotate keys, list several, one per line: the first is used and all are accepted.").
+	app.Flag("cluster.key-file", "File with the key that all nodes of the cluster share. Create it with \"deucalion keygen\". A node without a key admits no other node. To rotate keys, list several, one per line: the first is used and all are accepted.").
 		PlaceHolder("<file>").StringVar(&a.keyFile)
 	app.Flag("cluster.key-secret", "Name of a Kubernetes Secret in this pod's namespace that holds the cluster key in its entry cluster.key. If the entry is missing, a node that has the key writes it back, or else one node generates it. The service account needs permission to get and patch the Secret.").
 		PlaceHolder("<name>").StringVar(&a.keySecret)
@@ -34,13 +32,14 @@ func (a *clusterAccess) flags(app *kingpin.Application) {
 }
 
 // errNoKey includes the commands that fix the problem.
-var errNoKey = errors.New(`this node would accept connections from other machines without authentication. Generate a key and give it to all nodes:
-  deucalion keygen >cluster.key
+var errNoKey = errors.New(`a node with peers needs a cluster key, also on loopback. Generate a key and give it to all nodes:
+  deucalion keygen cluster.key
   deucalion --cluster.key-file=cluster.key ...
-(--cluster.insecure disables authentication, so anyone on the network can read and change all data)`)
+(--cluster.insecure disables authentication, so anyone who can reach the cluster port can read and change all data)`)
 
-// checkAccess rejects flags that would let anyone on the network join the cluster by accident. A
-// single node without credentials needs no inbound connections, so it listens on loopback instead.
+// checkAccess requires a node with peers to say how they authenticate. Loopback is no exception,
+// because other users of the machine can reach it. A single node without credentials admits nobody,
+// so it does not need to listen on the network.
 func (o *options) checkAccess() error {
 	a := o.access
 	given := 0
@@ -49,26 +48,18 @@ func (o *options) checkAccess() error {
 			given++
 		}
 	}
+	node := &o.server.Cluster.Node
 	switch {
 	case given > 1:
 		return errors.New("only one of --cluster.key-file, --cluster.key-secret, --cluster.tls-config and --cluster.insecure can be given")
-	case given == 1 || isLoopback(o.server.Cluster.Node.ListenAddress):
+	case given == 1:
 		return nil
-	case o.clusterListenSet || len(o.server.Cluster.Node.Peers) > 0 || o.server.Cluster.Kubernetes || o.server.Cluster.Node.BootstrapExpect > 1:
+	case node.ExpectsPeers() || o.server.Cluster.Kubernetes:
 		return errNoKey
+	case !o.clusterListenSet:
+		node.ListenAddress = defaults.SingleNodeAddress
 	}
-	o.server.Cluster.Node.ListenAddress = defaults.SingleNodeAddress
-	o.server.Cluster.Node.NoClusterFlags = true
 	return nil
-}
-
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil || host == "" {
-		return false
-	}
-	ips, err := net.LookupIP(host)
-	return err == nil && !slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
 }
 
 // credentials returns the TLS credentials of the node with the given ID.
@@ -78,6 +69,8 @@ func (a clusterAccess) credentials(id string) (*wire.Credentials, error) {
 		return wire.KeyFileCredentials(a.keyFile, id)
 	case a.tlsConfig != "":
 		return wire.TLSFileCredentials(a.tlsConfig)
+	case a.insecure:
+		return wire.InsecureCredentials(id)
 	}
-	return wire.InsecureCredentials(id)
+	return wire.RandomCredentials(id)
 }

@@ -19,13 +19,12 @@ func TestFlagDefaultsMatchDefaultConfig(t *testing.T) {
 	o, err := parse(t)
 	require.NoError(t, err)
 	got := o.server
-	got.Web.API.Status.Flags = nil     // Only the command has flags to show.
-	got.Cluster.Node.Credentials = nil // Functions cannot be compared.
+	got.Web.API.Status.Flags = nil // Only the command has flags to show.
 
 	want := server.DefaultConfig()
-	// server.New applies these defaults.
+	// The server applies these defaults.
 	want.File.Path, want.File.Optional = defaults.ConfigFile, true
-	want.Cluster.Node.ListenAddress, want.Cluster.Node.NoClusterFlags = defaults.SingleNodeAddress, true
+	want.Cluster.Node.ListenAddress = defaults.SingleNodeAddress
 	want.DeriveMemoryLimit = false // The command sets GOMEMLIMIT, unless --auto-gomemlimit is off.
 	require.Equal(t, want, got)
 }

@@ -91,7 +91,9 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	o.server.File.Pushed = o.configSource == "cluster"
 	o.server.Cluster.ScaleMinFree = !o.minFreeSet
 	o.server.Cluster.KeySecret = o.access.keySecret
-	o.server.Cluster.Node.Credentials = o.access.credentials
+	if o.access != (clusterAccess{}) { // Otherwise package cluster must see that the node has none.
+		o.server.Cluster.Node.Credentials = o.access.credentials
+	}
 	o.server.Cluster.Node.LogSegmentBytes = int(o.logSegmentBytes)
 	if o.unshippedLogSet {
 		o.server.Cluster.Node.UnshippedLogBytes = int64(o.unshippedLogBytes)

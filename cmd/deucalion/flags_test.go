@@ -75,15 +75,15 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
-// A node whose cluster port would be reachable without authentication fails to start, and the error
-// explains the fix.
+// A node with peers and without credentials fails to start, and the error explains the fix.
 func TestClusterPortRequiresCredentials(t *testing.T) {
 	for _, args := range [][]string{
 		{"--cluster.peer=node2"},
 		{"--cluster.bootstrap-expect=3"},
-		{"--cluster.listen-address=0.0.0.0:9190"},
+		{"--cluster.kubernetes"},
 		{"--cluster.listen-address=:9190", "--cluster.peer=node2"},
-		{"--cluster.listen-address=10.1.2.3:9190"},
+		{"--cluster.listen-address=127.0.0.2:1", "--cluster.peer=127.0.0.1:2"},
+		{"--cluster.listen-address=[::1]:1", "--cluster.bootstrap-expect=3"},
 	} {
 		_, err := parse(t, args...)
 		require.ErrorIs(t, err, errNoKey, "%v", args)
@@ -93,13 +93,10 @@ func TestClusterPortRequiresCredentials(t *testing.T) {
 			require.NotContains(t, o.server.Cluster.Node.ListenAddress, "127.0.0.1")
 		}
 	}
-	for _, args := range [][]string{
-		{"--cluster.listen-address=127.0.0.1:1", "--cluster.peer=127.0.0.1:2"},
-		{"--cluster.listen-address=[::1]:1", "--cluster.bootstrap-expect=3"},
-		{"--cluster.listen-address=localhost:1"},
-	} {
-		_, err := parse(t, args...)
-		require.NoError(t, err, "%v", args)
+	for _, address := range []string{"localhost:1", "0.0.0.0:9190", "10.1.2.3:9190"} {
+		o, err := parse(t, "--cluster.listen-address="+address)
+		require.NoError(t, err, address)
+		require.Nil(t, o.server.Cluster.Node.Credentials, "a single node must get a random key")
 	}
 	alone, err := parse(t)
 	require.NoError(t, err)

@@ -84,6 +84,14 @@ func launch(t *testing.T, dir string, args ...string) *process {
 	return p
 }
 
+// keyFlag returns a flag that gives a node the cluster key that all tests share.
+func keyFlag(t *testing.T) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "cluster.key")
+	require.NoError(t, os.WriteFile(file, []byte("dGhlIHNlY3JldCBvZiBhbGwgdGVzdCBjbHVzdGVycy4="), 0o600))
+	return "--cluster.key-file=" + file
+}
+
 // exitCode waits for the process to exit and returns its exit code.
 func (p *process) exitCode(t *testing.T) int {
 	t.Helper()

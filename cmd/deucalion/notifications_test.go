@@ -94,7 +94,7 @@ func TestNotifications(t *testing.T) {
 
 // A node that is waiting for its peers shows the startup notification.
 func TestStartupNotification(t *testing.T) {
-	p := launch(t, t.TempDir(), "--cluster.bootstrap-expect=3", "--cluster.peer="+downAddress(t))
+	p := launch(t, t.TempDir(), "--cluster.bootstrap-expect=3", keyFlag(t), "--cluster.peer="+downAddress(t))
 	base := "http://" + awaitListening(t, p)
 	require.Eventually(t, func() bool {
 		code, _, err := get(base + "/-/healthy")

@@ -68,7 +68,7 @@ func TestRecoverCommand(t *testing.T) {
 	require.Contains(t, out, "Node n2 is now a single-node cluster")
 	require.Empty(t, warnings)
 
-	base := launch(t, more, "--cluster.peer="+downAddress(t), "--cluster.bootstrap-expect=3").ready(t)
+	base := launch(t, more, "--cluster.peer="+downAddress(t), "--cluster.bootstrap-expect=3", keyFlag(t)).ready(t)
 	_, resp, err := get(base + "/api/v1/query?query=count_over_time(kept[1h])")
 	require.NoError(t, err)
 	require.Contains(t, resp, `"5"]`)

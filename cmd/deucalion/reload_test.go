@@ -114,7 +114,7 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 	addresses := []string{fmt.Sprintf("127.0.0.1:%d", freePort(t)), fmt.Sprintf("127.0.0.1:%d", freePort(t))}
 	var nodes []*process
 	for i := range addresses {
-		nodes = append(nodes, launch(t, t.TempDir(), "--cluster.bootstrap-expect=2", fmt.Sprint("--node.id=n", i), "--cluster.listen-address="+addresses[i],
+		nodes = append(nodes, launch(t, t.TempDir(), "--cluster.bootstrap-expect=2", keyFlag(t), fmt.Sprint("--node.id=n", i), "--cluster.listen-address="+addresses[i],
 			"--cluster.peer="+addresses[0], "--cluster.peer="+addresses[1], "--config.file="+write(i, fmt.Sprintf("global: {scrape_interval: 1%[1]ds, external_labels: {replica: n%[1]d}}", i))))
 	}
 	bases := []string{nodes[0].ready(t), nodes[1].ready(t)}

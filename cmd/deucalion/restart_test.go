@@ -32,7 +32,7 @@ func launchThree(t *testing.T, argsFile string) (nodes []*process, bases []strin
 	peers := []string{downAddress(t), downAddress(t), downAddress(t)}
 	for i, address := range peers {
 		nodes = append(nodes, launch(t, t.TempDir(), fmt.Sprint("--node.id=n", i), "@"+argsFile,
-			"--web.listen-address="+downAddress(t), "--cluster.listen-address="+address, "--cluster.bootstrap-expect=3",
+			"--web.listen-address="+downAddress(t), "--cluster.listen-address="+address, "--cluster.bootstrap-expect=3", keyFlag(t),
 			"--cluster.peer="+peers[0], "--cluster.peer="+peers[1], "--cluster.peer="+peers[2]))
 	}
 	for _, p := range nodes {

@@ -44,7 +44,7 @@ scrape_configs:
 	var nodes []*process
 	for i, address := range addresses {
 		nodes = append(nodes, launch(t, t.TempDir(), append([]string{
-			"--cluster.bootstrap-expect=3", fmt.Sprint("--node.id=n", i), "--cluster.listen-address=" + address,
+			"--cluster.bootstrap-expect=3", keyFlag(t), fmt.Sprint("--node.id=n", i), "--cluster.listen-address=" + address,
 			"--web.enable-lifecycle", "--config.file=" + write(i, "/v1", "15d"),
 		}, peerFlags...)...))
 	}

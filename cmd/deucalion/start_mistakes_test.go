@@ -4,10 +4,8 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -32,7 +30,7 @@ func newMachinePair(t *testing.T) (m machinePair) {
 }
 
 func (m machinePair) member(t *testing.T, i int, flags ...string) *process {
-	return launch(t, m.dirs[i], append(flags, "--cluster.bootstrap-expect=2", "--cluster.election-timeout=1s",
+	return launch(t, m.dirs[i], append(flags, "--cluster.bootstrap-expect=2", keyFlag(t), "--cluster.election-timeout=1s",
 		"--cluster.listen-address="+m.addresses[i], "--cluster.peer="+m.addresses[0], "--cluster.peer="+m.addresses[1])...)
 }
 
@@ -68,15 +66,33 @@ func TestMemberDoesNotStartWithoutItsFlags(t *testing.T) {
 	require.NoError(t, nodes[1].cmd.Process.Kill())
 	nodes[1].exitCode(t)
 	for i, other := range []string{"b", "a"} {
-		// launch would add a cluster flag.
-		p := &process{log: &logBuffer{}, done: make(chan error, 1)}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		p.cmd = exec.CommandContext(ctx, os.Args[0], "--storage.tsdb.path="+m.dirs[i], "--web.listen-address=127.0.0.1:0")
-		p.cmd.Env, p.cmd.Stderr = append(os.Environ(), runMainEnv+"=1"), p.log
-		p.done <- p.cmd.Run()
-		cancel()
+		// The address at which the other member knows this node does not replace the key.
+		p := launch(t, m.dirs[i], "--cluster.listen-address="+m.addresses[i])
+		p.requireRefusal(t, "or add --cluster.insecure")
+		p = launch(t, m.dirs[i])
 		p.requireRefusal(t, "belongs to a cluster with "+other+", but was started without its cluster flags")
 	}
+}
+
+// Another user of the machine can reach a loopback port, and can choose any flags.
+func TestSingleNodeAdmitsNoOtherNode(t *testing.T) {
+	t.Parallel()
+	m := newMachinePair(t)
+	first := launch(t, m.dirs[0], "--cluster.listen-address="+m.addresses[0])
+	base := first.ready(t)
+
+	keyless := launch(t, m.dirs[1], "--cluster.peer="+m.addresses[0])
+	require.Equal(t, cli.ExitUsage, keyless.exitCode(t))
+	require.Contains(t, keyless.log.String(), "deucalion keygen")
+
+	insecure := launch(t, m.dirs[1], "--cluster.peer="+m.addresses[0], "--cluster.insecure")
+	require.Eventually(t, func() bool {
+		return strings.Contains(insecure.log.String(), "another key")
+	}, time.Minute, 50*time.Millisecond, "%s", insecure.log)
+	stdout, _, code := runCLI(t, "peers", "--url="+base)
+	require.Equal(t, cli.ExitOK, code)
+	require.Equal(t, 1, strings.Count(stdout, m.addresses[0]))
+	require.NotContains(t, stdout, "follower")
 }
 
 func TestNodeDoesNotStartWithoutItsPasswords(t *testing.T) {
@@ -133,8 +149,8 @@ func TestSeparateClustersDoNotAgree(t *testing.T) {
 	m := newMachinePair(t)
 	m.try(t, 1)
 	// The first node names no peer, and the second does not expect one, so both start.
-	bases := []string{launch(t, m.dirs[0], "--cluster.listen-address="+m.addresses[0]).ready(t)}
-	bases = append(bases, launch(t, m.dirs[1], "--cluster.peer="+m.addresses[0]).ready(t))
+	bases := []string{launch(t, m.dirs[0], keyFlag(t), "--cluster.listen-address="+m.addresses[0]).ready(t)}
+	bases = append(bases, launch(t, m.dirs[1], keyFlag(t), "--cluster.peer="+m.addresses[0]).ready(t))
 	for _, base := range bases {
 		require.Eventually(t, func() bool {
 			_, metrics, _ := get(base + "/metrics")

@@ -28,7 +28,7 @@ func TestClusterScriptStopsItsNodes(t *testing.T) {
 	_, port, err := net.SplitHostPort(ready.Listener.Addr().String())
 	check(t, err)
 	node := filepath.Join(t.TempDir(), "node")
-	check(t, os.WriteFile(node, []byte("#!/bin/sh\nexec sleep 60\n"), 0o755))
+	check(t, os.WriteFile(node, []byte("#!/bin/sh\n[ \"$1\" = keygen ] || exec sleep 60\n"), 0o755))
 	// macOS has no setsid, so the script must not rely on it.
 	check(t, os.WriteFile(filepath.Join(filepath.Dir(node), "setsid"), []byte("#!/bin/sh\nexec \"$@\"\n"), 0o755))
 

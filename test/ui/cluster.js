@@ -124,6 +124,7 @@ export class Cluster {
         '--web.enable-rules-api',
         `--cluster.listen-address=127.0.0.1:${ports[3 + i]}`,
         '--cluster.bootstrap-expect=3',
+        '--cluster.insecure',
         ...peers.map((p) => `--cluster.peer=127.0.0.1:${p}`),
       ]);
       node.url = `http://127.0.0.1:${port}${prefix}`;

@@ -41,6 +41,7 @@ function startNodes(dir, ports, targetPort) {
       `--web.listen-address=127.0.0.1:${ports[i]}`,
       `--cluster.listen-address=127.0.0.1:${ports[i + 3]}`,
       '--cluster.bootstrap-expect=3',
+      '--cluster.insecure',
       ...ports.slice(3).map((port) => `--cluster.peer=127.0.0.1:${port}`),
     ]);
     node.url = `http://127.0.0.1:${ports[i]}`;

@@ -83,6 +83,7 @@ func testRecordedInit(t *testing.T, release string) {
 // addresses of its peers.
 func addRecordedFlags(t *testing.T, n *local.Server, dir string) {
 	t.Helper()
+	n.RemoveFlag("--cluster.key-file")
 	own := n.Flags()
 	for line := range strings.Lines(readFile(t, dir, "deucalion.args")) {
 		flag := strings.ReplaceAll(strings.TrimSpace(line), "/etc/deucalion", dir)

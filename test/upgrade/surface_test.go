@@ -7,6 +7,7 @@ package upgrade_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -52,6 +53,10 @@ var testFlags = []string{
 	"cluster.bootstrap-expect", "node.id", "objstore.config-file", "web.enable-admin-api",
 }
 
+// changedDefaults has the current value of each flag whose released default was changed on purpose.
+// Each needs a step in the upgrade notes of the changelog.
+var changedDefaults = map[string]string{}
+
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
 // node's current surface.
 func startSurfaceNode(t *testing.T) (collect func() surface) {
@@ -82,6 +87,7 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 	s := harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: []string{
 		"--config.file=" + config, "--objstore.config-file=" + bucket,
 	}}).Nodes[0]
+	s.RemoveFlag("--cluster.key-file")
 	start(t, s)
 	c := s.Client()
 	t.Cleanup(c.Close)
@@ -255,6 +261,7 @@ func (want surface) record(t *testing.T, release string) {
 // missingFrom returns the parts of want that got lacks or has changed.
 func (want surface) missingFrom(got surface) (out []string) {
 	for name, value := range want.Flags {
+		value = cmp.Or(changedDefaults[name], value)
 		if now, ok := got.Flags[name]; !ok || now != value {
 			out = append(out, fmt.Sprintf("--%s=%s, now %q", name, value, now))
 		}

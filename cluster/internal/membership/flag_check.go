@@ -19,7 +19,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -38,7 +37,7 @@ type Preflight struct {
 	ListenAddress, AdvertiseAddress string
 	Peers                           []string
 	BootstrapExpect                 int
-	NoClusterFlags                  bool
+	Keyless                         bool // Whether cluster.Config.Credentials is nil.
 	Orchestrated                    bool // Whether cluster.Config.Siblings is set.
 	Dialer                          raftnode.DialerConfig
 
@@ -74,7 +73,7 @@ func alwaysAlone(dir string) bool {
 
 // CheckFlags returns an error if the flags would cut this node off from its cluster, or split one.
 func (p *Preflight) CheckFlags() error {
-	if p.NoClusterFlags {
+	if p.Keyless {
 		return p.checkNotMember()
 	}
 	expectsOthers := p.BootstrapExpect > 1 && len(p.Peers) > 0
@@ -84,35 +83,27 @@ func (p *Preflight) CheckFlags() error {
 	return nil
 }
 
-// checkNotMember returns an error if a node without cluster flags belongs to a cluster. It has then
-// probably lost all of its flags, including those for TLS, passwords and the retention.
+// checkNotMember returns an error if a node without a key belongs to a cluster, because it could
+// not reach the other members. It has probably lost all of its flags, including those for TLS,
+// passwords and the retention.
 func (p *Preflight) checkNotMember() error {
 	servers, err := p.latestServers()
 	if err != nil {
 		return err
 	}
-	others := cutOffMembers(servers, p.ID, p.expectedAddress())
+	var others []string
+	for _, s := range servers {
+		if string(s.ID) != p.ID {
+			others = append(others, string(s.ID))
+		}
+	}
 	if len(others) == 0 {
 		return nil
 	}
 	return fmt.Errorf("node %s belongs to a cluster with %s, but was started without its cluster flags, such as --cluster.key-file and --cluster.peer; "+
 		"restore its flags; with systemd, they are in /etc/deucalion/deucalion.args, or in DEUCALION_FLAGS in /etc/default/deucalion, "+
-		`which systemd drops after a byte order mark, "export" or a second assignment`, p.ID, strings.Join(others, ", "))
-}
-
-// cutOffMembers returns the other members, unless they know the node id at address. The first node of
-// a cluster on loopback needs no flags, and keeps its address without them.
-func cutOffMembers(servers []raft.Server, id, address string) (others []string) {
-	for _, s := range servers {
-		_, known := raftnet.SplitTarget(s.Address)
-		switch {
-		case string(s.ID) != id:
-			others = append(others, string(s.ID))
-		case known == address:
-			return nil
-		}
-	}
-	return others
+		`which systemd drops after a byte order mark, "export" or a second assignment; `+
+		`if the cluster has never had a key, give all nodes one from "deucalion keygen", or add --cluster.insecure`, p.ID, strings.Join(others, ", "))
 }
 
 // latestServers returns the members in the configuration that Raft will start with.

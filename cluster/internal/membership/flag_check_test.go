@@ -9,20 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 )
-
-func TestMembersThatNeedNoFlags(t *testing.T) {
-	const loopback = "127.0.0.1:9190"
-	a, b := raft.Server{ID: "a", Address: "10.0.0.1:9190"}, raft.Server{ID: "b", Address: "10.0.0.2:9190"}
-	require.Equal(t, []string{"b"}, cutOffMembers([]raft.Server{a, b}, "a", loopback))
-	require.Empty(t, cutOffMembers([]raft.Server{a}, "a", loopback), "a recovered node, or a cluster that was shrunk")
-	require.Empty(t, cutOffMembers([]raft.Server{b, {ID: "a", Address: loopback}}, "a", loopback), "a cluster on loopback")
-}
 
 func TestOnlyATrialCountsAsAlwaysAlone(t *testing.T) {
 	dir := t.TempDir()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -36,6 +37,7 @@ func StartCluster(tb testing.TB, c cluster.Config) []*Node {
 		n := &Node{Config: c, tb: tb}
 		n.Config.Dir, n.Config.NodeID = tb.TempDir(), fmt.Sprintf("n%d", i+1)
 		n.Config.BootstrapExpect, n.Config.ListenAddress = 3, "127.0.0.1:0"
+		n.Config.Credentials = wire.InsecureCredentials
 		n.Config.Logger = Logger(tb).With("node", n.Config.NodeID)
 		n.Config.OnFatal = func(err error) { tb.Errorf("fatal: %v", err) }
 		for _, other := range nodes {

@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
@@ -177,6 +178,7 @@ func (p *process) clusterConfig() cluster.Config {
 	m := p.m
 	return cluster.Config{
 		NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.bootstrapExpect,
+		Credentials:     wire.InsecureCredentials,
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: minFree,
 		Now:     func() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) },
 		OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },

@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -46,6 +47,7 @@ func startCluster(t *testing.T) (nodes []*node) {
 		n := &node{cfg: cluster.Config{
 			Dir: t.TempDir(), NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3,
 			ListenAddress:   "127.0.0.1:0",
+			Credentials:     wire.InsecureCredentials,
 			Settings:        func() entry.Settings { return entry.Settings{OutOfOrderWindow: 100 * 365 * 24 * time.Hour} },
 			SnapshotEntries: 500, TrailingLogBytes: 1, LogSegmentBytes: 64 << 10,
 			OnFatal: func(err error) { t.Errorf("fatal: %v", err) },

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
@@ -29,6 +31,14 @@ type ClusterOptions struct {
 	Flags []string // Extra flags for every node, appended to the generated ones.
 
 	NoAdminAPI bool // Omits --web.enable-admin-api.
+}
+
+// hasFlag reports whether o.Flags has a flag whose name contains one of parts.
+func (o ClusterOptions) hasFlag(parts ...string) bool {
+	return slices.ContainsFunc(o.Flags, func(flag string) bool {
+		name, _, _ := strings.Cut(flag, "=")
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(name, part) })
+	})
 }
 
 // Host is a machine or network namespace with its own address. A node on it uses the default ports.
@@ -113,7 +123,10 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 	if !o.NoAdminAPI {
 		s.args = append(s.args, "--web.enable-admin-api")
 	}
-	if o.Hosts != nil { // Nodes on loopback need no cluster key.
+	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+		return nil, err
+	}
+	if !o.hasFlag("cluster.key-", "cluster.tls-config", "cluster.insecure") {
 		key := filepath.Join(o.Dir, "cluster.key")
 		if err := os.WriteFile(key, []byte(testKey), 0o600); err != nil {
 			return nil, err
@@ -126,7 +139,7 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 		}
 	}
 	s.args = append(s.args, o.Flags...)
-	return s, os.MkdirAll(s.Dir, 0o755)
+	return s, nil
 }
 
 // Start starts the nodes that are not running and waits until all nodes are ready.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -46,6 +47,11 @@ func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr)
 
 // AddFlags appends flags to the server's command line, from its next start on.
 func (s *Server) AddFlags(flags ...string) { s.args = slices.Concat(s.args, flags) }
+
+// RemoveFlag removes the flag with the given name, such as "--node.id", from its next start on.
+func (s *Server) RemoveFlag(name string) {
+	s.args = slices.DeleteFunc(s.Flags(), func(flag string) bool { return flag == name || strings.HasPrefix(flag, name+"=") })
+}
 
 // Flags returns the flags of the next start.
 func (s *Server) Flags() []string { return slices.Clone(s.args) }
