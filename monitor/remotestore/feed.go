@@ -57,6 +57,8 @@ type feed struct {
 	marked      logPosition // The value of enqueued at the queue's mark.
 	markedAt    time.Time
 	resendUntil uint64 // An earlier queue may have sent the entries up to this index.
+	newest      newestSamples
+	lastTrial   time.Time // When late samples were last sent in requests of their own.
 }
 
 // logPosition is a position in the Raft log.
@@ -188,6 +190,7 @@ func (f *feed) advance(ctx context.Context) bool {
 func (f *feed) fillQueue(ctx context.Context) {
 	reader, lastPrune := f.shipper.opts.FSM.NewLogReader(), time.Now()
 	f.resendUntil, _ = f.shipper.opts.FSM.Applied()
+	f.newest = newestSamples{}
 	f.enqueued = *f.delivered.Load()
 	f.markDelivered(f.enqueued)
 	for ctx.Err() == nil {
@@ -222,6 +225,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 		if time.Since(lastPrune) >= pruneInterval {
 			if remaining := reader.Forget(f.enqueued.index); remaining != nil {
 				f.queue.pruneSeries(remaining)
+				f.newest = f.newest.only(remaining)
 			}
 			lastPrune = time.Now()
 		}
@@ -266,7 +270,7 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 		f.shipper.opts.Logger.Warn("Cannot send samples by remote write because their idle series were evicted before the samples were read",
 			"remote_name", f.endpoint.name, "index", next, "count", added.Lost)
 	}
-	accepted := f.queue.append(added)
+	accepted := f.enqueue(ctx, added)
 	if accepted {
 		f.enqueued = logPosition{next, next}
 	}

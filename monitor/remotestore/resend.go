@@ -56,6 +56,7 @@ func isBareOrderingError(err error) bool {
 type resender struct {
 	supported    atomic.Bool // Whether the endpoint has confirmed a resend.
 	firstFailure atomic.Pointer[time.Time]
+	lastLoss     atomic.Pointer[time.Time] // When a resend last showed that the endpoint lacks 2.0.
 }
 
 // resend sends a 1.0 request that has failed with rejection as 2.0, and returns the result that
@@ -81,7 +82,14 @@ func (r *resender) resend(ctx context.Context, v1 *remote.Client, req []byte, re
 		r.supported.Store(true)
 		return stats, err
 	}
+	r.lastLoss.Store(new(time.Now()))
 	return remote.WriteResponseStats{}, fmt.Errorf("%s; %w", strings.TrimSpace(rejection.Error()), errCannotResend)
+}
+
+// lostRequestWithin reports whether the endpoint has recently lost a whole request to an old sample.
+func (r *resender) lostRequestWithin(d time.Duration) bool {
+	last := r.lastLoss.Load()
+	return last != nil && time.Since(*last) < d
 }
 
 // mayRetry records a recoverable failure of a resend, and reports whether a retry may succeed.

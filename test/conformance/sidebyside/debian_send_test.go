@@ -41,6 +41,37 @@ func TestRemoteWriteToPrometheus(t *testing.T) {
 	}
 }
 
+// Debian's Prometheus rejects a whole request for one late sample, which the cluster stores by default.
+func TestLateSamplesToPrometheus(t *testing.T) {
+	t.Parallel()
+	for name, bin := range map[string]string{"current": harness.BuildStock(t), "debian": ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sink := harness.Stock(t, local.StockOptions{Bin: bin, Config: "{}", Flags: []string{"--web.enable-remote-write-receiver"}})
+			file := filepath.Join(t.TempDir(), "prometheus.yml")
+			require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "remote_write: [{url: 'http://%s/api/v1/write'}]", sink.Addr), 0o644))
+			c := harness.New(t, "--config.file="+file)
+			node, receiver := harness.Clients(t, c.Nodes)[0], sink.Client()
+			defer receiver.Close()
+			awaitFirst(t, c, receiver)
+			write := func(name string, ms int64) {
+				series := prompb.TimeSeries{Labels: client.Labels("__name__", name), Samples: []prompb.Sample{{Timestamp: ms, Value: 1}}}
+				require.NoError(t, node.Write(t.Context(), []prompb.TimeSeries{series}))
+			}
+			const rounds = 30
+			for range rounds {
+				write("parallel", time.Now().UnixMilli())
+				write("parallel", time.Now().Add(-time.Minute).UnixMilli())
+				write("bystander", time.Now().UnixMilli())
+				time.Sleep(200 * time.Millisecond)
+			}
+			harness.Await(t, time.Minute, "the samples that are in order", func(ctx context.Context) error {
+				return receiver.Expect(ctx, "count_over_time(bystander[1h])", rounds)
+			})
+		})
+	}
+}
+
 func sendThroughFailovers(t *testing.T, sink *local.Stock) {
 	file := filepath.Join(t.TempDir(), "prometheus.yml")
 	config := fmt.Appendf(nil, "global: {external_labels: {cluster: main}}\nremote_write: [{url: 'http://%s/api/v1/write'}]\n", sink.Addr)
