@@ -70,6 +70,21 @@ func ParseFeatures(lists []string, logger *slog.Logger) (Features, error) {
 	return f, nil
 }
 
+// forCluster returns the features that give correct results if other nodes scrape too.
+//
+// With st-synthesis, a scrape loop subtracts the first value that it has seen from each counter, so
+// the counters would jump whenever their target moves. The decision cannot follow the number of
+// members, because the counters would then jump when a node joins.
+func (f Features) forCluster(logger *slog.Logger) Features {
+	const name = "st-synthesis"
+	if !f.has(name) {
+		return f
+	}
+	logger.Warn("This option for --enable-feature has no effect", "option", name,
+		"reason", "other nodes can join this one, and counters would jump when a target moves between them; counters are stored as scraped")
+	return Features{slices.DeleteFunc(slices.Clone(f.names), func(n string) bool { return n == name })}
+}
+
 // parser returns a PromQL parser with the enabled syntax features.
 func (f Features) parser() parser.Parser {
 	return syntax.NewParser(parser.Options{

@@ -91,6 +91,9 @@ func New(cfg Config) (*Server, error) {
 	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
 	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
 	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
+	if cfg.Cluster.Node.Credentials != nil || cfg.Cluster.KeySecret != "" { // Other nodes can join.
+		cfg.Features = cfg.Features.forCluster(cfg.Logger)
+	}
 	s := &Server{
 		cfg: cfg, logger: cfg.Logger, parser: cfg.Features.parser(),
 		features:       featureRegistry(cfg.Features, cfg.File.AutoReload),

@@ -63,6 +63,28 @@ func TestNoStaleMarkerForWithheldCounter(t *testing.T) {
 	})
 }
 
+// As in Prometheus, a single node keeps the reference values of st-synthesis through failed scrapes.
+func TestSynthesisSurvivesFailedScrapes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var scrapes atomic.Int64
+		n := startSingleNode(t, "{}", func(o *scraper.Options) {
+			o.Scrape.SynthesizeST = true
+			o.Scrape.HTTPClientOptions = serveFunc(func() string {
+				i := scrapes.Add(1)
+				if i == 4 || i == 6 {
+					time.Sleep(12 * time.Second) // Longer than the timeout.
+				}
+				return fmt.Sprintf("# TYPE hits_total counter\nhits_total %d\n", 100+i)
+			})
+		})
+		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+		require.NoError(t, err)
+		n.configure(t, appConfig(1, ""))
+		time.Sleep(3 * time.Minute)
+		require.Regexp(t, "^1 2 stale 4 stale 6 7 ", n.values(t, "hits_total", "app"))
+	})
+}
+
 // A series with its own timestamp gets no marker, even if that equals the time of the scrape.
 func TestOwnTimestampOfTheScrapeTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
