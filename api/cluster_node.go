@@ -68,6 +68,7 @@ type nodeStatus struct {
 	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
 	Configuration       *reported[rollout.Summary]            `json:"configuration,omitempty"`
 	ConfigInEffect      *reported[string]                     `json:"configuration_in_effect,omitempty"`
+	DefaultWindow       *reported[time.Duration]              `json:"default_out_of_order_window_ns,omitempty"`
 	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
 	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
 	DirectoryID         *reported[string]                     `json:"directory_id,omitempty"`
@@ -246,6 +247,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "config_hash", &node.ConfigHash)
 	decodeAttribute(d, "configuration", &node.Configuration)
 	decodeAttribute(d, "configuration_in_effect", &node.ConfigInEffect)
+	decodeAttribute(d, "default_out_of_order_window_ns", &node.DefaultWindow)
 	decodeAttribute(d, "degraded", &node.Degraded)
 	decodeAttribute(d, "digest", &node.Digest)
 	decodeAttribute(d, "directory_id", &node.DirectoryID)

@@ -506,6 +506,7 @@
                                               index: {type: integer, description: Log index of the purge.}
                                               size_cutoff: {type: integer, description: 'Like size_cutoff, but measured after the purge. The lowest 64-bit integer if the node is within its limit.'}
                                           min_free_bytes: {type: integer, description: Value of --storage.min-free on this node.}
+                                          default_out_of_order_window_ns: {type: integer, description: The out-of-order time window that this node uses if its configuration has none.}
                                           upgrade_undo_window_ns: {type: integer, description: Value of --cluster.upgrade-undo-window on this node.}
                                           space_request:
                                             type: object

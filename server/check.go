@@ -79,7 +79,7 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 			reportOwn(fmt.Errorf("the configuration cannot be read: %v", cause))
 		}
 	}()
-	file, err := l.loadFile(l.file.Path)
+	file, _, err := l.loadFile(l.file.Path)
 	reportOwn(err)
 	if err != nil {
 		return

@@ -51,6 +51,8 @@ type configuration struct {
 	labels   labels.Labels          // external labels in this node's file.
 	policy   policyFile
 	logLevel string // runtime.log_level, or "" if the file does not set it.
+	// setsWindow reports whether the file sets out_of_order_time_window. If not, file has defaultWindow.
+	setsWindow bool
 	// hash identifies the content of the file and of the files that it refers to. It should be the
 	// same on all nodes.
 	hash string
@@ -141,10 +143,14 @@ func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *config
 	if path == "" {
 		c.file, err = l.defaults.Load("", l.logger)
 	} else {
-		c.file, err = l.loadFile(path)
+		c.file, c.setsWindow, err = l.loadFile(path)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !c.setsWindow {
+		tsdb := c.file.StorageConfig.TSDBConfig
+		tsdb.OutOfOrderTimeWindowFlag, tsdb.OutOfOrderTimeWindow = model.Duration(defaultWindow), defaultWindow.Milliseconds()
 	}
 	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
 		return nil, fmt.Errorf("scrape config files: %w", configcheck.ExplainDiscovery(err))
@@ -185,23 +191,32 @@ func (l configLoader) loadPolicy(local time.Duration) (policyFile, error) {
 	return policy, err
 }
 
-// loadFile parses the configuration file itself.
-func (l configLoader) loadFile(path string) (*config.Config, error) {
-	file, err := l.defaults.LoadFile(path, l.logger)
-	text, _ := os.ReadFile(path) // The text is only used for hints.
+// loadFile parses the configuration file itself. It also reports whether the file sets an
+// out-of-order window, because Prometheus does not tell 0s from a missing key.
+func (l configLoader) loadFile(path string) (_ *config.Config, setsWindow bool, _ error) {
+	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
+		return nil, false, err
 	}
+	file, err := l.defaults.Load(string(text), l.logger)
+	if err != nil {
+		err = fmt.Errorf("parsing YAML file %s: %w", path, err)
+		return nil, false, yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
+	}
+	file.SetDirectory(filepath.Dir(path))
 	var written struct {
 		Storage struct {
-			TSDB struct{ Retention struct{ Time string } }
+			TSDB struct {
+				Window    *model.Duration `yaml:"out_of_order_time_window"`
+				Retention struct{ Time string }
+			}
 		}
 	}
-	_ = yaml.Unmarshal(text, &written)
+	_ = yaml.Unmarshal(text, &written) // Prometheus has accepted the same text.
 	if warning := expiry.MonthsWarning(written.Storage.TSDB.Retention.Time); warning != "" {
 		l.logger.Warn("The retention may be shorter than intended", "setting", "storage.tsdb.retention.time", "reason", warning)
 	}
-	return file, nil
+	return file, written.Storage.TSDB.Window != nil, nil
 }
 
 // checksum returns the checksum of the configuration file and the files that it refers to, followed

@@ -13,11 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -42,14 +44,14 @@ func loadFrom(dir string, cfg Config) (*configuration, error) {
 
 func TestConfigSettings(t *testing.T) {
 	for text, want := range map[string]entry.Settings{
-		"":                                {MaxExemplars: 100_000},
-		"global: {scrape_interval: 5s}":   {MaxExemplars: 100_000},
-		"storage: {}":                     {MaxExemplars: 100_000},
-		"scrape_configs: []\nrule_files:": {MaxExemplars: 100_000},
+		"":                                {OutOfOrderWindow: time.Hour, MaxExemplars: 100_000},
+		"global: {scrape_interval: 5s}":   {OutOfOrderWindow: time.Hour, MaxExemplars: 100_000},
+		"storage: {}":                     {OutOfOrderWindow: time.Hour, MaxExemplars: 100_000},
+		"scrape_configs: []\nrule_files:": {OutOfOrderWindow: time.Hour, MaxExemplars: 100_000},
 		"storage: {tsdb: {out_of_order_time_window: 30m}}":                                   {OutOfOrderWindow: 30 * time.Minute, MaxExemplars: 100_000},
-		"storage: {exemplars: {max_exemplars: 7}}":                                           {MaxExemplars: 7},
+		"storage: {exemplars: {max_exemplars: 7}}":                                           {OutOfOrderWindow: time.Hour, MaxExemplars: 7},
 		"storage: {exemplars: {max_exemplars: 0}, tsdb: {out_of_order_time_window: 1500ms}}": {OutOfOrderWindow: 1500 * time.Millisecond},
-		"global: {external_labels: {a: b}, evaluation_interval: 30s}\nruntime: {gogc: 90}\n": {MaxExemplars: 100_000, ExternalLabels: labels.FromStrings("a", "b")},
+		"global: {external_labels: {a: b}, evaluation_interval: 30s}\nruntime: {gogc: 90}\n": {OutOfOrderWindow: time.Hour, MaxExemplars: 100_000, ExternalLabels: labels.FromStrings("a", "b")},
 	} {
 		c, err := load(t, text, Config{})
 		require.NoError(t, err, text)
@@ -61,6 +63,40 @@ func TestConfigSettings(t *testing.T) {
 	c, err = load(t, "runtime: {gogc: 90}", Config{})
 	require.NoError(t, err)
 	require.Empty(t, c.logLevel)
+}
+
+// Only an explicit zero turns the window off, also in the text of /api/v1/status/config.
+func TestDefaultWindow(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"storage:":            time.Hour,
+		"storage: {tsdb: }":   time.Hour,
+		"storage: {tsdb: {}}": time.Hour,
+		"storage: {tsdb: {retention: {time: 5d}}}":                                                  time.Hour,
+		"storage: {tsdb: {out_of_order_time_window: }}":                                             time.Hour,
+		"storage: {tsdb: {outofordertimewindow: 0}}":                                                time.Hour, // As Prometheus shows its default.
+		"# out_of_order_time_window: 0s":                                                            time.Hour,
+		"storage: {tsdb: {out_of_order_time_window: 0s}}":                                           0,
+		"storage: {tsdb: {out_of_order_time_window: 0}}":                                            0,
+		"storage: {tsdb: {'out_of_order_time_window': '0m'}}":                                       0,
+		"storage: {tsdb: {<<: {out_of_order_time_window: 0s}}}":                                     0,
+		"storage: {tsdb: {out_of_order_time_window: 90m}}":                                          90 * time.Minute,
+		"global: {rule_query_offset: &none 0s}\nstorage: {tsdb: {out_of_order_time_window: *none}}": 0,
+	} {
+		c, err := load(t, text, Config{})
+		require.NoError(t, err, text)
+		require.Equal(t, want, c.settings().OutOfOrderWindow, text)
+
+		shown := redact.Config(*c.file)
+		require.Contains(t, shown, "out_of_order_time_window: "+model.Duration(want).String()+"\n", text)
+		c, err = load(t, shown, Config{})
+		require.NoError(t, err, shown)
+		require.Equal(t, want, c.settings().OutOfOrderWindow, shown)
+	}
+	for name, file := range map[string]FileConfig{"no file": {Optional: true}, "nothing pushed": {Pushed: true}} {
+		c, err := loadFrom(t.TempDir(), Config{File: file, DataDir: t.TempDir()})
+		require.NoError(t, err, name)
+		require.Equal(t, time.Hour, c.settings().OutOfOrderWindow, name)
+	}
 }
 
 func TestInvalidConfigIsRejected(t *testing.T) {

@@ -6,6 +6,7 @@ package server
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"github.com/prometheus/common/version"
 
@@ -39,7 +40,9 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 		s.logger.Warn("--query.max-staleness is less than twice --cluster.election-timeout, so bounded reads can fail while a silent leader is replaced",
 			"max_staleness", c.MaxStaleness, "election_timeout", timeout)
 	}
-	c.Settings, c.Retention = s.localSettings, s.localRetention
+	var member *cluster.Node // Set before the node starts, and thus before it asks for the settings.
+	c.Settings = func() entry.Settings { return s.settingsVote(member) }
+	c.Retention = s.localRetention
 	c.OnFatal = s.reportFatal
 	if cfg.Cluster.ScaleMinFree {
 		c.MinFree = min(c.MinFree, diskspace.DefaultMinFree(cfg.DataDir))
@@ -47,6 +50,8 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 	return node.ReplicationOptions{
 		Cluster: c,
 		BeforeStart: func(n *cluster.Node) {
+			member = n
+			defaultWindowAttr.Publish(n, func() time.Duration { return defaultWindow })
 			n.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
 			s.openRestartGate(n)
@@ -76,6 +81,15 @@ func (s *Server) localSettings() entry.Settings {
 	settings.ReplicaLabels = strings.Join(s.cfg.Storage.ReplicaLabels, "\n")
 	if settings.Bucket = s.cfg.LongTerm.ConfigFile != ""; settings.Bucket {
 		settings.BucketRetention = c.policy.policy.Extend(s.cfg.LongTerm.Retention)
+	}
+	return settings
+}
+
+// settingsVote returns the settings for which n votes.
+func (s *Server) settingsVote(n *cluster.Node) entry.Settings {
+	settings := s.localSettings()
+	if !s.reloader.config().setsWindow {
+		settings.OutOfOrderWindow = defaultWindowAmong(n.Reports())
 	}
 	return settings
 }

@@ -25,7 +25,7 @@ func TestIsGOGCSet(t *testing.T) {
 	} {
 		file := filepath.Join(t.TempDir(), "c.yml")
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		c, err := prompatch.ConfigDefaults{LogLevel: "info"}.LoadFile(file, slog.Default())
+		c, err := prompatch.ConfigDefaults{LogLevel: "info"}.Load(text, slog.Default())
 		require.NoError(t, err)
 		require.Equal(t, set || environmentSetsGOGC, isGOGCSet(c.Runtime, file), text)
 	}

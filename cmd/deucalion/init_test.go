@@ -5,13 +5,11 @@ package main
 
 import (
 	"io"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
@@ -31,15 +29,6 @@ func installed(t *testing.T, node, file string) string {
 	require.NoError(t, err)
 	writeNodeFiles(t, map[string]string{file: strings.ReplaceAll(string(text), "/etc/deucalion", "cluster/"+node)})
 	return "@" + file
-}
-
-// An existing cluster keeps its configuration, which TestInitUpdatesReleasedDirectory checks.
-func TestInitSetsOutOfOrderWindow(t *testing.T) {
-	t.Chdir(t.TempDir())
-	mustInit(t, "node1 node2 node3")
-	c, err := config.LoadFile("cluster/operator/config/prometheus.yml", false, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	require.Equal(t, time.Hour.Milliseconds(), c.StorageConfig.TSDBConfig.OutOfOrderTimeWindow)
 }
 
 func TestInitWritesFilesThatTheNodesAccept(t *testing.T) {

@@ -97,6 +97,23 @@ func TestReloadAppliesSettingsSynchronously(t *testing.T) {
 	}
 }
 
+func TestReloadWithoutWindowRestoresDefault(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "c.yml")
+	require.NoError(t, os.WriteFile(file, []byte("storage: {tsdb: {out_of_order_time_window: 0s}}"), 0o600))
+	base := launch(t, t.TempDir(), "--config.file="+file, "--web.enable-lifecycle").ready(t)
+	now := time.Now()
+	require.Equal(t, 204, writeAt(t, base, "m", now, 1))
+	require.Equal(t, 400, writeAt(t, base, "m", now.Add(-time.Minute), 1))
+
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	res, err := http.Post(base+"/-/reload", "", nil)
+	require.NoError(t, err)
+	require.NoError(t, res.Body.Close())
+	require.Equal(t, 200, res.StatusCode)
+	require.Equal(t, 204, writeAt(t, base, "m", now.Add(-59*time.Minute), 1))
+	require.Equal(t, 400, writeAt(t, base, "m", now.Add(-61*time.Minute), 1))
+}
+
 var hashMetric = regexp.MustCompile(`deucalion_config_hash_info\{hash="(\w+)"\} 1`)
 
 // Each node reports the hash of its own configuration, both in its metric and in /api/v1/cluster on

@@ -48,13 +48,6 @@ func (d ConfigDefaults) Load(text string, logger *slog.Logger) (*config.Config, 
 	return config.Load(text, logger)
 }
 
-// LoadFile is like config.LoadFile in server mode, with the defaults in d.
-func (d ConfigDefaults) LoadFile(path string, logger *slog.Logger) (*config.Config, error) {
-	restore := d.set()
-	defer restore()
-	return config.LoadFile(path, false, logger)
-}
-
 // set locks and overwrites the package variables. The returned function restores and unlocks them.
 func (d ConfigDefaults) set() (restore func()) {
 	configDefaultsMu.Lock()

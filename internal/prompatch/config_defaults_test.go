@@ -28,12 +28,11 @@ func TestConfigDefaults(t *testing.T) {
 		PreferProtobuf:     true,
 	}
 	dir := t.TempDir()
-	path := filepath.Join(dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "jobs.yml"), []byte("scrape_configs: [{job_name: a}]"), 0o666))
 	for _, sections := range []string{"", "global: {scrape_interval: 5s}\nruntime: {gogc: 50}\nstorage: {tsdb: {}}"} {
-		require.NoError(t, os.WriteFile(path, []byte("scrape_config_files: [jobs.yml]\n"+sections), 0o666))
-		cfg, err := d.LoadFile(path, logger)
+		cfg, err := d.Load("scrape_config_files: [jobs.yml]\n"+sections, logger)
 		require.NoError(t, err)
+		cfg.SetDirectory(dir)
 		require.Equal(t, d.LogLevel, cfg.Runtime.LogLevel)
 		require.Equal(t, d.Retention, *cfg.StorageConfig.TSDBConfig.Retention)
 		jobs, err := cfg.GetScrapeConfigs()

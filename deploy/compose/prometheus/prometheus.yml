@@ -8,11 +8,6 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
-# Accept the late samples of senders that retry after a failover.
-storage:
-  tsdb:
-    out_of_order_time_window: 1h
-
 # The rules from deploy/prometheus.
 rule_files:
 - /etc/deucalion/rules/deucalion-alerts.yml

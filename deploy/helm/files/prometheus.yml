@@ -4,12 +4,6 @@ global:
   {{- if .Values.objstore }}
   external_labels: {cluster: {{ .Release.Namespace }}-{{ include "deucalion.fullname" . }}} # identifies this cluster's blocks in object storage
   {{- end }}
-{{- if not (include "deucalion.installedWithoutWindow" .) }}
-# Accept the late samples of senders that retry after a failover.
-storage:
-  tsdb:
-    out_of_order_time_window: 1h
-{{- end }}
 rule_files: [rules.yml, discovery-alerts.yml{{ if include "deucalion.clusterAlerts" . }}, deucalion-alerts.yml{{ end }}]
 scrape_configs:
 # Scrape all nodes under one job, as the dashboard and the alerting rules expect.

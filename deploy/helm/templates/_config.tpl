@@ -37,18 +37,6 @@ SPDX-License-Identifier: Apache-2.0
 {{- end }}
 
 {{/*
-Not empty if the installed prometheus.yml sets no out-of-order window, like the default of 0.7.0 and
-earlier. An upgrade then adds none. .Release.IsInstall cannot decide that, because the first upgrade
-of a new release would remove its window.
-*/}}
-{{- define "deucalion.installedWithoutWindow" -}}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "deucalion.fullname" .) -}}
-  {{- $installed := dig "data" "prometheus.yml" "" . -}}
-  {{- if not (regexMatch `(?m)^[^#\n]*out_of_order_time_window` $installed) }}true{{ end -}}
-{{- end -}}
-{{- end }}
-
-{{/*
 Not empty if the chart adds deucalion-alerts.yml. "auto" avoids a second copy: the values may have
 the alerts, and another Prometheus may evaluate them for a release that was installed without them.
 */}}

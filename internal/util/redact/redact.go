@@ -19,12 +19,13 @@ import (
 
 // Config returns c as YAML with secrets redacted. Prometheus redacts only fields of its secret
 // types, but service discovery URLs and the headers for remote write, remote read and tracing are
-// plain strings.
+// plain strings. Unlike Prometheus, it prints an out-of-order window of 0, which is not the default.
 func Config(c config.Config) string {
 	c.RemoteWriteConfigs = modifyCopies(c.RemoteWriteConfigs, func(r *config.RemoteWriteConfig) { r.Headers = redactValues(r.Headers) })
 	c.RemoteReadConfigs = modifyCopies(c.RemoteReadConfigs, func(r *config.RemoteReadConfig) { r.Headers = redactValues(r.Headers) })
 	c.TracingConfig.Headers = redactValues(c.TracingConfig.Headers)
-	return YAML(c.String())
+	const noWindow = "\nstorage:\n  tsdb:\n    outofordertimewindow: 0\n"
+	return YAML(strings.Replace(c.String(), noWindow, noWindow+"    out_of_order_time_window: 0s\n", 1))
 }
 
 // yamlKey matches a line up to the colon after a key. The groups are the indentation and the key.

@@ -110,7 +110,7 @@ func rejectionBody(resp *client.Response, err error, status int) (string, error)
 // and the other samples in each request must be stored.
 func TestOutOfOrderThroughLaggingFollower(t *testing.T) {
 	const series = 60
-	c := harness.New(t, "--web.enable-otlp-receiver")
+	c := harness.New(t, "--web.enable-otlp-receiver", harness.WithoutWindow(t))
 	leader := harness.Leader(t, c)
 	paused := c.Followers(leader)[0]
 	start := time.Now().Add(-time.Minute).UnixMilli()

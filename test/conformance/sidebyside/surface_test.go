@@ -30,8 +30,9 @@ func startSurface(t *testing.T, yaml string) (stock, node *client.Client) {
 	}
 	dir := t.TempDir()
 	s := harness.Stock(t, local.StockOptions{
-		Bin: harness.BuildStock(t), Dir: dir, Data: filepath.Join(t.TempDir(), "data"), Config: yaml,
-		Flags: append([]string{"--web.enable-admin-api"}, flags...),
+		Bin: harness.BuildStock(t), Dir: dir, Data: filepath.Join(t.TempDir(), "data"),
+		Config: yaml + "\nstorage: {tsdb: {out_of_order_time_window: 1h}}", // The node's default.
+		Flags:  append([]string{"--web.enable-admin-api"}, flags...),
 	})
 	file := filepath.Join(dir, "same.yml")
 	require.NoError(t, os.WriteFile(file, []byte(yaml), 0o600))

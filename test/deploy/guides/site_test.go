@@ -37,7 +37,9 @@ var nodeNames = []string{"node1", "node2", "node3"}
 
 // addToTSDBSection returns a command that adds indented lines to storage.tsdb in the configuration.
 func addToTSDBSection(lines string) string {
-	return "sed -i '/^  tsdb:$/r /dev/stdin' operator/config/prometheus.yml <<END\n" + lines + "END"
+	const file = " operator/config/prometheus.yml"
+	addSection := "grep -qx '  tsdb:'" + file + ` || printf 'storage:\n  tsdb:\n' >>` + file
+	return addSection + "\nsed -i '/^  tsdb:$/r /dev/stdin'" + file + " <<END\n" + lines + "END"
 }
 
 // site is a workstation with a cluster directory from "deucalion init", and the machines that it

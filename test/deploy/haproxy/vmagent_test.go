@@ -24,7 +24,7 @@ import (
 func TestVMAgentThroughFailovers(t *testing.T) {
 	t.Parallel()
 	bin := harness.BuildVMAgent(t)
-	c := harness.New(t)
+	c := harness.New(t, harness.WithoutWindow(t))
 	agent := startVMAgent(t, bin, harness.StartBalancer(t, c.Nodes))
 	cl := agent.Client()
 	defer cl.Close()

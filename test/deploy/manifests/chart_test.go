@@ -103,15 +103,12 @@ func addReleaseFields(t *testing.T, o objects) {
 	set("Service deucalion", "metadata labels deucalion/service", "deucalion")
 }
 
-// addChartConfig restricts the scrape job to the pods of the release, and sets the out-of-order
-// window. The Kustomize files have none, because it would also reach existing clusters.
+// addChartConfig restricts the scrape job to the pods of the release.
 func addChartConfig(o objects) {
-	const rules = "rule_files:"
-	const window = "# Accept the late samples of senders that retry after a failover.\nstorage:\n  tsdb:\n    out_of_order_time_window: 1h\n"
 	const relabel = "  relabel_configs:\n"
 	const ownPods = "  - {source_labels: [__meta_kubernetes_pod_name], action: keep, regex: 'deucalion-[0-9]+'}\n"
 	files := field(o["ConfigMap deucalion"], "data").(map[string]any)
-	files["prometheus.yml"] = strings.NewReplacer(relabel, relabel+ownPods, rules, window+rules).Replace(files["prometheus.yml"].(string))
+	files["prometheus.yml"] = strings.ReplaceAll(files["prometheus.yml"].(string), relabel, relabel+ownPods)
 }
 
 // kustomized returns the manifests in deploy/kubernetes with their kustomization applied.

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -56,39 +55,17 @@ func upgradedConfig(t *testing.T, installed, values string) string {
 	return field(releaseObjects(t, files)["ConfigMap m"], "data prometheus.yml").(string)
 }
 
-func TestChartSetsWindowOnlyForNewClusters(t *testing.T) {
-	const (
-		oldDefault = "global: {scrape_interval: 15s}\n"
-		twoHours   = "{storage: {tsdb: {out_of_order_time_window: 2h}}}"
-		retention  = "extraConfig: {storage: {tsdb: {retention: {time: 5d}}}}"
-	)
-	for name, c := range map[string]struct {
-		installed, values string
-		want              any
-	}{
-		"new":                   {"", "", "1h"},
-		"new with retention":    {"", retention, "1h"},
-		"new with own window":   {"", "extraConfig: " + twoHours, "2h"},
-		"new without a window":  {"", "extraConfig: {storage: {tsdb: {out_of_order_time_window: 0s}}}", "0s"},
-		"new with own config":   {"", "config: 'global: {}'", nil},
-		"old":                   {oldDefault, "", nil},
-		"old with retention":    {oldDefault, retention, nil},
-		"old with a comment":    {oldDefault + "# out_of_order_time_window: 2h\n", "", nil},
-		"old with own window":   {twoHours, "extraConfig: " + twoHours, "2h"},
-		"old with added window": {oldDefault, "extraConfig: " + twoHours, "2h"},
+// The chart leaves the window to the server's default, whatever the release had before.
+func TestChartSetsWindowOnlyFromValues(t *testing.T) {
+	const oneHour = "{storage: {tsdb: {out_of_order_time_window: 1h}}}"
+	for values, want := range map[string]any{
+		"": nil,
+		"extraConfig: {storage: {tsdb: {retention: {time: 5d}}}}":        nil,
+		"extraConfig: {storage: {tsdb: {out_of_order_time_window: 2h}}}": "2h",
+		"extraConfig: {storage: {tsdb: {out_of_order_time_window: 0s}}}": "0s",
 	} {
-		t.Run(name, func(t *testing.T) {
-			config := upgradedConfig(t, c.installed, c.values)
-			require.Equal(t, c.want, field(config, windowPath))
-			require.Equal(t, config, upgradedConfig(t, config, c.values), "the next upgrade must change nothing")
-		})
-	}
-}
-
-func TestComposeSetsWindow(t *testing.T) {
-	for _, dir := range []string{"prometheus", "secure/config"} {
-		text, err := os.ReadFile("../../../deploy/compose/" + dir + "/prometheus.yml")
-		require.NoError(t, err)
-		require.Equal(t, "1h", field(string(text), windowPath), dir)
+		for _, installed := range []string{"", "global: {scrape_interval: 15s}\n", oneHour} {
+			require.Equal(t, want, field(upgradedConfig(t, installed, values), windowPath), "%q over %q", values, installed)
+		}
 	}
 }

@@ -22,15 +22,10 @@ const (
 
 const initialConfig = `# Add your jobs and Alertmanagers here, and your rules to rules/. To apply a change, run
 # "deucalion config push" with this directory. To keep samples for longer than 15 days, add
-# "retention: {time: 90d}" to storage.tsdb.
+# "storage: {tsdb: {retention: {time: 90d}}}".
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
-
-# Accept the late samples of senders that retry after a failover.
-storage:
-  tsdb:
-    out_of_order_time_window: 1h
 
 rule_files:
 - rules/*.y*ml
