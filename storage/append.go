@@ -70,13 +70,19 @@ func (a *Appender) Float(r Ref, t int64, v float64) bool {
 func (a *Appender) Commit() error {
 	a.s.changes.Begin(a.times.Ranges()...)
 	defer a.s.changes.End()
-	if err := a.m.Commit(); err != nil || a.next == nil {
-		return err
+	if a.next == nil {
+		return a.m.Commit()
 	}
 	if err := a.next.Commit(); err != nil {
 		return err
 	}
-	a.s.rotateMemtable(a.next)
+	// No query may open between the commit and the rotation, or it would see only the samples of m.
+	a.s.mu.Lock()
+	defer a.s.mu.Unlock()
+	if err := a.m.Commit(); err != nil {
+		return err
+	}
+	a.s.rotateMemtableLocked(a.next)
 	return nil
 }
 

@@ -73,7 +73,7 @@ func (m *memtable) updateCharge(live int64, frozen bool) {
 	if frozen {
 		overhead += u.Fixed
 	}
-	m.setCharge(charge{u.Floats + overhead, u.OutOfOrder, u.Histograms})
+	m.setCharge(charge{u.Floats + u.Views + overhead, u.OutOfOrder, u.Histograms})
 }
 
 // SetLiveSeries sets the number of series that the caller accounts for as memory.Series. Any

@@ -160,16 +160,17 @@ func (s *Store) Freeze() {
 	if s.active.Empty() {
 		return
 	}
-	s.rotateMemtable(s.newMemtable())
-}
-
-// rotateMemtable queues the active memtable for flushing and makes next the active one. Must be
-// called from the apply goroutine.
-func (s *Store) rotateMemtable(next *memtable) {
-	m := s.active
-	m.pos = s.pos
+	next := s.newMemtable()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.rotateMemtableLocked(next)
+}
+
+// rotateMemtableLocked queues the active memtable for flushing and makes next the active one. Must
+// be called from the apply goroutine.
+func (s *Store) rotateMemtableLocked(next *memtable) {
+	m := s.active
+	m.pos = s.pos
 	m.updateCharge(s.liveSeries, true)
 	s.pressure.bytes.Store(0)
 	s.frozen = append(s.frozen, m)

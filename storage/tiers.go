@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/mem"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -43,8 +44,8 @@ const (
 )
 
 // tiersLocked returns the tiers that may have samples in [mint, maxt], in order of increasing
-// precedence. It acquires a reference to each returned memtable. s.mu must be held for reading
-// until the readers of the returned blocks are open.
+// precedence. The caller must release each of them. s.mu must be held for reading until the
+// readers of the returned blocks are open.
 func (s *storeState) tiersLocked(in scope, mint, maxt int64) []tier {
 	var ts []tier
 	e := s.Expiry()
@@ -58,15 +59,26 @@ func (s *storeState) tiersLocked(in scope, mint, maxt int64) []tier {
 	}
 	slices.SortStableFunc(ts, func(a, b tier) int { return cmp.Compare(b.rank, a.rank) })
 	for _, m := range s.memtablesLocked() {
-		// Call Reader before Bounds, so that the reader sees no samples outside the bounds.
-		r := m.Reader(mint, maxt)
-		if lo, hi := m.Bounds(); lo <= maxt && mint <= hi {
-			m.acquire()
-			t := tier{r: r, m: m, mint: lo, maxt: hi, deletes: m.deletes, hasDeletes: len(m.deletes) > 0}
-			ts = append(ts, t.hiding(e.Pending(lo, hi+1, 0)))
+		// Call View before Bounds, so that the view has no samples outside the bounds.
+		v := m.View(mint, maxt)
+		lo, hi := m.Bounds()
+		if maxt < lo || hi < mint {
+			v.Close()
+			continue
 		}
+		m.acquire()
+		t := tier{r: v, m: m, mint: lo, maxt: hi, deletes: m.deletes, hasDeletes: len(m.deletes) > 0}
+		ts = append(ts, t.hiding(e.Pending(lo, hi+1, 0)))
 	}
 	return ts
+}
+
+// release releases the tier's memtable and the view of it, if there are any.
+func (t tier) release() {
+	if v, ok := t.r.(*mem.View); ok {
+		v.Close()
+	}
+	t.m.release()
 }
 
 // memtablesLocked returns the non-empty memtables, oldest first.
@@ -149,7 +161,7 @@ func (s *storeState) openTiersIf(in scope, mint, maxt int64, wanted func(tier) b
 		if wanted(t) {
 			return false
 		}
-		t.m.release()
+		t.release()
 		return true
 	})
 	rs := make([]tierReader, 0, len(ts))
@@ -169,7 +181,7 @@ func closeTiers(ts []tier, rs []tierReader) (err error) {
 		err = errors.Join(err, r.Close())
 	}
 	for _, t := range ts {
-		t.m.release()
+		t.release()
 	}
 	return err
 }
@@ -182,7 +194,7 @@ func (s *storeState) StartTime() int64 {
 	t := int64(math.MaxInt64)
 	for _, x := range s.tiersLocked(retained, math.MinInt64, math.MaxInt64) {
 		t = min(t, x.mint)
-		x.m.release()
+		x.release()
 	}
 	return t
 }

@@ -5,6 +5,7 @@ package mem
 
 import (
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -17,18 +18,14 @@ import (
 )
 
 // Reader returns a tsdb.BlockReader over the samples in the closed range [mint, maxt], for use by
-// TSDB's queriers and compactors. The reader sees all earlier commits in full. It does not see
-// later commits, except for their out-of-order samples.
-func (t *Table) Reader(mint, maxt int64) tsdb.BlockReader {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return &reader{t, mint, maxt, t.commits}
-}
+// TSDB's queriers and compactors. It reads the current state of each series, so use a View to read
+// several series beside the writer.
+func (t *Table) Reader(mint, maxt int64) tsdb.BlockReader { return &reader{t, mint, maxt, nil} }
 
 type reader struct {
 	*Table
 	from, to int64
-	commits  uint32
+	version  *version // Nil for the current state.
 }
 
 func (r *reader) Index() (tsdb.IndexReader, error) { return indexReader{reader: r}, nil }
@@ -65,7 +62,7 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 		return nil
 	}
 	*metas = (*metas)[:0]
-	until := s.visibleMaxTime(x.commits)
+	until := x.version.maxTime(ref, s)
 	if x.newest && until == s.maxt && s.newestIsInline() && x.from <= until && until <= x.to {
 		*metas = append(*metas, chunks.Meta{
 			Chunk:   x.buffers.singleSample(until, math.Float64frombits(s.value)),
@@ -108,13 +105,17 @@ func (x indexReader) add(c chunk, until int64, metas *[]chunks.Meta) error {
 // does nothing if there are no out-of-order samples in the reader's range.
 func (x indexReader) mergeOOO(l *outOfOrder, metas *[]chunks.Meta) error {
 	var all []chunks.Meta
-	for _, c := range l.extraOrZero().full {
-		if err := x.add(c, c.maxt, &all); err != nil {
-			return err
+	var buf [4]chunkPrefix
+	late := x.version.outOfOrderChunks(l, buf[:])
+	for i, c := range late {
+		if c.maxt < x.from || x.to < c.mint {
+			continue
 		}
-	}
-	if l.n > 0 && x.from <= l.maxt && l.mint() <= x.to {
-		if err := x.add(l.readableChunk(true), l.maxt, &all); err != nil {
+		if i == len(late)-1 { // It may be the open chunk, which later appends modify.
+			c.data = slices.Clone(c.data)
+			setSamples(c.data, c.n)
+		}
+		if err := x.add(c.chunk, c.maxt, &all); err != nil {
 			return err
 		}
 	}

@@ -52,16 +52,6 @@ type series struct {
 	ooo    *outOfOrder // Nil if there are no out-of-order samples.
 }
 
-// visibleMaxTime returns the newest in-order timestamp that is visible to a reader created after
-// the given number of commits. Only one earlier version is kept, so a reader that stays open while
-// the series receives two more commits sees the first of them.
-func (s *series) visibleMaxTime(commits uint32) int64 {
-	if s.commit > commits {
-		return s.prevMaxt
-	}
-	return s.maxt
-}
-
 // run is a sequence of samples in time order, stored as full chunks followed by one open chunk.
 type run struct {
 	// Appending a plain float, one without a start timestamp, only touches these fields.

@@ -43,6 +43,7 @@ type Table struct {
 	quiet    atomic.Int64             // Number of consecutive calls of Prepare that found few new series.
 	size     indexSize
 	series   atomic.Int64 // The number of series. It only counts those that are initialized.
+	versions openVersions
 
 	// These fields are only used by the writer.
 	pending      []pending
@@ -136,6 +137,10 @@ func (t *Table) Commit() error {
 	}
 	var from, to int64 // Bounds of the current sample's partition.
 	grown := 0
+	open, oldest := t.versions.clone(), uint32(math.MaxUint32)
+	if len(open) > 0 {
+		oldest = open[0].commits
+	}
 	for i := range t.pending {
 		if i%prefetchBatch == 0 {
 			t.prefetchSink += t.prefetch(t.pending[i:min(i+prefetchBatch, len(t.pending))])
@@ -144,6 +149,9 @@ func (t *Table) Commit() error {
 		s := t.at(storage.SeriesRef(p.ref))
 		if s.commit <= t.mark {
 			t.saveForMark(p.ref, markedState{s.maxt, s.n})
+		}
+		if oldest < s.commit && s.commit < t.commits {
+			saveMaxTime(open, storage.SeriesRef(p.ref), s)
 		}
 		t.mint, t.maxt = min(t.mint, p.t), max(t.maxt, p.t)
 		if p.t < from || p.t >= to {
@@ -160,6 +168,9 @@ func (t *Table) Commit() error {
 		x := Sample{T: p.t, V: p.v}
 		if p.other > 0 {
 			x = t.others[p.other-1]
+		}
+		if x.T <= s.maxt && s.ooo != nil {
+			saveOutOfOrder(open, s.ooo)
 		}
 		created, err := t.add(s, x)
 		if err != nil {

@@ -147,8 +147,10 @@ func read(t testing.TB, r tsdb.BlockReader) (out []string) {
 
 func all(t *Table) tsdb.BlockReader { return t.Reader(math.MinInt64, math.MaxInt64) }
 
-// A reader sees earlier commits in full, and no later ones.
-func TestReaderSeesWholeCommits(t *testing.T) {
+func viewAll(t *Table) *View { return t.View(math.MinInt64, math.MaxInt64) }
+
+// A View sees earlier commits in full, and no later ones.
+func TestViewSeesWholeCommits(t *testing.T) {
 	m := New()
 	a, b := m.Add(name(1)), m.Add(name(2))
 	require.Empty(t, read(t, all(m)), "series without samples must not be returned")
@@ -156,7 +158,8 @@ func TestReaderSeesWholeCommits(t *testing.T) {
 		m.Append(a, Sample{T: i, V: 1})
 	}
 	require.NoError(t, m.Commit())
-	before := all(m)
+	before := viewAll(m)
+	defer before.Close()
 	was := read(t, before)
 	m.Append(a, Sample{T: 1000, V: 2}) // Starts a new chunk.
 	m.Append(b, Sample{T: 1000, V: 3})
@@ -210,8 +213,6 @@ func TestConcurrentReadAndWrite(t *testing.T) {
 	m := New()
 	done := make(chan struct{})
 	var wait sync.WaitGroup
-	// Keeps the writer from committing twice during one read. See visibleMaxTime.
-	var reading sync.RWMutex
 	for range 2 {
 		wait.Go(func() {
 			for {
@@ -220,9 +221,9 @@ func TestConcurrentReadAndWrite(t *testing.T) {
 					return
 				default:
 				}
-				reading.RLock()
-				lines := read(t, all(m))
-				reading.RUnlock()
+				view := viewAll(m)
+				lines := read(t, view)
+				view.Close()
 				if !slices.IsSorted(lines) {
 					t.Error("series are not in label order")
 				}
@@ -237,11 +238,9 @@ func TestConcurrentReadAndWrite(t *testing.T) {
 		refs = append(refs, m.Add(name(i)))
 	}
 	for at := range int64(300) {
-		reading.Lock()
 		for _, ref := range refs {
 			m.Append(ref, Sample{T: at, V: float64(at)})
 		}
-		reading.Unlock()
 		require.NoError(t, m.Commit())
 	}
 	close(done)

@@ -24,6 +24,9 @@ type Usage struct {
 	Floats     int64 // In-order floats.
 	Histograms int64 // In-order histograms.
 	OutOfOrder int64 // Out-of-order samples of all types.
+
+	// Views is the state that is saved for open Views. It stops growing with the last commit.
+	Views int64
 }
 
 // Samples returns the bytes that are held for samples of all kinds.
@@ -44,7 +47,7 @@ func (t *Table) Usage() Usage {
 	u := t.usage
 	u.Fixed = t.IndexBytes() + int64(t.numSeries())*initialChunkBytes +
 		int64(cap(t.pending))*int64(unsafe.Sizeof(pending{})) + int64(cap(t.others))*int64(unsafe.Sizeof(Sample{}))
-	u.Labels = t.LabelBytes()
+	u.Labels, u.Views = t.LabelBytes(), t.versions.bytes()
 	return u
 }
 

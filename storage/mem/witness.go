@@ -43,7 +43,7 @@ func (x indexReader) SurelyHasSample(ref storage.SeriesRef, mint, maxt int64) bo
 	defer x.mu.RUnlock()
 	s := x.at(ref)
 	// math.MinInt64 stands for a missing timestamp.
-	mint, maxt = max(mint, x.from, math.MinInt64+1), min(maxt, x.to, s.visibleMaxTime(x.commits))
+	mint, maxt = max(mint, x.from, math.MinInt64+1), min(maxt, x.to, x.version.maxTime(ref, s))
 	within := func(t int64) bool { return mint <= t && t <= maxt }
 	// A series that was loaded from a file has no previous timestamp.
 	if within(s.maxt) || s.commit > 0 && within(s.prevMaxt) || s.n > 0 && within(s.mint()) {
