@@ -102,18 +102,18 @@ func (n *testNode) scrapeTarget(target, series int, at int64) time.Duration {
 	return time.Since(start)
 }
 
-// The scrapes of all nodes share one sync, unless they have new series or need several entries.
+// The scrapes of all nodes share one sync, unless they have new series or are large.
 func TestScrapesShareSyncs(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
 		leader, _ := leaderOf(t, nodes)
-		const targets, large = 9, entry.MaxSamples + 1
+		const targets, large = 9, 20_000
 		for i := range targets {
 			require.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_000_000), 25*time.Millisecond, "new series")
 		}
 		leader.scrapeTarget(targets, large, 1_000_000)
 		time.Sleep(5 * time.Second)
-		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), 25*time.Millisecond, "several entries")
+		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), 25*time.Millisecond, "a large scrape")
 
 		time.Sleep(tick.Until(time.Second) + 100*time.Millisecond)
 		before := leader.syncs()

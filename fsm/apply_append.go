@@ -34,6 +34,7 @@ type appendOp struct {
 
 	scrape        *scrapeOp // Nil unless the entry is a scrape whose series are recorded.
 	createsSeries bool      // Whether a stale marker creates its series.
+	movesBound    bool      // Whether each sample raises minValidTime for the next. See entry.LevelWholeWrites.
 	loneMarkers   []byte    // The series that stale markers have created. See kv.LoneMarkers.
 	outOfOrder    []uint64  // The series that have received an out-of-order sample.
 
@@ -67,6 +68,10 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	}
 	r.Taken = f.isSlotTaken(e.Claim.Slot)
 	if r.Taken {
+		return nil
+	}
+	if e.Defines {
+		f.defineSeries(e, r)
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
@@ -118,7 +123,8 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	if e.Replica != "" {
 		a.registerSender(e)
 	}
-	a.families = a.f.settings.Load().MinVersion >= entry.LevelFamilies
+	level := a.f.settings.Load().MinVersion
+	a.families, a.movesBound = level >= entry.LevelFamilies, level < entry.LevelWholeWrites
 	elections, maxT := &a.f.table.Load().Elections, a.f.maxT.Load()
 	electing := e.Replica != "" || !elections.IsEmpty()
 	if electing {
@@ -133,6 +139,9 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	}
 	if err == nil && electing && a.families {
 		err = a.sweepElections(maxT)
+	}
+	if a.f.maxT.Load() > maxT {
+		a.f.minValidTime = a.f.lowestValidTime()
 	}
 	if err != nil {
 		a.app.Rollback()
@@ -326,10 +335,13 @@ func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, b
 	a.advanceMaxTime(x.T)
 }
 
-// advanceMaxTime raises maxT and minValidTime for a sample that was stored at t.
+// advanceMaxTime raises maxT for a sample that was stored at t.
 func (a *appendOp) advanceMaxTime(t int64) {
-	if t > a.f.maxT.Load() {
-		a.f.maxT.Store(t)
+	if t <= a.f.maxT.Load() {
+		return
+	}
+	a.f.maxT.Store(t)
+	if a.movesBound {
 		a.f.minValidTime = a.f.lowestValidTime()
 	}
 }

@@ -36,7 +36,8 @@ func (f *FSM) Replicas() []pairs.ReplicaInfo {
 
 // registerSender records which HA replica sent the entry.
 func (a *appendOp) registerSender(e *entry.Append) {
-	a.sender = a.f.table.Load().Senders.Observe(e.Replica, max(e.Known.MaxTime(), e.Fresh.MaxTime()))
+	_, newest := e.TimeRange()
+	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
 	a.forgottenTo, a.sentTo = a.f.forgottenTo(), a.f.table.Load().Senders.Newest()
 }
 

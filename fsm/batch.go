@@ -37,18 +37,16 @@ type Batch struct {
 	curCause   fairshare.Cause // Why the series limit has rejected the current series, if it has.
 	curInvalid bool            // The labels of the current series cannot be stored.
 
-	known   []*table.Series  // Series that the entry refers to by ID.
-	symbols []uint64         // Hashes of the strings added by Symbol.
-	fresh   map[freshKey]int // Indexes in entry.Series.
+	known   []*table.Series    // Series that the entry refers to by ID.
+	defined []record.RefSeries // Series that Commit has defined, with their IDs.
+	symbols []uint64           // Hashes of the strings added by Symbol.
+	fresh   map[freshKey]int   // Indexes in entry.Series.
 
 	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
 
 	reservation *reservation // Counts entry.Series against the series limit. It may be nil.
 	rejection   limitRejection
 	offender    *Offender // The offender that was last recorded, or nil.
-
-	// The first series for which UseSeriesReserve was called, with its ID if it is in the local table.
-	report record.RefSeries
 
 	// The arguments of the last call of Metadata.
 	lastFamily   []byte
@@ -66,7 +64,7 @@ type Batch struct {
 // maxPooledSeries is the number of new series for which a released batch keeps its buffers. A target
 // needs them only for its first scrape, and no consumer reports the memory of the pool, so larger
 // ones would lower the series limit just when many targets are starting.
-const maxPooledSeries = 2 * entry.MaxSeries
+const maxPooledSeries = 2048
 
 // NewBatch returns an empty batch.
 func (f *FSM) NewBatch() *Batch {

@@ -12,8 +12,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/record"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/exemplars"
@@ -38,27 +36,29 @@ const (
 	// maxEncodeRounds limits how often a batch is encoded and proposed when series IDs that it uses
 	// are dropped concurrently.
 	maxEncodeRounds = 3
-	// maxParallelProposals is the number of entries of one batch that may be in flight at once.
-	maxParallelProposals = 4
 	// maxCatchUp is how long Commit waits for this node to catch up in order to confirm its local
 	// verdicts. After that, the samples are sent to the log instead.
 	maxCatchUp = 500 * time.Millisecond
 	// largeWriteSamples is the size from which a write is worth a commit of its own. It is also that
 	// of a full batch of Prometheus, which suggests that more samples are queued.
 	largeWriteSamples = 2000
+	// largeScrapeSamples is the same for a scrape.
+	largeScrapeSamples = 16 << 10
 )
 
 var (
 	errUnknownIDs = errors.New("series IDs were dropped repeatedly while committing the batch")
 	errNoState    = errors.New("scrape discarded: this node has not applied any log entry yet")
+	errSlotTaken  = errors.New("another node has already scraped the target in this interval")
 )
 
-// Commit proposes the batch and returns once the leader has applied it. A large batch is split into
-// several entries, with all samples of a series in the same entry.
+// Commit proposes the batch and returns once the leader has applied it. All samples are in one
+// entry, so that queries see them together and a crash stores all or none. See mustSplit for the
+// exceptions.
 //
-// After an error, any of the entries may be committed, now or later; it is safe to send all samples
-// again. The exception is ErrBehind, which means that everything except the new series was
-// committed. After Commit, only Samples and Release may be called.
+// After an error, the samples may still be committed, now or later; it is safe to send them again.
+// The exception is ErrBehind, which means that everything except the new series was committed.
+// After Commit, only Samples and Release may be called.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if err := b.checkLevelKnown(ctx, p); err != nil {
 		return Outcome{}, err
@@ -86,13 +86,12 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.mayAliasSeries() {
 		e = e.Relabel(b.labelsByID())
 	}
-	work := b.split(e)
-	// The delays of several entries would add up.
-	if len(work) == 1 {
-		ctx = withBeat(ctx, work[0])
+	err := b.commitEntry(ctx, p, e, 0)
+	if errors.Is(err, errSlotTaken) {
+		return Outcome{Index: b.out.Index}, nil
 	}
-	if r, err := b.commitEntries(ctx, p, work, 0); err != nil || r.Taken {
-		return Outcome{Index: r.Index}, err
+	if err != nil {
+		return Outcome{}, err
 	}
 	out := b.outcome(b.seriesLimitAdvice)
 	if b.behind {
@@ -101,12 +100,12 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	return out, nil
 }
 
-// withBeat returns a context that commits e on the beat, if e is a scrape, or a small write whose
-// sender can wait.
+// withBeat returns a context that commits e on the beat, if e is an ordinary scrape, or a small
+// write whose sender can wait.
 func withBeat(ctx context.Context, e *entry.Append) context.Context {
 	// New series hold a reservation against the series limit until they are committed. The leader
 	// waits for its fenced writes.
-	if len(e.Series) > 0 || e.Claim.Term != 0 {
+	if len(e.Series) > 0 || e.Claim.Term != 0 || e.Len() > largeScrapeSamples {
 		return ctx
 	}
 	if slot := e.Claim.Slot; slot.Target != 0 {
@@ -119,54 +118,59 @@ func withBeat(ctx context.Context, e *entry.Append) context.Context {
 	return ctx
 }
 
-// commitEntries commits work and collects the results. It stops at an entry whose scrape slot is
-// taken, and returns that result. round is the number of times that the samples were proposed before.
-func (b *Batch) commitEntries(ctx context.Context, p Proposer, work []*entry.Append, round int) (taken Result, err error) {
-	if len(work) == 0 {
-		return Result{}, nil
-	}
+// commitEntry commits e and collects its result. round is the number of times that its samples were
+// proposed before.
+func (b *Batch) commitEntry(ctx context.Context, p Proposer, e *entry.Append, round int) error {
 	if round == maxEncodeRounds {
-		return Result{}, errUnknownIDs
+		return errUnknownIDs
 	}
-	// The sample of up goes last, so that it never vouches for a scrape that is only partly stored.
-	if i := b.reportEntry(work); i >= 0 {
-		report := []*entry.Append{work[i]}
-		if taken, err = b.commitEntries(ctx, p, slices.Delete(work, i, i+1), round); err != nil || taken.Taken {
-			return taken, err
+	if e.IsEmpty() {
+		return nil
+	}
+	if b.needsDefinitions(e) {
+		var err error
+		if e, err = b.define(ctx, p, e); err != nil {
+			return err
 		}
-		work = report
 	}
-	results, err := b.propose(ctx, p, work)
+	b.normalise(e)
+	data := e.Encode()
+	if b.mustSplit(e, len(data)) {
+		if first, second, ok := e.Halve(); ok {
+			if err := b.commitEntry(ctx, p, first, round); err != nil {
+				return err
+			}
+			return b.commitEntry(ctx, p, second, round)
+		}
+	}
+	proposalCtx := ctx
+	if e == &b.entry { // The delays of several entries would add up.
+		proposalCtx = withBeat(ctx, e)
+	}
+	r, err := b.propose(proposalCtx, p, data)
 	if err != nil {
-		return Result{}, err
+		return err
 	}
-	var again []*entry.Append
-	for i, r := range results {
-		if err := r.appendError(); err != nil {
-			return Result{}, err
-		}
-		switch {
-		case r.Taken:
-			return r, nil
-		case r.Unknown:
-			again = append(again, b.split(work[i].Relabel(b.labelsByID()))...)
-		default:
-			b.collect(work[i], r)
-		}
+	if r.Unknown {
+		return b.commitEntry(ctx, p, e.Relabel(b.labelsByID()), round+1)
 	}
-	return b.commitEntries(ctx, p, again, round+1)
+	b.collect(e, r)
+	return nil
 }
 
-// reportEntry returns the index of the entry that has the first series that reports on the scrape.
-// It returns -1 if there is no such entry, or no other one.
-func (b *Batch) reportEntry(work []*entry.Append) int {
-	if len(work) == 1 || b.report.Labels.IsEmpty() {
-		return -1
+// mustSplit reports whether e, whose encoding has the given size, cannot be one entry. That takes
+// millions of samples, except below entry.LevelWholeWrites. There the labels of new series count too,
+// and the newest sample of one series could make the oldest of the next too old.
+func (b *Batch) mustSplit(e *entry.Append, size int) bool {
+	settings := b.f.Settings()
+	switch {
+	case size > entry.MaxBytes:
+		return true
+	case settings.MinVersion >= entry.LevelWholeWrites:
+		return false
 	}
-	return slices.IndexFunc(work, func(e *entry.Append) bool {
-		return slices.ContainsFunc(e.Known.Floats, func(x record.RefSample) bool { return x.Ref == b.report.Ref }) ||
-			slices.ContainsFunc(e.Series, func(s record.RefSeries) bool { return labels.Equal(s.Labels, b.report.Labels) })
-	})
+	mint, maxt := e.TimeRange()
+	return mint < horizon(maxt, storage.NoTime, settings.OutOfOrderWindow)
 }
 
 // checkLevelKnown rejects a scrape on a restarted node that has not applied any log entry yet. Such
@@ -183,34 +187,23 @@ func (b *Batch) checkLevelKnown(ctx context.Context, p Proposer) error {
 	return err
 }
 
-// propose proposes the entries of the batch and returns their results in the same order.
-func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (_ []Result, err error) {
+// propose proposes an entry of the batch. It returns an error if the entry was rejected as a whole,
+// unless that is because of an unknown series ID.
+func (b *Batch) propose(ctx context.Context, p Proposer, data []byte) (Result, error) {
 	// Fenced writes are the leader's own work; for example, the next rule of a group waits for this
 	// one.
 	if b.entry.Claim.Term != 0 {
 		ctx = urgent.WithContext(ctx)
 	}
-	results := make([]Result, len(work))
-	// Entries with new series are proposed sequentially. Their IDs then increase in request order,
-	// so the next request does not need to be sorted.
-	if len(work) == 1 || len(b.entry.Series) > 0 {
-		for i := 0; i < len(work) && err == nil; i++ {
-			results[i], err = p.Propose(ctx, work[i].Encode())
-			if err == nil && len(work) > 1 {
-				b.releaseCommitted(len(work[i].Series), results[i].Index)
-			}
-		}
-		return results, err
+	r, err := p.Propose(ctx, data)
+	if err != nil {
+		return r, err
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxParallelProposals)
-	for i, e := range work {
-		g.Go(func() (err error) {
-			results[i], err = p.Propose(ctx, e.Encode())
-			return err
-		})
+	b.out.Index = max(b.out.Index, r.Index)
+	if r.Taken {
+		return r, errSlotTaken
 	}
-	return results, g.Wait()
+	return r, r.appendError()
 }
 
 // SlotTaken reports whether the batch is a scrape whose slot another node has already filled,
@@ -235,7 +228,6 @@ func (b *Batch) mayAliasSeries() bool {
 // collect adds the result of an entry to the outcome, translating the positions of rejected samples
 // to labels.
 func (b *Batch) collect(e *entry.Append, r Result) {
-	b.out.Index = max(b.out.Index, r.Index)
 	b.out.Exemplars -= int(r.Exemplars)
 	b.out.RefusedExemplars += int(r.Exemplars)
 	if len(r.Refused) == 0 {
@@ -266,9 +258,9 @@ func (b *Batch) collect(e *entry.Append, r Result) {
 	}
 }
 
-// split removes samples that repeat the series and timestamp of an earlier one, which an entry must
-// not contain, and splits e into entries of limited size.
-func (b *Batch) split(e *entry.Append) []*entry.Append {
+// normalise sorts e, and removes samples that repeat the series and timestamp of an earlier one,
+// which an entry must not contain.
+func (b *Batch) normalise(e *entry.Append) {
 	names := sync.OnceValue(b.labelsByID) // Built lazily, because it is large and rarely needed.
 	e.Known.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{names()[uint64(ref)], x, again})
@@ -278,13 +270,15 @@ func (b *Batch) split(e *entry.Append) []*entry.Append {
 	})
 	exemplars.SortPerSeries(e.Known.Exemplars)
 	exemplars.SortPerSeries(e.Fresh.Exemplars)
-	return e.Split()
 }
 
 func (b *Batch) labelsByID() map[uint64]labels.Labels {
-	m := make(map[uint64]labels.Labels, len(b.known))
+	m := make(map[uint64]labels.Labels, len(b.known)+len(b.defined))
 	for _, s := range b.known {
 		m[s.ID] = s.Labels
+	}
+	for _, s := range b.defined {
+		m[uint64(s.Ref)] = s.Labels
 	}
 	return m
 }

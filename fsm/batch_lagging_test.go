@@ -103,10 +103,11 @@ func TestBatchRepeatsOfRejectedSamples(t *testing.T) {
 
 // If the result of one entry is lost, the whole batch fails, and the client can send it again.
 func TestBatchWithLostEntry(t *testing.T) {
-	f, l := newSingleNode(t)
+	f, l := newCurrentNode(t)
+	const series = 3 * seriesPerDefinition
 	fill := func(b *Batch) {
-		for i := range 3 * entry.MaxSeries {
-			b.Series(labels.FromStrings("__name__", "m", "i", string(rune('a'+i))))
+		for i := range series {
+			b.Series(wideSeries(i))
 			b.Add(storage.Sample{T: base, V: 1})
 		}
 	}
@@ -117,7 +118,7 @@ func TestBatchWithLostEntry(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Equal(t, Outcome{}, out)
 	out = commit(t, f, l, fill)
-	require.Equal(t, 3*entry.MaxSeries, out.Floats)
+	require.Equal(t, series, out.Floats)
 	require.Empty(t, out.Refused)
 }
 

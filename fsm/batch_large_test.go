@@ -6,6 +6,7 @@ package fsm
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -37,36 +38,11 @@ func decodeAppends(t *testing.T, l *raftLog, n int) []*entry.Append {
 	return out
 }
 
-// requireBounded checks that the entries respect the size limits and that no series spans two.
-func requireBounded(t *testing.T, es []*entry.Append) {
-	t.Helper()
-	home := map[string]int{}
-	for i, e := range es {
-		require.LessOrEqual(t, e.Known.Len()+e.Fresh.Len(), entry.MaxSamples)
-		require.LessOrEqual(t, len(e.Series), entry.MaxSeries)
-		count := func(key string) {
-			at, ok := home[key]
-			if ok && at != i {
-				t.Errorf("%s is in entries %d and %d", key, at, i)
-			}
-			home[key] = i
-		}
-		for r := range e.Known.All() {
-			count(fmt.Sprint(r))
-		}
-		for _, x := range e.Known.Exemplars {
-			count(fmt.Sprint(x.Ref))
-		}
-		for _, s := range e.Series {
-			count(s.Labels.String())
-		}
-	}
-}
-
-func TestBatchSplitBySampleCount(t *testing.T) {
+// A batch is one entry, however many samples it has.
+func TestLargeBatchIsOneEntry(t *testing.T) {
 	f, l := newSingleNode(t)
 	setWindow(t, l, time.Hour)
-	const series, each = 70, 600 // 42,000 samples need three entries.
+	const series, each = 70, 600
 	fill := func(shift int64) func(*Batch) {
 		return func(b *Batch) {
 			for k := range each {
@@ -97,9 +73,7 @@ func TestBatchSplitBySampleCount(t *testing.T) {
 		require.Equal(t, 14*each, out.Histograms)
 		require.Equal(t, series, out.Exemplars)
 		require.Empty(t, out.Refused)
-		es := decodeAppends(t, l, n)
-		require.GreaterOrEqual(t, len(es), 3)
-		requireBounded(t, es)
+		require.Len(t, decodeAppends(t, l, n), 1)
 	}
 	// Each series has two labels, which also contain "=".
 	require.Equal(t, 2*series*each, strings.Count(dump(t, f), "="+"")-2*series, "all samples must be stored")
@@ -107,21 +81,27 @@ func TestBatchSplitBySampleCount(t *testing.T) {
 	require.EqualValues(t, series, f.table.Load().N.Load())
 }
 
-// A series with more samples than fit into an entry is not split, because its samples must be
-// applied in order.
-func TestBatchOneLongSeries(t *testing.T) {
-	f, l := newSingleNode(t)
+// A batch that exceeds the size of an entry is split by time.
+func TestOversizedBatch(t *testing.T) {
+	f, l := newCurrentNode(t)
+	const series, each, buckets = 50, 100, 1000
+	h := &histogram.FloatHistogram{Count: buckets, PositiveSpans: []histogram.Span{{Length: buckets}}, PositiveBuckets: slices.Repeat([]float64{1}, buckets)}
 	n := l.len()
 	out := commit(t, f, l, func(b *Batch) {
-		for i := range entry.MaxSamples + 100 {
-			b.Series(name("long"))
-			b.Add(storage.Sample{T: base + int64(i), V: 1})
+		for i := range series {
+			b.Series(requestSeries(i))
+			for k := range int64(each) {
+				b.Add(storage.Sample{T: base + k, FH: h})
+			}
 		}
-		b.Series(name("short"))
-		b.Add(storage.Sample{T: base, V: 1})
 	})
-	require.Equal(t, entry.MaxSamples+101, out.Floats)
-	require.Len(t, decodeAppends(t, l, n), 2)
+	require.Equal(t, series*each, out.Histograms)
+	es := decodeAppends(t, l, n)
+	require.Len(t, es, 2)
+	for i, e := range es {
+		require.LessOrEqual(t, len(l.entries[n+i]), entry.MaxBytes)
+		require.Len(t, e.Series, series)
+	}
 }
 
 // Repeated samples in a request must not make the commit disproportionately slow.

@@ -5,14 +5,11 @@ package fsm
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 	"github.com/deucaliondb/deucalion/fsm/table"
@@ -34,17 +31,7 @@ func (seriesLimitError) Unwrap() error   { return ErrTooManySeries }
 // UseSeriesReserve gives the current series the highest priority at the series limit. It is meant
 // for the few series that report on a scrape, such as up. Rule output, which is recognized by its
 // owner (see entry.WriteOptions), has a reserve of its own.
-//
-// The first such series of a batch is stored only if all other samples are committed.
-func (b *Batch) UseSeriesReserve() {
-	b.reserved = true
-	if b.report.Labels.IsEmpty() {
-		b.report = record.RefSeries{Ref: math.MaxUint64, Labels: b.Labels()}
-		if b.cur != nil {
-			b.report.Ref = chunks.HeadSeriesRef(b.cur.ID)
-		}
-	}
-}
+func (b *Batch) UseSeriesReserve() { b.reserved = true }
 
 // SeriesLimitError returns nil if the series limit has rejected no sample of the batch so far.
 // Otherwise it returns an ErrTooManySeries that names the cause and a remedy.

@@ -4,7 +4,6 @@
 package fsm
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -85,14 +84,14 @@ func TestBatchIsFencedByTerm(t *testing.T) {
 // The write options apply to all entries of a large batch, including those that are encoded again
 // because a series ID was dropped.
 func TestWriteOptionsApplyToWholeBatch(t *testing.T) {
-	f, l := newSingleNode(t)
+	f, l := newCurrentNode(t)
 	c := entry.WriteOptions{Term: 1, Owner: "one", Values: map[string][]byte{"k": {1}}}
-	n := entry.MaxSeries + 1
+	n := seriesPerDefinition + 1
 	write := func(ts int64) func(*Batch) {
 		return func(b *Batch) {
 			b.SetWriteOptions(c)
 			for i := range n {
-				b.Series(labels.FromStrings("i", fmt.Sprint(i)))
+				b.Series(wideSeries(i))
 				b.Add(storage.Sample{T: ts, V: 1})
 			}
 		}
@@ -100,17 +99,19 @@ func TestWriteOptionsApplyToWholeBatch(t *testing.T) {
 	before := l.len()
 	commit(t, f, l, write(base))
 	es := decodeAppends(t, l, before)
-	require.Len(t, es, 2)
-	requireBounded(t, es)
+	require.Len(t, es, 3)
+	for _, e := range es {
+		require.Equal(t, c.Term, e.Claim.Term)
+	}
 	require.Len(t, owned(f, "one"), n)
 	require.Equal(t, []byte{1}, f.Value("k"))
 
 	c.Values = map[string][]byte{"k": nil}
 	commit(t, f, l, func(b *Batch) {
 		write(base + 4*3_600_000)(b)
-		l.apply(t, entry.EncodeCutoff(base+3_600_000)) // Drops no series yet.
 		put(t, f, l, name("later"), base+4*3_600_000, 1)
-		l.apply(t, entry.EncodeCutoff(base+1)) // Drops all series of the batch.
+		l.apply(t, entry.EncodeForget(entry.Forget{Before: base + 1}))
+		require.EqualValues(t, 1, f.SeriesCount(), "all series of the batch must be dropped")
 	})
 	require.Len(t, owned(f, "one"), n)
 	require.Nil(t, f.Value("k"))

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
@@ -80,6 +79,8 @@ type syntheticSample struct {
 	x      storage.Sample
 	to     *entry.Samples // Section that addStartSamples adds it to; nil if already added.
 	ref    chunks.HeadSeriesRef
+
+	carriedAt int64 // Timestamp of the sample whose start time this is.
 }
 
 // tally accumulates the Outcome of a Batch.
@@ -94,41 +95,6 @@ type tally struct {
 func (b *Batch) Extra(t int64, v float64) {
 	b.Add(storage.Sample{T: t, V: v})
 	b.synthetic = append(b.synthetic, syntheticSample{sample: RejectedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
-}
-
-// Start adds a synthetic zero sample at the time began, when the counter or histogram of the
-// current series started. t is the timestamp of the sample that carried the start time, and h or fh
-// is its value if it is a histogram. The zero sample is skipped if the series has newer samples.
-// The Outcome always excludes it.
-func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) {
-	if began <= 0 || began >= t || began <= b.NewestTime() || began < b.f.lowestValidTime() || b.curInvalid || b.overLimit() {
-		return
-	}
-	x := storage.Sample{T: began}
-	switch {
-	case fh != nil:
-		x.FH = &histogram.FloatHistogram{
-			CounterResetHint: histogram.CounterReset, Schema: fh.Schema,
-			ZeroThreshold: fh.ZeroThreshold, CustomValues: fh.CustomValues,
-		}
-	case h != nil:
-		x.H = &histogram.Histogram{
-			CounterResetHint: histogram.CounterReset, Schema: h.Schema,
-			ZeroThreshold: h.ZeroThreshold, CustomValues: h.CustomValues,
-		}
-	}
-	to, ref := b.target()
-	b.synthetic = append(b.synthetic, syntheticSample{RejectedSample{Labels: b.Labels(), T: began}, x, to, ref})
-}
-
-// addStartSamples appends the samples from Start after the client's samples, so that the client's
-// sample wins if both have the same timestamp.
-func (b *Batch) addStartSamples() {
-	for _, s := range b.synthetic {
-		if s.to != nil {
-			s.to.Add(s.ref, s.x)
-		}
-	}
 }
 
 func (t *tally) reject(ls labels.Labels, at int64, r Reason) {

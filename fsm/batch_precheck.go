@@ -97,9 +97,10 @@ func (b *Batch) decideLocally(x storage.Sample, r Reason) {
 }
 
 // confirmVerdicts catches up with the log and then finalizes the local verdicts. Samples whose
-// verdict may have changed are added to the entry instead.
+// verdict may have changed are added to the entry instead. Start samples depend on this node's state
+// too, and Apply would store one out of order.
 func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
-	if len(b.localVerdicts) == 0 {
+	if len(b.localVerdicts) == 0 && !b.hasStartSamples() {
 		return nil
 	}
 	index, err := p.ReadIndex(ctx)

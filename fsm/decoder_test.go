@@ -16,7 +16,7 @@ import (
 
 // The levels are stored on disk and sent between nodes, so they must not change.
 func TestLevels(t *testing.T) {
-	require.EqualValues(t, 20, entry.Level)
+	require.EqualValues(t, 21, entry.Level)
 	for k, want := range map[entry.Kind]uint32{
 		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1,
 		entry.KindNoop: 1, entry.KindSettings: 1,

@@ -183,10 +183,11 @@ func TestGoldenAppend(t *testing.T) {
 	job.Claim.Slot.Job, job.Claim.Slot.TrackTimestamps = "node-ä", true
 	replica := goldenAppend()
 	replica.Replica = "prometheus-ä"
+	definition := &entry.Append{Series: goldenAppend().Series, Claim: job.Claim, Defines: true, DefinedAt: base}
 	for name, want := range map[string]*entry.Append{
 		"append-starts": goldenStarts(), "append-replica": replica,
 		"append": goldenAppend(), "append-fresh": goldenFresh(), "append-empty": {}, "append-claim": goldenWriteOptions(),
-		"append-scrape": scrape, "append-scrape-job": job,
+		"append-scrape": scrape, "append-scrape-job": job, "append-definition": definition,
 	} {
 		k, p, err := entry.Open(golden(t, name, want.Encode()))
 		require.NoError(t, err)
@@ -195,6 +196,8 @@ func TestGoldenAppend(t *testing.T) {
 		require.NoError(t, got.Decode(p))
 		require.Equal(t, entryText(want), entryText(&got), name)
 		require.Equal(t, want.Replica, got.Replica)
+		require.Equal(t, want.Defines, got.Defines)
+		require.Equal(t, want.DefinedAt, got.DefinedAt)
 		require.NoError(t, got.Decode(p), "decoding must be able to reuse the buffer")
 		require.Equal(t, entryText(want), entryText(&got), name)
 	}
@@ -276,6 +279,7 @@ func goldenResults() map[string]Result {
 			{300, Duplicate},
 			{1 << 31, Invalid},
 		}, Exemplars: 300},
+		"result-ids":     {Index: 7, IDs: []uint64{300, 301, 0, 5}},
 		"result-ok":      {Index: 7},
 		"result-unknown": {Index: 8, Unknown: true},
 		"result-late":    {Index: 8, Late: true},

@@ -243,6 +243,13 @@ func newSingleNode(t testing.TB) (*FSM, *raftLog) {
 	return f, l
 }
 
+// newCurrentNode is newSingleNode at the newest log format level.
+func newCurrentNode(t testing.TB) (*FSM, *raftLog) {
+	f, l := newSingleNode(t)
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, MaxExemplars: 100}))
+	return f, l
+}
+
 func setWindow(t testing.TB, l *raftLog, d time.Duration) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 100, OutOfOrderWindow: d}))
 }

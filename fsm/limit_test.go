@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -128,8 +127,8 @@ func TestSeriesLimitCountsUnappliedSeries(t *testing.T) {
 
 // The series of a large batch do not count twice while its entries are being committed.
 func TestSeriesLimitDuringLargeCommit(t *testing.T) {
-	const large, small = 10 * entry.MaxSeries, 10
-	f, l := newSingleNode(t)
+	const large, small = 10 * seriesPerDefinition, 10
+	f, l := newCurrentNode(t)
 	f.LimitSeries(SeriesLimit{Series: large + small})
 	entries := 0
 	l.beforeApply = func(int, []byte) {
@@ -138,19 +137,19 @@ func TestSeriesLimitDuringLargeCommit(t *testing.T) {
 		defer b.Release()
 		for i := range small + 1 {
 			require.NoError(t, b.SeriesLimitError(), "series %d before entry %d", i, entries)
-			b.Series(requestSeries(large + i))
+			b.Series(wideSeries(large + i))
 			b.Add(storage.Sample{T: base, V: 1})
 		}
 		require.ErrorIs(t, b.SeriesLimitError(), ErrTooManySeries, "the remaining entries must still count")
 	}
 	out := commit(t, f, l, func(b *Batch) {
 		for i := range large {
-			b.Series(requestSeries(i))
+			b.Series(wideSeries(i))
 			b.Add(storage.Sample{T: base, V: 1})
 		}
 	})
 	require.Equal(t, large, out.Floats)
-	require.Equal(t, 10, entries)
+	require.Equal(t, 11, entries, "ten definitions, and the samples")
 	f.releasePending()
 	require.Zero(t, f.limiter.pending.size())
 	require.Empty(t, f.limiter.shares.pending)

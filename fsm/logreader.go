@@ -129,7 +129,9 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 		}
 		return fresh[ref], true
 	})
-	if len(released.Also) > 0 {
+	// In order of series, the end of one series could make the start of the next too old for an endpoint.
+	mint, maxt := r.out.TimeRange()
+	if len(released.Also) > 0 || mint < horizon(maxt, storage.NoTime, 0) {
 		r.sortByTime()
 	}
 	if r.err != nil {

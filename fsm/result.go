@@ -25,6 +25,9 @@ type Result struct {
 
 	Exemplars uint32 // Number of exemplars of an append that were not stored.
 
+	// IDs has the ID of each series that an append has defined, or 0 if its labels are invalid.
+	IDs []uint64
+
 	// These fields are local to this node, and are not marshaled.
 	dedup   dedupResult
 	skipped []uint32 // Positions of a scrape's stale markers that were not due.
@@ -42,7 +45,7 @@ const resultVersion = 1
 // MarshalBinary encodes r so that the leader can send it to the node that forwarded the entry.
 func (r Result) MarshalBinary() ([]byte, error) {
 	b := []byte{resultVersion, 0}
-	for bit, set := range []bool{r.Unknown, r.Late, r.Taken} {
+	for bit, set := range []bool{r.Unknown, r.Late, r.Taken, len(r.IDs) > 0} {
 		if set {
 			b[1] |= 1 << bit
 		}
@@ -53,7 +56,16 @@ func (r Result) MarshalBinary() ([]byte, error) {
 		b = binary.AppendUvarint(b, uint64(x.Pos))
 		b = append(b, byte(x.Reason))
 	}
-	return binary.AppendUvarint(b, uint64(r.Exemplars)), nil
+	b = binary.AppendUvarint(b, uint64(r.Exemplars))
+	if len(r.IDs) > 0 {
+		b = binary.AppendUvarint(b, uint64(len(r.IDs)))
+	}
+	var previous uint64
+	for _, id := range r.IDs {
+		b = binary.AppendVarint(b, int64(id-previous))
+		previous = id
+	}
+	return b, nil
 }
 
 // UnmarshalBinary decodes the output of MarshalBinary.
@@ -75,6 +87,13 @@ func (r *Result) UnmarshalBinary(b []byte) error {
 		r.Refused = append(r.Refused, Rejection{uint32(d.Uvarint()), Reason(d.Byte())})
 	}
 	r.Exemplars = uint32(d.Uvarint())
+	if flags&8 != 0 {
+		var id uint64
+		for n := d.Uvarint64(); n > 0 && d.Err() == nil; n-- {
+			id += uint64(d.Varint64())
+			r.IDs = append(r.IDs, id)
+		}
+	}
 	if d.Err() == nil && d.Len() > 0 {
 		return errors.New("decode result: trailing bytes")
 	}

@@ -32,7 +32,7 @@ import (
 type scrapedTarget struct {
 	slot entry.ScrapeSlot // Target, At, Every and Job of the latest scrape.
 	// newest is the newest timestamp that the target has written. previous is its value before the
-	// latest scrape, which may consist of several entries.
+	// latest scrape, which may have been split into several entries.
 	newest, previous int64
 	series           idset.Set // The series that get a stale marker once a scrape lacks them.
 }

@@ -189,8 +189,8 @@ func numbered(from, to int) (names []string) {
 	return names
 }
 
-func TestSplitScrapeMarksMissingSeries(t *testing.T) {
-	const n = entry.MaxSamples + 100
+func TestLargeScrapeMarksMissingSeries(t *testing.T) {
+	const n = 50_000
 	s := newScrapeTest(t)
 	s.scrape(slotAt(1, 0), numbered(0, n)...)
 	s.scrape(slotAt(2, 5), numbered(n-1, n)...)

@@ -5,13 +5,16 @@ package entry
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/storage"
@@ -37,6 +40,7 @@ const (
 	optionsSection section = 0x40
 	slotSection    section = 0x50
 	replicaSection section = 0x60
+	defineSection  section = 0x70 // Append.DefinedAt, as a varint.
 )
 
 const (
@@ -129,17 +133,18 @@ func (s *Samples) All() iter.Seq2[chunks.HeadSeriesRef, storage.Sample] {
 	}
 }
 
-// MaxTime returns the newest timestamp, or storage.NoTime if there are no samples.
-func (s *Samples) MaxTime() int64 {
-	t := storage.NoTime
+// TimeRange returns the oldest and the newest timestamp. Without samples, they are math.MaxInt64 and
+// storage.NoTime.
+func (s *Samples) TimeRange() (mint, maxt int64) {
+	mint, maxt = math.MaxInt64, storage.NoTime
 	for i := range s.Floats {
-		t = max(t, s.Floats[i].T)
+		mint, maxt = min(mint, s.Floats[i].T), max(maxt, s.Floats[i].T)
 	}
 	others := Samples{Histograms: s.Histograms, FloatHistograms: s.FloatHistograms}
 	for _, x := range others.All() {
-		t = max(t, x.T)
+		mint, maxt = min(mint, x.T), max(maxt, x.T)
 	}
-	return t
+	return mint, maxt
 }
 
 // Append is a decoded append entry. It can be reused for the next entry to avoid allocations.
@@ -150,6 +155,11 @@ type Append struct {
 	Claim        WriteOptions
 	// Replica is the name of the HA replica that sent the samples, or empty. See package pairs.
 	Replica string
+	// Defines means that the entry has no samples, and creates its Series for a later entry that
+	// would be too large with their labels. DefinedAt precedes the samples of that entry. It needs
+	// LevelWholeWrites.
+	Defines   bool
+	DefinedAt int64
 }
 
 // Reset empties e, keeping its allocated memory.
@@ -159,10 +169,23 @@ func (e *Append) Reset() {
 	clear(e.Series)
 	clear(e.Metadata)
 	e.Series, e.Metadata, e.Claim, e.Replica = e.Series[:0], e.Metadata[:0], WriteOptions{}, ""
+	e.Defines, e.DefinedAt = false, 0
 }
 
 // Len returns the number of samples.
 func (e *Append) Len() int { return e.Known.Len() + e.Fresh.Len() }
+
+// IsEmpty reports whether the entry has no samples, exemplars, metadata or key-value changes.
+func (e *Append) IsEmpty() bool {
+	return e.Len()+e.exemplars()+len(e.Metadata)+len(e.Claim.Values) == 0
+}
+
+// TimeRange is like Samples.TimeRange, for all samples of the entry.
+func (e *Append) TimeRange() (mint, maxt int64) {
+	knownMin, knownMax := e.Known.TimeRange()
+	freshMin, freshMax := e.Fresh.TimeRange()
+	return min(knownMin, freshMin), max(knownMax, freshMax)
+}
 
 // OnlyKnownFloats reports whether all samples are floats of known series.
 func (e *Append) OnlyKnownFloats() bool { return len(e.Series) == 0 && len(e.Known.Floats) == e.Len() }
@@ -205,6 +228,9 @@ func (e *Append) Encode() []byte {
 		b = putSection(b, slotSection, 1, e.Claim.Slot.encode)
 	}
 	b = putSection(b, replicaSection, len(e.Replica), func(b []byte) []byte { return append(b, e.Replica...) })
+	if e.Defines {
+		b = putSection(b, defineSection, 1, func(b []byte) []byte { return binary.AppendVarint(b, e.DefinedAt) })
+	}
 	*buf = seal(b)
 	// The proposer retains the result, so return a copy without spare capacity.
 	return slices.Clone(*buf)
@@ -269,6 +295,8 @@ func (e *Append) decode(p []byte, withSeries bool) error {
 		p, last = p[5+n:], tag
 		var err error
 		switch {
+		case tag == defineSection:
+			err = e.decodeDefinition(rec)
 		case tag == replicaSection:
 			e.Replica = string(rec)
 		case tag == slotSection:
@@ -294,6 +322,16 @@ func (e *Append) decode(p []byte, withSeries bool) error {
 		}
 	}
 	return e.Fresh.checkRefs(numSeries)
+}
+
+// decodeDefinition decodes the last section of an entry.
+func (e *Append) decodeDefinition(rec []byte) error {
+	d := encoding.Decbuf{B: rec}
+	e.Defines, e.DefinedAt = true, d.Varint64()
+	if !e.IsEmpty() {
+		return errors.New("an entry that defines series has other data")
+	}
+	return Done(&d)
 }
 
 // checkRefs returns an error if a ref is not a valid index into a list of n series.

@@ -33,11 +33,6 @@ func (s Settings) TakenOff() []string { return s.ReplicaLabelNames() }
 // Deprecated: Use ScrapeSlot.
 type Slot = ScrapeSlot
 
-// Cut is the former name of [Append.Split].
-//
-// Deprecated: Use Split.
-func (e *Append) Cut() []*Append { return e.Split() }
-
 // Claim is the former name of [WriteOptions].
 //
 // Deprecated: Use WriteOptions.

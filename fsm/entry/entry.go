@@ -42,6 +42,8 @@ const (
 	headerSize = 2 // The version and kind bytes.
 	// SumBytes is the size of the checksum at the end of an entry.
 	SumBytes = 4
+	// MaxBytes is the maximum size of an entry. See cluster.MaxEntryBytes.
+	MaxBytes = 32 << 20
 )
 
 func newEntry(k Kind) []byte { return []byte{version, byte(k)} }

@@ -9,7 +9,7 @@ import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level and the upgrade is confirmed.
-const Level = 20
+const Level = 21
 
 // LevelPreviousRelease is the level of the last release before this one. As long as a cluster is at
 // that level, its nodes must store nothing that the release cannot read, so that it can be downgraded.
@@ -20,6 +20,11 @@ const LevelPreviousRelease = 20
 // cluster keeps this level or any higher one until the upgrade is confirmed. Meanwhile its nodes must
 // store nothing that the release with that level cannot read, also if the upgrade skipped a release.
 const LevelOldestHeld = 16
+
+// LevelWholeWrites is the first level at which an append may only define series, and at which its
+// samples do not move the time bound against each other. With that, any scrape or request can be one
+// entry.
+const LevelWholeWrites = 21
 
 // LevelWholeBacklog is the first level at which the retention cutoff leaves idle series to Forget
 // entries, which wait until remote write has sent their samples.

@@ -4,30 +4,58 @@
 package entry
 
 import (
+	"fmt"
 	"testing"
 
-	"github.com/prometheus/prometheus/model/histogram"
-	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/record"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Wide histograms are spread over several entries, each of which keeps the priority of a scrape.
-func TestSplitWideHistograms(t *testing.T) {
-	const numSeries, buckets = 1000, 1000
-	h := &histogram.Histogram{PositiveSpans: []histogram.Span{{Length: buckets}}, PositiveBuckets: make([]int64, buckets)}
-	var e Append
-	for ref := range chunks.HeadSeriesRef(numSeries) {
-		e.Known.Add(ref, storage.Sample{T: 1, H: h})
+// describe lists the samples and exemplars of e.
+func describe(e *Append) (out []string) {
+	for id, x := range e.Known.All() {
+		out = append(out, fmt.Sprintf("%d@%d", id, x.T))
 	}
-	require.True(t, IsExternalAppend(e.Encode()))
-	e.Claim.Slot = ScrapeSlot{Target: 1, By: 1, Every: 1000}
-	total := 0
-	for _, part := range e.Split() {
-		require.LessOrEqual(t, part.Len()*buckets, MaxSamples*bucketsPerSample)
-		require.False(t, IsExternalAppend(part.Encode()))
-		total += part.Len()
+	for ref, x := range e.Fresh.All() {
+		out = append(out, fmt.Sprintf("%s@%d", e.Series[ref].Labels.Get("s"), x.T))
 	}
-	require.Equal(t, numSeries, total)
+	for _, x := range e.Fresh.Exemplars {
+		out = append(out, "exemplar of "+e.Series[x.Ref].Labels.Get("s"))
+	}
+	return out
+}
+
+func TestHalve(t *testing.T) {
+	for name, test := range map[string]struct {
+		times         []int64
+		first, second []string
+	}{
+		"by time":   {[]int64{1, 9}, []string{"7@1", "a@1", "b@1"}, []string{"7@9", "a@9", "b@9", "exemplar of a"}},
+		"by series": {[]int64{1}, []string{"a@1", "b@1"}, []string{"7@1", "exemplar of a"}},
+	} {
+		e := &Append{
+			Series: []record.RefSeries{{Ref: 0, Labels: labels.FromStrings("s", "a")}, {Ref: 1, Labels: labels.FromStrings("s", "b")}},
+			Claim:  WriteOptions{Term: 3, Values: map[string][]byte{"k": {1}}, Slot: ScrapeSlot{Target: 1, By: 1, Every: 1000}},
+		}
+		e.Fresh.Exemplars = []record.RefExemplar{{Ref: 0, T: 1}}
+		for _, at := range test.times {
+			e.Known.Add(7, storage.Sample{T: at})
+			e.Fresh.Add(0, storage.Sample{T: at})
+			e.Fresh.Add(1, storage.Sample{T: at})
+		}
+		first, second, ok := e.Halve()
+		require.True(t, ok, name)
+		require.Equal(t, test.first, describe(first), name)
+		require.Equal(t, test.second, describe(second), name)
+		require.Equal(t, e.Claim, first.Claim, name)
+		require.Equal(t, WriteOptions{Term: 3, Slot: e.Claim.Slot}, second.Claim, name)
+	}
+
+	var single Append
+	single.Known.Add(7, storage.Sample{T: 1})
+	_, _, ok := single.Halve()
+	require.False(t, ok)
 }

@@ -112,7 +112,7 @@ func (a *Appendable) CountRejected(r fsm.Reason, n int) {
 
 const diskFullRetryDelay = time.Second
 
-// timeoutProposer applies the timeout to each call. A scrape of many new series needs hundreds of
+// timeoutProposer applies the timeout to each call. A scrape of many new series needs dozens of
 // entries in sequence, and must not fail while it is making progress.
 type timeoutProposer struct{ *Appendable }
 

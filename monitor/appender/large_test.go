@@ -6,6 +6,7 @@ package appender
 import (
 	"context"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -38,38 +39,44 @@ func (l *slowLog) Propose(ctx context.Context, e []byte) (fsm.Result, error) {
 	}
 }
 
-// A scrape of many entries may take longer than the timeout. If an entry does time out, up is not
-// stored.
+// A scrape of many new series may take longer than the timeout. If an entry does time out, no sample
+// of the scrape is stored.
 func TestLargeScrapeCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &slowLog{Solo: testnode.NewSolo(t)}
-		a, up := New(Options{FSM: log.FSM, Proposer: log}), labels.FromStrings("__name__", "up")
-		scrape := func(series int, entries int64) (upStored bool, err error) {
+		_, err := log.Solo.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+		require.NoError(t, err)
+		a, padding := New(Options{FSM: log.FSM, Proposer: log}), strings.Repeat("x", 2000)
+		scrape := func(series int, entries int64) (stored int, err error) {
 			log.remaining.Store(entries)
 			app, now := a.AppenderV2(t.Context()), time.Now().UnixMilli()
 			for i := range series {
-				_, err := app.Append(0, labels.FromStrings("__name__", "m", "i", strconv.Itoa(i)), 0, now, 1, nil, nil, promstorage.AppendV2Options{})
+				ls := labels.FromStrings("__name__", "m", "i", strconv.Itoa(i), "padding", padding)
+				_, err := app.Append(0, ls, 0, now, 1, nil, nil, promstorage.AppendV2Options{})
 				require.NoError(t, err)
 			}
-			_, err = app.Append(0, up, 0, now, 1, nil, nil, promstorage.AppendV2Options{MetricFamilyName: "up\xff"})
+			commitErr := app.Commit()
+			q, err := log.FSM.ExactQueryable().Querier(now, now)
 			require.NoError(t, err)
-			err = app.Commit()
-			b := log.FSM.NewBatch()
-			defer b.Release()
-			b.Series(up)
-			return b.NewestTime() == now, err
+			defer q.Close()
+			for set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")); set.Next(); {
+				stored++
+			}
+			return stored, commitErr
 		}
-		upStored, err := scrape(4*entry.MaxSeries, 5)
+		start := time.Now()
+		stored, err := scrape(1000, 100)
 		require.NoError(t, err)
-		require.True(t, upStored)
+		require.Equal(t, 1000, stored)
+		require.Greater(t, time.Since(start), a.opts.Timeout)
 
-		upStored, err = scrape(7*entry.MaxSeries, 2)
+		stored, err = scrape(2000, 2)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.False(t, upStored, "the new series of the scrape are only partly stored")
+		require.Zero(t, stored)
 
-		upStored, err = scrape(7*entry.MaxSeries, 8)
+		stored, err = scrape(2000, 100)
 		require.NoError(t, err)
-		require.True(t, upStored)
-		require.EqualValues(t, 7*entry.MaxSeries+1, log.FSM.SeriesCount())
+		require.Equal(t, 2000, stored)
+		require.EqualValues(t, 2000, log.FSM.SeriesCount())
 	})
 }

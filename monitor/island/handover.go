@@ -136,7 +136,7 @@ func (i *Island) commitScrape(term context.Context, slot entry.ScrapeSlot, sampl
 	for _, x := range samples {
 		b.Series(x.labels)
 		if x.labels.Get(model.MetricNameLabel) == "up" {
-			b.UseSeriesReserve() // This also commits it last, so that up never stands for half a scrape.
+			b.UseSeriesReserve()
 		}
 		b.Add(x.Sample)
 	}

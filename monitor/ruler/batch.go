@@ -27,11 +27,11 @@ import (
 const (
 	// maxCommitDelay limits how long the samples and alerts of a rule wait for later rules.
 	maxCommitDelay = 250 * time.Millisecond
-	// maxSharedSamples keeps a batch within one log entry, so that the results of a rule become
-	// visible together. It allows for the second series of each alert, and for stale markers.
-	maxSharedSamples = entry.MaxSamples / 2
-	// maxSharedStateBytes limits the alert state of several rules in one batch. Unlike samples, it
-	// cannot be split into several log entries.
+	// maxSharedSamples limits the results of several rules in one batch. Larger results are worth a
+	// commit of their own.
+	maxSharedSamples = 8 << 10
+	// maxSharedStateBytes limits the alert state of several rules in one batch, which must fit into
+	// one log entry.
 	maxSharedStateBytes = 256 << 10
 )
 

@@ -16,12 +16,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // MaxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
-const MaxEntryBytes = 32 << 20
+const MaxEntryBytes = entry.MaxBytes
 
 // callPropose is the RPC that forwards an entry to the leader.
 const callPropose = "propose"
