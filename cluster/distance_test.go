@@ -103,3 +103,19 @@ func TestBacklogCrossesSlowLink(t *testing.T) {
 		require.GreaterOrEqual(t, applied, last)
 	})
 }
+
+// A large scrape is one entry, which may take a slow link far longer than one RPC may last.
+func TestLargeEntryCrossesSlowLink(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, followers := leaderOf(t, nodes)
+		const rate, size = 600_000, 12_000_000
+		t.net.SetBandwidth(linksOf(followers[0], nodes, rate))
+		e := entry.Append{Claim: entry.WriteOptions{Values: map[string][]byte{"large": make([]byte, size)}}}
+		result, err := leader.Propose(t.Context(), e.Encode())
+		require.NoError(t, err)
+		time.Sleep(size / rate * time.Second * 5 / 4)
+		applied, _ := followers[0].fsm.Applied()
+		require.GreaterOrEqual(t, applied, result.Index)
+	})
+}

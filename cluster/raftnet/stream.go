@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,7 +35,41 @@ func (s *streamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (ne
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.transport.Dial(ctx, wire.Raft, id, addr)
+	conn, err := s.transport.Dial(ctx, wire.Raft, id, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &progressConn{Conn: conn, timeout: timeout}, nil
+}
+
+// progressConn extends the deadline of an RPC after each minBatchBytes that it has written. Raft sets
+// one deadline for the whole request and then starts over, so a large entry would never cross a slow
+// link.
+type progressConn struct {
+	net.Conn
+	timeout  time.Duration
+	deadline time.Time
+	progress int // Bytes written since the deadline was set.
+}
+
+func (c *progressConn) SetDeadline(t time.Time) error {
+	c.deadline, c.progress = t, 0
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *progressConn) Write(p []byte) (written int, err error) {
+	for part := range slices.Chunk(p, minBatchBytes) {
+		n, err := c.Conn.Write(part)
+		written, c.progress = written+n, c.progress+n
+		extended := time.Now().Add(c.timeout)
+		if err == nil && c.progress >= minBatchBytes && extended.After(c.deadline) {
+			err = c.SetDeadline(extended)
+		}
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // stringAddr is a net.Addr that may hold a host name.

@@ -60,8 +60,6 @@
 //     target, which would then get a second request.
 //   - The late scrape is interrupted too, and the next one is already due. Restarts in quick
 //     succession can do that to a target that needs more than half of its interval.
-//   - The scrape needed several log entries, and its node crashed between them. Its first entry has
-//     already taken the interval. The samples of that entry are stored, but up is not.
 //
 // A scrape that fails while its node is frozen or cut off is not stored in the cluster, because the
 // failure says nothing about the target.
