@@ -54,6 +54,9 @@
 // testdata/v0.7-checkpoints/unfinished holds a backup with the digests of its blocks, and the
 // checkpoint of a second backup that was killed after two blocks.
 //
+// testdata/v0.8-level21/definitions holds series that were defined before their samples, and a request
+// that spans three hours. TestMakeDefinitions recorded it.
+//
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
