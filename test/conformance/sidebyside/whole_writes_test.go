@@ -47,27 +47,40 @@ func TestLongRequestSideBySide(t *testing.T) {
 // series. All values of a request are equal, so the highest and the lowest must be equal too.
 func TestWholeRequestsSideBySide(t *testing.T) {
 	t.Parallel()
-	const requests, knownSeries, newSeries = 8, 20_000, 2000
+	const requests, knownSeries, newSeries = 10, 20_000, 3000
+	// The query reads only every thousandth series, so that it runs many times during a request.
+	const probeEvery = 1000
 	stock, node := startSurface(t, "")
 	start := time.Now().Add(-time.Minute).UnixMilli()
-	request := func(k int) (series []prompb.TimeSeries) {
+	var bodies [][]byte
+	for k := range requests {
+		var series []prompb.TimeSeries
 		for i := range knownSeries + k*newSeries {
 			series = append(series, prompb.TimeSeries{
-				Labels:  client.Labels("__name__", "requests_total", "pod", strconv.Itoa(i)),
+				Labels:  client.Labels("__name__", fmt.Sprint("m", i%probeEvery), "pod", strconv.Itoa(i)),
 				Samples: []prompb.Sample{{Timestamp: start + int64(k), Value: float64(k)}},
 			})
 		}
-		return series
+		body, err := client.Encode(series)
+		require.NoError(t, err)
+		bodies = append(bodies, body)
 	}
-	torn := fmt.Sprintf("(max(requests_total) - min(requests_total)) + abs(count(requests_total) - %d - %d * max(requests_total))", knownSeries, newSeries)
+	torn := fmt.Sprintf("max(m0) - min(m0) + abs(count(m0) - %d - %d * max(m0))", knownSeries/probeEvery, newSeries/probeEvery)
 	for _, c := range []*client.Client{stock, node} {
-		require.NoError(t, c.Write(t.Context(), request(0)))
+		write := func(body []byte) error {
+			response, err := c.WriteBody(t.Context(), body)
+			if err != nil {
+				return err
+			}
+			return response.Err()
+		}
+		require.NoError(t, write(bodies[0]))
 		sending, done := context.WithCancel(t.Context())
 		var g errgroup.Group
 		g.Go(func() (err error) {
 			defer done()
 			for k := 1; k < requests && err == nil; k++ {
-				err = c.Write(t.Context(), request(k))
+				err = write(bodies[k])
 			}
 			return err
 		})
