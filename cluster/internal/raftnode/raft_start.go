@@ -53,7 +53,7 @@ func (h *Raft) Start(c RaftConfig) error {
 		Committed:     h.CommitIndex,
 		CommitLimit:   h.commitLimit,
 		Backlogged:    func(id string) bool { return mayLimitCommit(table.Get(id)) },
-		IdlePause:     func(id string) time.Duration { return idlePause(table, id, c.ElectionTimeout) },
+		IdlePause:     func(id string) time.Duration { return h.idlePause(table, id, c.ElectionTimeout) },
 		FollowerState: func(id string, term uint64) (bool, bool) { return h.followerState(table, id, term) },
 		Log:           c.Log.Log,
 		View:          raftnet.View{Cluster: c.Identity.ClusterID, Term: h.Term, Servers: h.Servers},
@@ -89,7 +89,13 @@ func (h *Raft) followerState(table *peers.Table, id string, term uint64) (isFoll
 // idlePause returns how long the leader may send no log messages to the idle follower id. These
 // messages keep a follower with a shorter election timeout than the leader's from timing out, as the
 // heartbeats are too rare for it.
-func idlePause(table *peers.Table, id string, electionTimeout time.Duration) time.Duration {
+//
+// There is no pause during a leadership transfer. Raft rejects all writes until the successor has
+// answered a last request, which is empty if the request before it has brought the last entries.
+func (h *Raft) idlePause(table *peers.Table, id string, electionTimeout time.Duration) time.Duration {
+	if h.IsTransferring() {
+		return 0
+	}
 	const olderReleases = 700 * time.Millisecond // Their election timeout, which they do not report.
 	r, _ := table.Get(id)
 	return min(electionTimeout, cmp.Or(r.Process.ElectionTimeout, olderReleases)) / 4

@@ -34,6 +34,7 @@ func Retry[T any](
 	defer cancel()
 	// The leader's copy of the deadline can expire first, so one long wait may take two attempts.
 	onlySlow := true
+	failures := 0 // Since the last leader change.
 	for attempts = 1; ; attempts++ {
 		leaderCtx := c.watch.leaderContext()
 		switch {
@@ -57,10 +58,13 @@ func Retry[T any](
 			}
 			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)
 		}
+		failures++
 		select {
 		case <-ctx.Done():
-		case <-leaderCtx.Done(): // Try the new leader at once.
-		case <-time.After(backoff(attempts)):
+		case <-leaderCtx.Done():
+			// Try the new leader at once. It may need a moment to commit its first entry.
+			failures = 0
+		case <-time.After(backoff(failures)):
 		}
 	}
 }
