@@ -60,6 +60,7 @@
 //
 // Each workaround is documented with the code that it protects and names the upstream issue. See
 // the packages raftnode (raft#696), request (VerifyLeader), raftnet (raft#695, raft#612, futures that
-// never complete, the backoff of replication), raftlog (raft#614, raft-wal's sealed tail) and gossip
-// (memberlist#222). Package failover replaces a leader with a hung disk (raft#503).
+// never complete, the backoff of replication, the late commit index), raftlog (raft#614, raft-wal's
+// sealed tail) and gossip (memberlist#222). Package failover replaces a leader with a hung disk
+// (raft#503).
 package cluster

@@ -59,6 +59,11 @@ func (n *Node) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 // no deadline. The error then wraps ErrNoLeader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) { return n.requests.ReadIndex(ctx) }
 
+// CannotCatchUp returns an error if a read need not wait for this node to apply index: the node has
+// no leader, its disk is too full for the missing entries, or it has been trying to catch up for
+// longer than a read waits. It does not block.
+func (n *Node) CannotCatchUp(index uint64) error { return n.requests.CannotCatchUp(index) }
+
 // ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed
 // that after the call began. The local state then includes every write that was acknowledged before
 // the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not

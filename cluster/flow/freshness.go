@@ -27,6 +27,7 @@ type Freshness struct {
 
 type readIndexRound struct {
 	start time.Time
+	added time.Time // When this node learned the index.
 	index uint64
 }
 
@@ -42,7 +43,7 @@ func (f *Freshness) Add(start time.Time, index uint64) {
 	if len(f.pending) == maxPendingRounds {
 		f.pending = f.pending[:maxPendingRounds-1]
 	}
-	f.pending = append(f.pending, readIndexRound{start, index})
+	f.pending = append(f.pending, readIndexRound{start, time.Now(), index})
 }
 
 // Contact returns the start time of the newest round, whether or not its index has been applied. It
@@ -75,6 +76,20 @@ func (f *Freshness) Behind() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.pending) > 0 && f.pending[len(f.pending)-1].index > applied
+}
+
+// Lag returns for how long this node has known of an index that it has not applied yet. Unlike Age,
+// it does not grow for lack of a leader.
+func (f *Freshness) Lag() time.Duration {
+	applied, _ := f.fsm.Applied()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range f.pending {
+		if r.index > applied {
+			return time.Since(r.added)
+		}
+	}
+	return 0
 }
 
 // Seconds returns Age in seconds for use in a gauge, or +Inf if the age is unknown.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,8 @@ type filter struct {
 	space       func() reserve.Space
 	view        View
 	commitLimit func() uint64 // See Config.CommitLimit.
+	commits     *commitRelay
+	diskFull    atomic.Bool // Whether the leader's latest entries or snapshot did not fit on the disk.
 	in          <-chan raft.RPC
 	out         chan raft.RPC
 	stop        chan struct{}
@@ -39,7 +42,10 @@ type filter struct {
 }
 
 func newFilter(in <-chan raft.RPC, r *recovery.State, space func() reserve.Space, v View) *filter {
-	return &filter{recovery: r, space: space, view: v, in: in, out: make(chan raft.RPC), stop: make(chan struct{})}
+	return &filter{
+		recovery: r, space: space, view: v, commits: newCommitRelay(),
+		in: in, out: make(chan raft.RPC), stop: make(chan struct{}),
+	}
 }
 
 func (f *filter) run() {
@@ -49,6 +55,11 @@ func (f *filter) run() {
 			return
 		case rpc := <-f.in:
 			f.handle(rpc)
+		case <-f.commits.due:
+			request := f.commits.request()
+			if request != nil {
+				f.handle(raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+			}
 		}
 	}
 }
@@ -86,8 +97,11 @@ func (f *filter) handle(rpc raft.RPC) {
 }
 
 func (f *filter) forward(rpc raft.RPC) {
-	if c, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && c.LeaderCommitIndex > 0 && f.commitLimit != nil {
-		c.LeaderCommitIndex = min(c.LeaderCommitIndex, f.commitLimit())
+	if c, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		f.commits.observe(c)
+		if c.LeaderCommitIndex > 0 && f.commitLimit != nil {
+			c.LeaderCommitIndex = min(c.LeaderCommitIndex, f.commitLimit())
+		}
 	}
 	select {
 	case f.out <- rpc:
@@ -131,8 +145,8 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return nil, nil, true
 		case !ok:
 			return &raft.AppendEntriesResponse{RPCHeader: header(), Term: stale}, nil, false
-		case !f.space().Follows(c):
-			return nil, errDiskFull, false
+		case len(c.Entries) > 0:
+			return nil, f.recordSpace(f.space().Follows(c)), false
 		}
 	case *raft.InstallSnapshotRequest:
 		ok, wait, stale := f.recovery.MayFollow(string(c.ID), c.Term)
@@ -141,13 +155,21 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return nil, errRecovering, false
 		case !ok:
 			return &raft.InstallSnapshotResponse{RPCHeader: header(), Term: stale}, nil, false
+		}
 		// Unless the disk is full, the snapshot fetcher decides whether the snapshot fits, because
 		// files that are already on this node need no space.
-		case f.space().Exhausted():
-			return nil, errDiskFull, false
-		}
+		return nil, f.recordSpace(!f.space().Exhausted()), false
 	}
 	return nil, nil, false
+}
+
+// recordSpace records whether the leader's request fits on the disk, and returns an error if not.
+func (f *filter) recordSpace(fits bool) error {
+	f.diskFull.Store(!fits)
+	if !fits {
+		return errDiskFull
+	}
+	return nil
 }
 
 // header returns the RPC header for the filter's responses.

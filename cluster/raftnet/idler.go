@@ -18,8 +18,8 @@ const defaultIdlePause = 200 * time.Millisecond
 // idler pauses replication to followers that have all entries and know that they are committed.
 //
 // Workaround: hashicorp/raft 1.7.3 does not send the commit index when it moves, but repeats it in
-// an empty request after every CommitTimeout. That timeout must be short for reads on followers, so
-// these requests would be most of the work of an idle cluster. The idler withholds the response to
+// an empty request after every CommitTimeout. That timeout must be short to keep followers current,
+// so these requests would be most of the work of an idle cluster. The idler withholds the response to
 // the request that has brought a follower up to date until the log grows. To Raft this looks like a
 // slow network. Heartbeats have their own goroutine and are not affected.
 //

@@ -53,6 +53,14 @@ type Transport struct {
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
 func (t Transport) Consumer() <-chan raft.RPC { return t.filter.out }
 
+// RejectsEntries reports whether this node has rejected the leader's latest entries for lack of disk
+// space.
+func (t Transport) RejectsEntries() bool { return t.filter.diskFull.Load() }
+
+// LearnCommit tells this follower that the leader of term has committed index. Raft applies the
+// entries up to index as soon as it has them.
+func (t Transport) LearnCommit(term, index uint64) { t.filter.commits.learn(term, index) }
+
 // StopIdling ends all current and future pauses of requests and heartbeats, and makes further ones
 // fail. It must be called when Raft starts to shut down, because Raft waits for them.
 func (t Transport) StopIdling() {

@@ -71,7 +71,7 @@ func New(c Config) *Path {
 	calls.Handle(callProposeDeferred, waitBytes+MaxEntryBytes, p.proposer.handleProposeDeferred)
 	calls.Handle(callProposeScrapes, maxScrapesBytes, p.proposer.handleProposeScrapes)
 	calls.Handle(callFlushScrapes, 0, p.proposer.handleFlushScrapes)
-	calls.Handle(callReadIndex, positionBytes, p.readIndexer.handleReadIndex)
+	calls.Handle(callReadIndex, maxReadIndexRequest, p.readIndexer.handleReadIndex)
 	calls.Handle(callTerm, 0, p.readIndexer.handleTerm)
 	wire.HandleLongPoll(calls, callAwait, p.handleAwait)
 	return p
@@ -137,6 +137,18 @@ func (p *Path) ReadIndex(ctx context.Context) (uint64, error) {
 		return p.readIndexer.readIndexOnce(ctx)
 	})
 	return index, err
+}
+
+// CannotCatchUp implements cluster.Node.CannotCatchUp.
+func (p *Path) CannotCatchUp(index uint64) error {
+	if p.raft.Transport().RejectsEntries() && p.raft.Get().LastIndex() < index {
+		return fmt.Errorf("%w: this node has stopped replicating", raftnode.ErrDiskFull)
+	}
+	lag := p.progress.freshness.Lag()
+	if lag > raftnode.DefaultTimeout {
+		return fmt.Errorf("this node has been behind the leader for %s", lag.Round(time.Second))
+	}
+	return p.leader.Leaderless()
 }
 
 // ConfirmLeader implements cluster.Node.ConfirmLeader.

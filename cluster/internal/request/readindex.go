@@ -61,15 +61,27 @@ func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
 func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeouts.Request())
 	defer cancel()
-	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, r.divergence.position())
+	term, _ := r.recovery.Term(r.raft.Term()) // A node that has lost its term sends 0, which confirms nothing.
+	request := readIndexRequest{position: r.divergence.position(), term: term, follower: r.id}
+	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.encode())
+	// Older releases accept only the position, or only an empty request.
+	if errors.Is(err, raftnode.ErrTooLarge) {
+		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.position)
+	}
 	if errors.Is(err, raftnode.ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
-		// The leader runs an older release, which accepts only an empty request.
 		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, nil)
 	}
-	if err == nil && len(b) == len(divergedPrefix)+8 {
+	switch {
+	case err != nil:
+		return 0, err
+	case len(b) == len(divergedPrefix)+8:
 		return 0, r.divergence.discardAfter(binary.BigEndian.Uint64(b[len(divergedPrefix):]))
+	case len(b) == 16:
+		index, leaderTerm := binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
+		r.raft.Transport().LearnCommit(leaderTerm, index)
+		return index, nil
 	}
-	return decodeUint64(b, err)
+	return decodeUint64(b, nil)
 }
 
 // decodeUint64 decodes the 8-byte response of an RPC, or passes on the RPC's error.
@@ -83,20 +95,36 @@ func decodeUint64(b []byte, err error) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// handleReadIndex serves followerRound. position is empty if the follower runs an older release.
-func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]byte, error) {
+// handleReadIndex serves followerRound. The response is the index, followed by the leader's term
+// unless the follower runs an older release.
+func (r *readIndexer) handleReadIndex(ctx context.Context, body []byte) ([]byte, error) {
 	if err := r.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
-	index, err := r.leaderRounds.Do(ctx)
-	r.raft.Transport().Hurry(index)
-	if err == nil && len(position) > 0 {
-		ok, commonIndex := r.divergence.matches(position)
-		if !ok {
-			return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
-		}
+	request, term := decodeReadIndexRequest(body), r.raft.Term()
+	var index uint64
+	var err error
+	if request.completesQuorum(r.id, term, r.raft.Voters()) {
+		index, err = r.countRound(r.commitIndex(term))
+	} else {
+		index, err = r.leaderRounds.Do(ctx)
 	}
-	return binary.BigEndian.AppendUint64(nil, index), err
+	if err != nil {
+		return nil, err
+	}
+	if r.raft.Term() != term { // The index may be that of a later term.
+		return nil, raftnode.ErrNotLeader
+	}
+	r.raft.Transport().Hurry(index)
+	ok, commonIndex := r.divergence.matches(request.position)
+	if !ok {
+		return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
+	}
+	response := binary.BigEndian.AppendUint64(nil, index)
+	if request.follower != "" {
+		response = binary.BigEndian.AppendUint64(response, term)
+	}
+	return response, nil
 }
 
 // leaderRound runs one round on the leader:
@@ -118,17 +146,22 @@ func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
 	defer cancel()
 	// A round of an earlier term must not delay the first round of the next one.
 	defer context.AfterFunc(r.leader.Context(), cancel)()
-	index, err := r.confirmedIndex(ctx)
+	return r.countRound(r.confirmedIndex(ctx))
+}
+
+// countRound counts a round by its result, and passes the result on.
+func (r *readIndexer) countRound(index uint64, err error) (uint64, error) {
 	result := "ok"
 	if err != nil {
-		index, result = 0, "error"
+		result = "error"
 	}
 	r.metrics.readIndexRounds.WithLabelValues(result).Inc()
 	return index, err
 }
 
-func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
-	term := r.raft.Term()
+// commitIndex runs steps 1 and 2 of leaderRound. The caller must check afterward that term is still
+// the current one.
+func (r *readIndexer) commitIndex(term uint64) (uint64, error) {
 	if !r.raft.IsLeader() || r.raft.IsTransferring() {
 		return 0, raftnode.ErrNotLeader
 	}
@@ -136,7 +169,15 @@ func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
 	if appliedTerm != term {
 		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", raftnode.ErrNotLeader, term)
 	}
-	index := r.raft.CommitIndex()
+	return r.raft.CommitIndex(), nil
+}
+
+func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
+	term := r.raft.Term()
+	index, err := r.commitIndex(term)
+	if err != nil {
+		return 0, err
+	}
 	if err := r.confirmTerm(ctx, term); err != nil {
 		return 0, fmt.Errorf("leadership not confirmed: %w", err)
 	}
