@@ -76,7 +76,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 			Retention: func() string { return "15d" }, LastReload: func() (bool, time.Time) { return true, time.Now() },
 			Notifications: notifications.NewNotifications(1, registry),
 		},
-		Reads:      api.ReadOptions{Level: api.Bounded, MaxStaleness: 10 * time.Second, Timeout: 100 * time.Millisecond},
+		Reads:      api.DefaultReadOptions(),
 		RemoteRead: api.RemoteReadLimits{Samples: 1000, Concurrency: 2, BytesInFrame: 1 << 20},
 		Write:      remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
 		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n},
@@ -84,6 +84,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Registerer: registry,
 		Gatherer:   registry,
 	}
+	cfg.Reads.Timeout = 100 * time.Millisecond
 	if change != nil {
 		change(&cfg)
 	}

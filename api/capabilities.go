@@ -36,6 +36,7 @@ type (
 		Recovering() error
 		HasQuorum() bool
 		Leaderless() error
+		CannotCatchUp(index uint64) error
 		Servers() []string
 		MembersChanged() <-chan struct{}
 		ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
@@ -87,6 +88,7 @@ func (basicCluster) HasCaughtUp() bool                 { return false } // check
 func (basicCluster) Recovering() error                 { return nil }
 func (basicCluster) HasQuorum() bool                   { return true }
 func (basicCluster) Leaderless() error                 { return nil }
+func (basicCluster) CannotCatchUp(uint64) error        { return nil }
 func (basicCluster) Servers() []string                 { return nil }
 func (basicCluster) MembersChanged() <-chan struct{}   { return leaderwatch.NextPoll() }
 func (basicCluster) HeldUpgrade() *cluster.HeldUpgrade { return nil }

@@ -65,6 +65,8 @@ type state struct {
 	Held *cluster.HeldUpgrade
 	// The result of Leaderless.
 	LeaderlessErr error
+	// The result of CannotCatchUp, together with LeaderlessErr.
+	CatchUpErr error
 	// Makes Nodes panic.
 	Panic bool
 }
@@ -163,6 +165,8 @@ func (n *node) statusFields() map[string]json.RawMessage {
 func (n *node) Recovering() error { return n.now().RecoveringErr }
 
 func (n *node) Leaderless() error { return n.now().LeaderlessErr }
+
+func (n *node) CannotCatchUp(uint64) error { return errors.Join(n.now().CatchUpErr, n.Leaderless()) }
 
 func (n *node) HasQuorum() bool { return !n.now().NoQuorum }
 

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -41,12 +42,16 @@ func ParseConsistencyLevel(s string) (ConsistencyLevel, error) {
 const (
 	headerConsistency = "X-Deucalion-Consistency"
 	headerFallback    = "X-Deucalion-Fallback"
+	headerServer      = "X-Deucalion-Server"
 	headerMinIndex    = "X-Deucalion-Min-Index"
 	headerIndex       = "X-Deucalion-Index"
 	headerNode        = "X-Deucalion-Node"
 	paramConsistency  = "consistency"
 
+	// maxConsistencyWait is as long as a write waits, and outlasts an election.
 	maxConsistencyWait = 10 * time.Second
+	// catchUpCheckInterval is how often a waiting read checks whether the node can still catch up.
+	catchUpCheckInterval = 50 * time.Millisecond
 )
 
 // ReadOptions configures the consistency of reads.
@@ -61,6 +66,11 @@ type ReadOptions struct {
 	// Timeout limits how long a read waits for the node to catch up. The default and the maximum
 	// are 10s.
 	Timeout time.Duration
+}
+
+// DefaultReadOptions returns the options of a node without flags.
+func DefaultReadOptions() ReadOptions {
+	return ReadOptions{Level: Linearizable, LevelIsDefault: true, MaxStaleness: 10 * time.Second}
 }
 
 // withConsistency delays a read until this node's state satisfies the requested consistency level.
@@ -80,8 +90,9 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 		if canWarn && a.cfg.Reads.LevelIsDefault && requestedLevel(r) == "" && a.isLastPod() {
 			level = Local
 		}
-		// The client of a load balancer has not asked for stale data, so it must be told.
-		if !canWarn && relaxedByBalancer(r) && a.islandNotice() == "" {
+		// The client of a load balancer has not asked for stale data, so it must be told. A node with
+		// nothing to warn about can serve the default level, whatever the balancer last saw of it.
+		if relaxedByBalancer(r) && !a.admitsStaleness(canWarn) {
 			level = a.cfg.Reads.Level
 		}
 		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
@@ -92,6 +103,11 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 		w.Header().Set(headerIndex, strconv.FormatUint(index, 10))
 		next(w, r)
 	}
+}
+
+// admitsStaleness reports whether this node is an island, or would add a warning to a local read.
+func (a *API) admitsStaleness(canWarn bool) bool {
+	return a.islandNotice() != "" || canWarn && a.stalenessWarning() != ""
 }
 
 // parseConsistency returns the consistency level and the minimum index that r requests. The header
@@ -113,7 +129,7 @@ func (a *API) parseConsistency(r *http.Request) (level ConsistencyLevel, minInde
 
 // requestedLevel returns the consistency level that r specifies, or "" if there is none.
 func requestedLevel(r *http.Request) string {
-	header := r.Header.Get(headerConsistency)
+	header := headerLevel(r)
 	// The header of a load balancer replaces only the default, not the client's choice.
 	fromBalancer := header == string(Local) && fallsBackToIsland(r)
 	if header != "" && !fromBalancer {
@@ -122,12 +138,29 @@ func requestedLevel(r *http.Request) string {
 	return cmp.Or(form(r).Get(paramConsistency), header)
 }
 
-// relaxedByBalancer reports whether r has the level Local only because a load balancer has set it.
-func relaxedByBalancer(r *http.Request) bool {
-	return fallsBackToIsland(r) && r.Header.Get(headerConsistency) == string(Local) && form(r).Get(paramConsistency) == ""
+// headerLevel returns the consistency level in the headers of r, or "" if there is none.
+func headerLevel(r *http.Request) string {
+	level := r.Header.Get(headerConsistency)
+	if level == "" && usesFallbackServer(r) {
+		return string(Local)
+	}
+	return level
 }
 
-func fallsBackToIsland(r *http.Request) bool { return r.Header.Get(headerFallback) == "island" }
+// relaxedByBalancer reports whether r has the level Local only because a load balancer has set it.
+func relaxedByBalancer(r *http.Request) bool {
+	return fallsBackToIsland(r) && headerLevel(r) == string(Local) && form(r).Get(paramConsistency) == ""
+}
+
+func fallsBackToIsland(r *http.Request) bool {
+	return r.Header.Get(headerFallback) == "island" || usesFallbackServer(r)
+}
+
+// usesFallbackServer reports whether HAProxy has sent r to a backup server because no node is ready.
+// The server's name is the only header that HAProxy can change when it retries a waiting read.
+func usesFallbackServer(r *http.Request) bool {
+	return strings.HasPrefix(r.Header.Get(headerServer), "fallback:")
+}
 
 // form returns the parameters of r. It ignores parse errors, because parseForms has already
 // rejected API requests that have any.
@@ -151,43 +184,50 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	case Bounded:
 		s := a.cluster.Staleness()
 		if s > opts.MaxStaleness {
-			if a.islandNotice() != "" {
-				return errors.New(a.islandAdvice())
-			}
-			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data",
-				formatStaleness(s), opts.MaxStaleness)
+			return a.refuseStale(fmt.Errorf("state of this node is %s behind the leader, more than %s", formatStaleness(s), opts.MaxStaleness))
 		}
 	case Linearizable:
 		index, err := a.cluster.ReadIndex(ctx)
 		if err != nil {
-			return fmt.Errorf("read index: %w", err)
+			return a.refuseStale(fmt.Errorf("read index: %w", err))
 		}
 		minIndex = max(minIndex, index)
 	}
-	if minIndex == 0 {
-		return nil
-	}
-	if err := a.checkReachable(minIndex); err != nil {
-		return fmt.Errorf("wait for index %d: %w", minIndex, err)
-	}
-	if err := a.cfg.FSM.Wait(ctx, minIndex); err != nil {
-		applied, _ := a.cfg.FSM.Applied()
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = fmt.Errorf("this node is at index %d", applied)
-		}
+	if err := a.awaitIndex(ctx, minIndex); err != nil {
 		return fmt.Errorf("wait for index %d: %w", minIndex, err)
 	}
 	return nil
 }
 
-// checkReachable returns an error if this node has not applied index, and has no leader that could
-// send it.
-func (a *API) checkReachable(index uint64) error {
-	applied, _ := a.cfg.FSM.Applied()
-	if applied >= index {
-		return nil
+// refuseStale adds the remedy to the reason for which this node's state may be too old for a read.
+func (a *API) refuseStale(reason error) error {
+	if a.islandNotice() != "" {
+		return errors.New(a.islandAdvice())
 	}
-	return a.cluster.Leaderless()
+	return fmt.Errorf("%w; use consistency=local to read stale data", reason)
+}
+
+// awaitIndex blocks until this node has applied index. It gives up as soon as the node knows that
+// waiting is futile, so that the client can turn to another node.
+func (a *API) awaitIndex(ctx context.Context, index uint64) error {
+	for {
+		applied, _ := a.cfg.FSM.Applied()
+		if applied >= index {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("this node is at index %d", applied)
+		}
+		if err := a.cluster.CannotCatchUp(index); err != nil {
+			return err
+		}
+		wait, cancel := context.WithTimeout(ctx, catchUpCheckInterval)
+		err := a.cfg.FSM.Wait(wait, index)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
 }
 
 func formatStaleness(d time.Duration) string {

@@ -34,9 +34,10 @@ func TestConsistency(t *testing.T) {
 		text   string
 	}{
 		"default":                     {state{}, "", q, nil, 200, ""},
-		"bounded, just fresh":         {state{Staleness: 10 * time.Second}, "", q, nil, 200, ""},
-		"bounded, stale":              {stale, "", q, nil, 503, "state of this node is 11s behind the leader, more than 10s"},
-		"bounded, unknown":            {unknown, "", q, nil, 503, "unknown time"},
+		"default, no leader":          {state{ReadIndexErr: cluster.ErrNoLeader}, "", q, nil, 503, "read index: no leader; use consistency=local"},
+		"bounded, just fresh":         {state{Staleness: 10 * time.Second}, "", q + "&consistency=bounded", nil, 200, ""},
+		"bounded, stale":              {stale, "", q + "&consistency=bounded", nil, 503, "state of this node is 11s behind the leader, more than 10s"},
+		"bounded, unknown":            {unknown, "", q + "&consistency=bounded", nil, 503, "unknown time"},
 		"local by parameter":          {noLeader, "", q + "&consistency=local", nil, 200, ""},
 		"local by header":             {noLeader, "", q, []string{"X-Deucalion-Consistency", "local"}, 200, ""},
 		"header before parameter":     {stale, "", q + "&consistency=bounded", []string{"X-Deucalion-Consistency", "local"}, 200, ""},
@@ -79,7 +80,7 @@ func TestConsistencyAppliesToReadRoutes(t *testing.T) {
 	i := newInstance(t, nil)
 	require.Equal(t, 200, i.get("/-/ready").code)
 	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
-	i.Set(state{Staleness: time.Hour})
+	i.Set(state{ReadIndexErr: cluster.ErrNoLeader})
 	for _, target := range []string{
 		"/api/v1/query?query=1", "/api/v1/query_range?query=1&start=1&end=2&step=1", "/api/v1/series?match[]=a", "/api/v1/labels",
 		"/api/v1/label/job/values", "/api/v1/query_exemplars?query=a&start=1&end=2", "/api/v1/metadata", "/federate?match[]=a",
@@ -104,7 +105,7 @@ func TestConsistencyAppliesToReadRoutes(t *testing.T) {
 func TestConsistencyInAForm(t *testing.T) {
 	i := newInstance(t, nil)
 	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
-	i.Set(state{Staleness: time.Hour})
+	i.Set(state{Staleness: time.Hour, ReadIndexErr: cluster.ErrNoLeader})
 	a := i.form(http.MethodPost, "/api/v1/query", "query=1%2B1&consistency=local")
 	require.Equal(t, 200, a.code, a.text)
 	require.Contains(t, a.text, `"2"`, "the inner handler must still see the form")
@@ -126,4 +127,37 @@ func TestReadYourWrites(t *testing.T) {
 	require.Equal(t, strconv.FormatUint(index, 10), a.header.Get("X-Deucalion-Index"))
 	require.Contains(t, a.header.Get("Access-Control-Expose-Headers"), "X-Deucalion-Index, X-Deucalion-Node")
 	require.Contains(t, a.header.Get("Access-Control-Allow-Headers"), "X-Deucalion-Consistency")
+}
+
+// A read that waits for an index ends when the node finds that it cannot catch up.
+func TestWaitingReadIsRefusedOnceFutile(t *testing.T) {
+	i := newInstance(t, func(c *api.Config) { c.Reads.Timeout = time.Minute })
+	defer time.AfterFunc(100*time.Millisecond, func() { i.Set(state{CatchUpErr: cluster.ErrDiskFull}) }).Stop()
+	a := i.get("/api/v1/query?query=a", "X-Deucalion-Min-Index", "99")
+	require.Equal(t, http.StatusServiceUnavailable, a.code)
+	require.Contains(t, a.text, "wait for index 99: disk is full")
+	require.NotEmpty(t, a.header.Get("Retry-After"), "the HTTP server closes the connection after this header")
+}
+
+// The fallback of a load balancer never yields a stale result without a warning.
+func TestFallbackIsCurrentOrWarns(t *testing.T) {
+	const query = "/api/v1/query?query=1"
+	i := newInstance(t, nil)
+	for name, fallback := range map[string][]string{
+		"new request":     {"X-Deucalion-Fallback", "island", "X-Deucalion-Consistency", "local"},
+		"retried request": {"X-Deucalion-Server", "fallback:node1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			i.Set(state{ReadIndexErr: cluster.ErrNoLeader})
+			require.Equal(t, http.StatusServiceUnavailable, i.get(query, fallback...).code, "a node with a quorum waits for the election")
+
+			i.Set(state{ReadIndexErr: cluster.ErrNoLeader, NoQuorum: true})
+			a := i.get(query, fallback...)
+			require.Equal(t, http.StatusOK, a.code)
+			require.Contains(t, a.text, "has no quorum, so this result may lack recent samples")
+			require.Equal(t, http.StatusServiceUnavailable, i.get(query+"&consistency=linearizable", fallback...).code)
+			require.Equal(t, http.StatusServiceUnavailable, i.get("/federate?match[]=m", fallback...).code)
+			require.Equal(t, http.StatusServiceUnavailable, i.get(query, "X-Deucalion-Server", "node1").code)
+		})
+	}
 }

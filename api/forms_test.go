@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // A malformed parameter must be reported instead of ignored, because ignoring it would change the
@@ -73,7 +74,7 @@ func TestFilesInForms(t *testing.T) {
 	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
 	server := httptest.NewServer(i.handler)
 	t.Cleanup(server.Close)
-	i.Set(state{Staleness: time.Hour}) // Only local reads can succeed.
+	i.Set(state{Staleness: time.Hour, ReadIndexErr: cluster.ErrNoLeader}) // Only local reads can succeed.
 	body, contentType := multipartForm(t, 20<<20)
 	for _, path := range []string{"/api/v1/query", "/api/v1/labels", "/api/v1/format_query"} {
 		res, err := server.Client().Post(server.URL+path, contentType, bytes.NewReader(body))

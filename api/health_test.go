@@ -76,7 +76,7 @@ func TestLastPod(t *testing.T) {
 			c.Reads.LevelIsDefault = levelIsDefault
 			c.Status.LastPod = func() bool { return serving }
 		})
-		i.Set(state{ReadyErr: errors.New("no quorum"), Staleness: time.Minute})
+		i.Set(state{ReadyErr: errors.New("no quorum"), Staleness: time.Minute, ReadIndexErr: cluster.ErrNoLeader})
 		probe := func() int { return i.get("/-/ready", "User-Agent", "kube-probe/1.34").code }
 		require.Equal(t, 503, probe())
 		require.Equal(t, 503, i.get(query).code)
@@ -111,7 +111,7 @@ func TestFallbackToRestartedIsland(t *testing.T) {
 func TestIslandExplainsRefusedReads(t *testing.T) {
 	const notice = "This node has reached no majority."
 	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return notice } })
-	for _, s := range []state{{ReadyErr: errors.New("not caught up yet")}, {}, {ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour}} {
+	for _, s := range []state{{ReadyErr: errors.New("not caught up yet")}, {}, {ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour, ReadIndexErr: cluster.ErrNoLeader}} {
 		i.Set(s)
 		a := i.get("/api/v1/query?query=up")
 		if s.ReadyErr != nil {
@@ -124,7 +124,7 @@ func TestIslandExplainsRefusedReads(t *testing.T) {
 // A load balancer adds its header without reading the parameters, which may be in the body.
 func TestFallbackKeepsRequestedConsistency(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return "This node has reached no majority." } })
-	i.Set(state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour})
+	i.Set(state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour, ReadIndexErr: cluster.ErrNoLeader})
 	for param, want := range map[string]int{"": 200, "local": 200, "bounded": 503} {
 		query := "/api/v1/query?query=up&consistency=" + param
 		require.Equal(t, want, i.get(query, "X-Deucalion-Consistency", "local", "X-Deucalion-Fallback", "island").code, param)

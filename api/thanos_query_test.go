@@ -323,7 +323,7 @@ func TestQueryAPIConsistency(t *testing.T) {
 	require.Equal(t, codes.OK, code())
 	require.Equal(t, codes.InvalidArgument, code("X-Deucalion-Consistency", "unknown"))
 	require.Equal(t, codes.Unavailable, code("X-Deucalion-Min-Index", "1000"))
-	i.Set(state{Staleness: time.Hour})
+	i.Set(state{Staleness: time.Hour, ReadIndexErr: cluster.ErrNoLeader})
 	require.Equal(t, codes.Unavailable, code())
 	require.Equal(t, codes.OK, code("X-Deucalion-Consistency", "local"))
 	i.Set(state{ReadyErr: cluster.ErrStopped})

@@ -54,15 +54,21 @@ func closeIfUnavailable(ctx context.Context, err error) {
 // quorum now.
 func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.HasQuorum() }
 
-// stalenessWarning returns a warning if this node lags too far behind for a bounded read. An island
-// adds its own warning instead.
+// stalenessWarning returns a warning if this node has no quorum, or lags too far behind for a bounded
+// read. An island adds its own warning instead.
 func (a *API) stalenessWarning() string {
-	staleness := a.cluster.Staleness()
-	if staleness <= a.cfg.Reads.MaxStaleness || !a.hasCaughtUp() || a.islandNotice() != "" {
+	var state string
+	switch {
+	case !a.hasCaughtUp() || a.islandNotice() != "":
+		return ""
+	case !a.cluster.HasQuorum():
+		state = "has no quorum"
+	case a.cluster.Staleness() > a.cfg.Reads.MaxStaleness:
+		state = fmt.Sprintf("has not been up to date for more than %s", a.cfg.Reads.MaxStaleness)
+	default:
 		return ""
 	}
-	return fmt.Sprintf("Node %s has not been up to date for more than %s, so this result may lack recent samples. "+
-		"It has no quorum, or lags behind the leader; see deucalion peers.", a.id, a.cfg.Reads.MaxStaleness)
+	return fmt.Sprintf("Node %s %s, so this result may lack recent samples; see deucalion peers.", a.id, state)
 }
 
 // warningCodec adds a warning to the responses that contain stored data. Unlike a warning from the

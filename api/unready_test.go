@@ -41,7 +41,7 @@ func TestUnreadyNodeClosesConnections(t *testing.T) {
 	}
 
 	notice = "This node is in island mode."
-	i.Set(state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Minute})
+	i.Set(state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Minute, ReadIndexErr: cluster.ErrNoLeader})
 	answered := i.get(query + "&consistency=local")
 	require.Equal(t, http.StatusOK, answered.code)
 	require.Empty(t, answered.header.Get("Connection"))
@@ -60,7 +60,7 @@ func TestUnreadyNodeDisconnectsGRPCClients(t *testing.T) {
 		"ready":                    {stays: true},
 		"low disk":                 {state: state{ReadyErr: cluster.ErrDiskFull}},
 		"island with current data": {state: state{ReadyErr: cluster.ErrNoLeader}, notice: "island", stays: true},
-		"island with stale data":   {state: state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Minute}, notice: "island", code: codes.Unavailable},
+		"island with stale data":   {state: state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Minute, ReadIndexErr: cluster.ErrNoLeader}, notice: "island", code: codes.Unavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := newInstance(t, func(cfg *api.Config) { cfg.Status.Island = func() string { return c.notice } })
@@ -94,7 +94,7 @@ func TestFallbackBeforeIslandMode(t *testing.T) {
 	i.write(t, "m", 1)
 	require.NotContains(t, i.get("/api/v1/query?query=m", fallback...).json(t), "warnings")
 
-	i.Set(state{ReadyErr: cluster.ErrNoLeader, NoQuorum: true, Staleness: 11 * time.Second})
+	i.Set(state{ReadyErr: cluster.ErrNoLeader, NoQuorum: true, Staleness: 11 * time.Second, ReadIndexErr: cluster.ErrNoLeader})
 	ready := i.get("/-/ready")
 	require.Equal(t, http.StatusServiceUnavailable, ready.code)
 	require.Contains(t, ready.text, "serves local reads")

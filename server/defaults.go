@@ -86,7 +86,7 @@ func defaultWebConfig() WebConfig {
 		MaxConnections:             512,
 		MaxNotificationSubscribers: 16,
 	}
-	c.API.Reads = api.ReadOptions{Level: api.Bounded, LevelIsDefault: true, MaxStaleness: 10 * time.Second}
+	c.API.Reads = api.DefaultReadOptions()
 	c.API.RemoteRead = api.RemoteReadLimits{Samples: 50_000_000, Concurrency: 10, BytesInFrame: 1 << 20}
 	c.API.Write.Accept = remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	c.API.Search.MaxLimit = 10_000

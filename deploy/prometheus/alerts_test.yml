@@ -184,7 +184,7 @@ tests:
     - exp_labels: {job: d, severity: critical}
       exp_annotations:
         summary: Cluster d has no leader.
-        description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+        description: 'Writes and default reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   promql_expr_test:
   - expr: ALERTS{alertname=~"DeucalionNodeNotReady|DeucalionNodeStale",alertstate="firing"}
@@ -217,7 +217,7 @@ tests:
     - exp_labels: {job: stalled, severity: critical}
       exp_annotations:
         summary: Cluster stalled has a leader, but commits nothing.
-        description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+        description: 'No sample is stored, and writes fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
 
 - name: two of three nodes crash, and then the third

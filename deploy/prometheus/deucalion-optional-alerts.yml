@@ -17,7 +17,7 @@ groups:
       summary: 'Cluster {{ $labels.job }} has no leader.'
       #> Run `deucalion peers`. If it shows a leader, the alert comes from a node that is cut off.
       #> Otherwise writes fail, so follow [`DeucalionNoQuorum`](#deucalionnoquorum).
-      description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+      description: 'Writes and default reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
   # DeucalionNoLeader covers a cluster without a leader.
   - alert: DeucalionNotCommitting
@@ -28,9 +28,9 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
-      #> Writes and default reads fail, and `/-/ready` on each node names the cause. Repair the hung
-      #> disks, or the network if it drops large packets. No restart is needed.
-      description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+      #> Writes fail, and `/-/ready` on each node names the cause. Repair the hung disks, or the
+      #> network if it drops large packets. No restart is needed.
+      description: 'No sample is stored, and writes fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
       #> To test the network, run `ping -M do -s 1472 node2` on another node. The size is the MTU,
       #> here 1500, minus 28.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
@@ -51,7 +51,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
-      description: 'Check that the node can reach the leader. If its commit index is further and further above its applied index, check its CPU and disk instead. The node rejects bounded reads with status 503.'
+      description: 'Check that the node can reach the leader. If its commit index is further and further above its applied index, check its CPU and disk instead. The node is not ready, and rejects reads with status 503.'
       #> The indexes are in `deucalion_raft_commit_index` and `deucalion_fsm_applied_index`. On a
       #> slow node, also look for [write stalls](#deucalionwritesstalled) and a [waiting
       #> import](#deucalionimportwaiting).

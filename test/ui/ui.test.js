@@ -336,7 +336,7 @@ test('a node that refuses a query although it has a quorum is not asked for loca
   await page.route('**/api/v1/query', (route) => {
     levels.push(new URLSearchParams(route.request().postData()).get('consistency'));
     if (levels.length > 1) return route.continue();
-    const json = { status: 'error', errorType: 'unavailable', error: 'state of this node is 11s behind the leader; use consistency=local' };
+    const json = { status: 'error', errorType: 'unavailable', error: 'wait for index 9: this node has been behind the leader for 11s' };
     return route.fulfill({ status: 503, headers: { 'X-Deucalion-Node': follower.name }, json });
   });
   await page.goto(`${follower.url}/${query({ expr: 'up', tab: 'table' })}`);

@@ -55,7 +55,7 @@ var testFlags = []string{
 
 // changedDefaults has the current value of each flag whose released default was changed on purpose.
 // Each needs a step in the upgrade notes of the changelog.
-var changedDefaults = map[string]string{}
+var changedDefaults = map[string]string{"query.consistency": "linearizable"}
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
 // node's current surface.

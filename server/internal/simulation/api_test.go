@@ -79,12 +79,13 @@ func (p *process) newAPI() http.Handler {
 			Island:     p.island.Notice,
 			LastReload: func() (bool, time.Time) { return true, time.Now() },
 		},
-		Reads:      api.ReadOptions{Level: api.Linearizable, MaxStaleness: maxStaleness, Timeout: time.Minute},
+		Reads:      api.DefaultReadOptions(),
 		Write:      remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
 		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
 		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
 		Logger:     logger, Registerer: registry, Gatherer: registry,
 	}
+	c.Reads.Timeout = time.Minute
 	if p.scrapes != nil {
 		c.Scraping, c.Status.TargetWarnings = p.scrapes.Manager(), p.scrapes.ListWarnings
 	}

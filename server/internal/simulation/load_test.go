@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -309,7 +310,9 @@ func (m *machine) read(r *register, linearizable bool) (have int64, incarnation 
 		if linearizable {
 			ctx, cancel := context.WithTimeout(context.Background(), clientTimeout)
 			defer cancel()
-			if err := p.catchUp(ctx); err != nil {
+			// A query at the default level must leave the state current. Evaluating the register with
+			// PromQL instead would only slow the simulation down.
+			if _, err := (readCall{ctx, p, http.Header{}}).do(http.MethodGet, "/api/v1/query?query=1", nil); err != nil {
 				return err
 			}
 		}

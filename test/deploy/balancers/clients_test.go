@@ -56,6 +56,7 @@ type user struct {
 // outage is what a user noticed of a fault.
 type outage struct {
 	gap    time.Duration // The longest time between two successes.
+	wait   time.Duration // The longest time that one query took.
 	failed int
 }
 
@@ -87,7 +88,12 @@ func (u *user) run(t *testing.T, request func(context.Context)) (stop func()) {
 func (u *user) query(ctx context.Context) {
 	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
 	form := url.Values{"query": {"count(up)"}}
-	_ = u.record(u.cl.Do(ctx, http.MethodPost, "/api/v1/query", header, []byte(form.Encode())))
+	start := time.Now()
+	resp, err := u.cl.Do(ctx, http.MethodPost, "/api/v1/query", header, []byte(form.Encode()))
+	u.mu.Lock()
+	u.outage.wait = max(u.outage.wait, time.Since(start))
+	u.mu.Unlock()
+	_ = u.record(resp, err)
 }
 
 // write sends a sample, and repeats it until it is acknowledged.

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -26,27 +27,33 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// The longest times that a client may go without a successful response. Each has room for a busy
-// machine, and the first two are below clientTimeout.
+// The longest times that a client may go without a successful response. All but the first have room
+// for a busy machine, and all but the last are below clientTimeout.
 const (
+	// The leader hands over before it stops.
+	handOver = 500 * time.Millisecond
+	// A node measures its disk every second, and a read does not wait for entries that do not fit.
+	afterDiskCheck = 5 * time.Second
 	// The fault is noticed at once, or after an election timeout.
 	promptly = 12 * time.Second
-	// A write waits for up to 10 s on a node that has lost its quorum.
-	afterWriteWait = 20 * time.Second
+	// A request waits for up to 10 s on a node that has lost its quorum.
+	afterQuorumWait = 20 * time.Second
 	// Nothing tells the client that its node is gone.
 	afterTimeout = clientTimeout + promptly
 )
 
-// observation is how long the clients are watched while a fault lasts. It exceeds
-// --query.max-staleness, after which a node that is cut off refuses reads.
+// observation is how long the clients are watched while a fault lasts. It exceeds the time after
+// which a node that is cut off refuses requests at once.
 const observation = 12 * time.Second
 
 type fault struct {
-	name   string
-	short  bool // Whether the fault also runs with -short.
-	bounds [frontEnds]time.Duration
+	name  string
+	short bool // Whether the fault also runs with -short.
+	// follower is set if the fault hits a follower instead of the leader.
+	follower bool
+	bounds   [frontEnds]time.Duration
 	// run injects the fault, waits for the clients, and restores the cluster.
-	run func(s *site, t *testing.T, leader *local.Server)
+	run func(s *site, t *testing.T, victim *local.Server)
 }
 
 func forAll(bound time.Duration) [frontEnds]time.Duration {
@@ -55,15 +62,16 @@ func forAll(bound time.Duration) [frontEnds]time.Duration {
 
 var faults = []fault{
 	{name: "Process killed", bounds: forAll(promptly), run: (*site).kill},
-	{name: "Rolling restart", bounds: forAll(promptly), run: (*site).restartAll},
-	{name: "Disk full", bounds: forAll(afterWriteWait), run: (*site).fillDisk},
-	{name: "Cut off from its peers", short: true, bounds: forAll(afterWriteWait), run: (*site).partition},
+	{name: "Rolling restart", bounds: forAll(handOver), run: (*site).restartAll},
+	{name: "Disk full", bounds: forAll(afterDiskCheck), run: (*site).fillDisk},
+	{name: "Cut off from its peers", short: true, bounds: forAll(afterQuorumWait), run: (*site).partition},
+	{name: "Follower cut off", follower: true, bounds: forAll(afterQuorumWait), run: (*site).partition},
 	{name: "Process frozen", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).freeze},
 	{name: "Machine silent", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).silence},
 	{name: "Machines replaced", bounds: forAll(promptly), run: (*site).replaceAll},
 }
 
-// TestFaults gives each fault to the leader, and prints a table for docs/background/performance.md.
+// TestFaults injects each fault, and prints a table for docs/background/performance.md.
 // It does not run in parallel, because it measures time.
 func TestFaults(t *testing.T) {
 	s := startSite(t)
@@ -80,13 +88,16 @@ func TestFaults(t *testing.T) {
 
 // measure runs f, checks its bounds, and returns its row of the table.
 func (s *site) measure(t *testing.T, f fault) (row string) {
-	leader := harness.Leader(t, s.cluster)
-	s.gatherOn(t, leader)
+	victim := harness.Leader(t, s.cluster)
+	if f.follower {
+		victim = s.cluster.Followers(victim)[0]
+	}
+	s.gatherOn(t, victim)
 	for _, u := range s.users() {
 		_, err := u.takeOutage()
 		require.NoError(t, err, u.name)
 	}
-	f.run(s, t, leader)
+	f.run(s, t, victim)
 	harness.Start(t, s.cluster)
 	restored := time.Now()
 	s.awaitUsers(t, "the clients to be served", func(u *user) error { return u.checkServed(restored, "") })
@@ -97,6 +108,9 @@ func (s *site) measure(t *testing.T, f fault) (row string) {
 		for _, u := range []*user{s.dashboards[via], s.senders[via]} {
 			o, err := u.takeOutage()
 			t.Logf("%s: %d failed requests, %.1f s without a success", u.name, o.failed, o.gap.Seconds())
+			if u == s.dashboards[viaHAProxy] {
+				t.Logf("%s, through HAProxy: %d failed queries, longest wait %.2f s", f.name, o.failed, o.wait.Seconds())
+			}
 			assert.NoError(t, err, u.name)
 			assert.LessOrEqual(t, o.gap, bound, u.name)
 			gaps = append(gaps, o.gap.Seconds())
@@ -109,6 +123,13 @@ func (s *site) measure(t *testing.T, f fault) (row string) {
 // observe keeps a fault of n in place until the users have left n, and have had time to return.
 func (s *site) observe(t *testing.T, n *local.Server) {
 	t.Helper()
+	// HAProxy avoids a node on which another client's request waits, so single queries can miss n.
+	const panels = 30
+	var refresh sync.WaitGroup
+	defer refresh.Wait()
+	for range panels {
+		refresh.Go(func() { s.dashboards[viaHAProxy].query(t.Context()) })
+	}
 	s.awaitServedWithout(t, n)
 	later := time.Now().Add(observation)
 	s.awaitUsers(t, "the clients to stay away from "+n.Name, func(u *user) error { return u.checkServed(later, n.Name) })
@@ -188,7 +209,7 @@ func (s *site) replaceAll(t *testing.T, _ *local.Server) {
 }
 
 // TestQuorumLoss checks that both shipped files keep a dashboard working after a quorum loss, long
-// before the last node enters island mode.
+// before the last node enters island mode. That includes a query that is waiting for a quorum.
 func TestQuorumLoss(t *testing.T) {
 	c := harness.New(t, "--cluster.island-after=1h")
 	var o proxyOptions
@@ -200,14 +221,16 @@ func TestQuorumLoss(t *testing.T) {
 	for _, n := range c.Followers(last) {
 		require.NoError(t, n.Stop())
 	}
-	harness.Await(t, time.Minute, "responses with a warning", func(context.Context) (pending error) {
-		for _, cl := range clients {
-			resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
-			require.NoError(t, err)
-			if !strings.Contains(string(resp.Body), `"warnings"`) {
-				pending = fmt.Errorf("%s: %s", cl.URL, resp.Body)
+	var dashboards sync.WaitGroup
+	for _, cl := range clients {
+		dashboards.Go(func() {
+			for range 3 {
+				resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
+				if assert.NoError(t, err, cl.URL) {
+					assert.Contains(t, string(resp.Body), "has no quorum", cl.URL)
+				}
 			}
-		}
-		return pending
-	})
+		})
+	}
+	dashboards.Wait()
 }

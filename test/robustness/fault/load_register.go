@@ -5,10 +5,10 @@ package fault
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"net/url"
 	"strconv"
 	"sync"
@@ -62,8 +62,8 @@ type Registers struct {
 type RegisterCounts struct {
 	Writes       int `json:"writes"`        // acknowledged writes
 	Unknown      int `json:"unknown"`       // abandoned writes, whose outcome is unknown
-	Linearizable int `json:"linearizable"`  // successful linearizable reads
-	Bounded      int `json:"bounded"`       // successful reads with bounded staleness (the default)
+	Linearizable int `json:"linearizable"`  // successful reads at the default level
+	Bounded      int `json:"bounded"`       // successful reads with bounded staleness
 	Local        int `json:"local"`         // successful reads of a node's local state
 	MinIndex     int `json:"min_index"`     // successful read-your-writes reads
 	Unanswered   int `json:"unanswered"`    // failed reads, which are allowed
@@ -79,8 +79,7 @@ func StartRegisters(s *System, run string, seed uint64, pace time.Duration, gaps
 	for _, n := range s.Nodes {
 		r.targets = append(r.targets, n.Client())
 	}
-	// While all nodes are islands, the load balancer turns reads without a level into local ones.
-	r.balanced = client.New(s.Balancer).At(client.Bounded)
+	r.balanced = client.New(s.Balancer)
 	for range s.Nodes {
 		r.targets = append(r.targets, r.balanced)
 	}
@@ -248,7 +247,9 @@ func (r *Registers) write(ctx context.Context, c *client.Client, body []byte) (i
 
 // readOwnWrite reads a value back, passing the log index of its write as the minimum index.
 func (r *Registers) readOwnWrite(ctx context.Context, reg *register, v int64, index string, c *client.Client) {
-	got, err := r.read(ctx, reg, c, http.Header{"X-Deucalion-Min-Index": {index}})
+	c = c.At(client.Bounded) // The default level would not need the index.
+	c.Header.Set("X-Deucalion-Min-Index", index)
+	got, _, err := r.read(ctx, registerTimeout, reg, c)
 	if err != nil {
 		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return
@@ -263,11 +264,15 @@ func (r *Registers) linearizable(ctx context.Context, id int, rng *rand.Rand) {
 	_ = r.readLinearizable(ctx, registerTimeout, id, r.inUse(), r.any(rng)) // Reads may fail.
 }
 
-// readLinearizable adds a read to the history, or returns why it failed. A stale value is a finding.
+// readLinearizable adds a read at the default consistency level to the history, or returns why it
+// failed. A stale value is a finding, unless the load balancer's fallback has warned of it.
 func (r *Registers) readLinearizable(ctx context.Context, timeout time.Duration, id int, reg *register, c *client.Client) error {
 	acked := reg.ackedAt(r.now())
 	call := r.now()
-	got, err := r.readWithin(ctx, timeout, reg, c.At(client.Linearizable), nil)
+	got, warned, err := r.read(ctx, timeout, reg, c)
+	if warned && c == r.balanced {
+		err = errFallback
+	}
 	if err != nil {
 		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return err
@@ -284,7 +289,7 @@ func (r *Registers) readLinearizable(ctx context.Context, timeout time.Duration,
 // local reads a node's local state. The value may be arbitrarily stale, but it must have been sent.
 func (r *Registers) local(ctx context.Context, rng *rand.Rand) {
 	reg := r.inUse()
-	got, err := r.read(ctx, reg, r.any(rng).At(client.Local), nil)
+	got, _, err := r.read(ctx, registerTimeout, reg, r.any(rng).At(client.Local))
 	if err != nil {
 		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
 		return
@@ -295,9 +300,9 @@ func (r *Registers) local(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
-// bounded reads at the default consistency level. Most reads go through the load balancer, which
-// ejects a lagging node. The others go directly to a node, which must itself reject the read if it
-// is too stale.
+// bounded reads with bounded staleness. Most reads go through the load balancer, which ejects a
+// lagging node. The others go directly to a node, which must itself reject the read if it is too
+// stale.
 func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	if rng.IntN(8) == 0 {
 		r.local(ctx, rng)
@@ -314,10 +319,10 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	r.readBounded(ctx, timeout, r.stalenessProbe(), c)
 }
 
-// readBounded reads at the default consistency level. A value that is too stale is a finding.
+// readBounded reads with bounded staleness. A value that is too stale is a finding.
 func (r *Registers) readBounded(ctx context.Context, timeout time.Duration, reg *register, c *client.Client) {
 	acked := r.oldestAllowed(reg)
-	got, err := r.readWithin(ctx, timeout, reg, c, nil)
+	got, _, err := r.read(ctx, timeout, reg, c.At(client.Bounded))
 	if err != nil {
 		r.updateCounts(func(n *RegisterCounts) {
 			n.Unanswered++
@@ -338,41 +343,43 @@ func (r *Registers) readBounded(ctx context.Context, timeout time.Duration, reg 
 	}
 }
 
-var errUnexpectedResult = errors.New("unexpected query result")
+var (
+	errUnexpectedResult = errors.New("unexpected query result")
+	errFallback         = errors.New("the load balancer has fallen back to a local read")
+)
 
-func (r *Registers) read(ctx context.Context, reg *register, c *client.Client, header http.Header) (int64, error) {
-	return r.readWithin(ctx, registerTimeout, reg, c, header)
-}
-
-// readWithin returns the value of a register, or 0 if it has not been written yet.
-func (r *Registers) readWithin(ctx context.Context, timeout time.Duration, reg *register, c *client.Client, header http.Header) (int64, error) {
+// read returns the value of a register, or 0 if it has not been written yet, and whether the
+// response has a warning.
+func (r *Registers) read(ctx context.Context, timeout time.Duration, reg *register, c *client.Client) (value int64, warned bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	params := url.Values{
+	resp, err := c.Get(ctx, "/api/v1/query", url.Values{
 		"query": {fmt.Sprintf(`fault_register{n="%d",run="%s"}`, reg.number, r.runLabel)},
 		"time":  {client.Seconds(reg.base + registerAhead.Milliseconds())},
+	})
+	if err != nil {
+		return 0, false, err
 	}
-	if header != nil {
-		d := *c
-		d.Header = header
-		c = &d
+	var body struct {
+		Warnings []string `json:"warnings"`
+		Data     struct {
+			Result []struct {
+				Value client.Point `json:"value"`
+			} `json:"result"`
+		} `json:"data"`
 	}
-	var data struct {
-		Result []struct {
-			Value client.Point `json:"value"`
-		} `json:"result"`
+	if err := json.Unmarshal(resp.Body, &body); err != nil {
+		return 0, false, err
 	}
-	if err := c.Data(ctx, "/api/v1/query", params, &data); err != nil {
-		return 0, err
-	}
-	switch len(data.Result) {
+	switch len(body.Data.Result) {
 	case 0:
-		return 0, nil
 	case 1:
-		return strconv.ParseInt(data.Result[0].Value.Value, 10, 64)
+		value, err = strconv.ParseInt(body.Data.Result[0].Value.Value, 10, 64)
+	default:
+		r.findf("register %d: query returned %d series", reg.number, len(body.Data.Result))
+		err = errUnexpectedResult
 	}
-	r.findf("register %d: query returned %d series", reg.number, len(data.Result))
-	return 0, errUnexpectedResult
+	return value, len(body.Warnings) > 0, err
 }
 
 func (c *RegisterCounts) add(d RegisterCounts) {

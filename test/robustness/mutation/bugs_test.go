@@ -98,6 +98,15 @@ var bugs = []bug{
 		},
 	},
 	{
+		name:        "bounded-default",
+		description: "A read without a consistency level is served with bounded staleness.",
+		patches: []patch{
+			insertBefore("api/consistency.go", "return ReadOptions{Level: Linearizable,",
+				"if BUG { return ReadOptions{Level: Bounded, LevelIsDefault: true, MaxStaleness: 10 * time.Second} }"),
+		},
+		detectors: []detector{{simulation, missedWrite}, {partitions, staleRegister}},
+	},
+	{
 		name:        "ignore-staleness",
 		description: "A bounded-staleness read is served however stale the node is.",
 		patches: []patch{{

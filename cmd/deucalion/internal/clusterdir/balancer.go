@@ -79,7 +79,8 @@ func haproxyConfig(cluster record, prefix string) (string, error) {
 	return derive("haproxy.cfg",
 		edit{`(?s)# Load balancer for three nodes.*?\n#\n`, "# Load balancer for HAProxy 2.6 or newer. Variables in /etc/default/haproxy override presetenv.\n#\n"},
 		edit{`(?m)^global\n`, "global\n" + settings},
-		edit{`(?m)^  server node[23] .*\n`, ""},
+		edit{`(?m)^  server (fallback:)?node[23] .*\n`, ""},
+		edit{`(?m)^  server fallback:node1 .*\n`, cluster.forEachNode("  server fallback:ID ADDRESS backup no-check track islands/ID\n")},
 		edit{`(?m)^  server node1 \S+ track .*\n`, cluster.forEachNode("  server ID ADDRESS track nodes/ID\n")},
 		edit{`(?m)^  server node1 "\S+"\n`, cluster.forEachNode("  server ID ADDRESS\n")},
 	)

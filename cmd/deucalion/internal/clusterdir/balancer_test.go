@@ -36,10 +36,10 @@ func TestBalancersListAllNodes(t *testing.T) {
 	balancerSites(t, func(s *site, r *Result) {
 		haproxy := strings.Join(s.args(r.Balancer+"/haproxy/haproxy.cfg"), "\n")
 		nginx := strings.Join(s.args(r.Balancer+"/nginx/conf.d/deucalion.conf"), "\n")
-		require.Equal(s, 4*len(r.Nodes), strings.Count(haproxy, "\nserver "))
+		require.Equal(s, 5*len(r.Nodes), strings.Count(haproxy, "\nserver "))
 		require.Equal(s, 2*len(r.Nodes), strings.Count(nginx, " fail_timeout="))
 		for _, node := range r.Nodes {
-			require.Equal(s, 4, strings.Count(haproxy, " "+httpAddress(node)))
+			require.Equal(s, 5, strings.Count(haproxy, " "+httpAddress(node)))
 			require.Equal(s, 2, strings.Count(nginx, " "+httpAddress(node)))
 			require.Contains(s, s.args(node+"/deucalion.args"), "--web.external-url="+r.URL)
 		}
