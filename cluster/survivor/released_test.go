@@ -58,5 +58,6 @@ func firstLoggedTime(t *testing.T, dir string) int64 {
 	require.NoError(t, err)
 	var e entry.Append
 	require.NoError(t, e.Decode(payload))
-	return e.Known.MaxTime()
+	_, newest := e.Known.TimeRange()
+	return newest
 }
