@@ -221,7 +221,7 @@ func TestAdminCallsAreLoggedWithoutRoles(t *testing.T) {
 }
 
 func TestRemoteWriteReceiverDisabled(t *testing.T) {
-	i := newInstance(t, func(c *api.Config) { c.Write.DisableRemoteWrite, c.Write.EnableOTLP = true, true })
+	i := newInstance(t, func(c *api.Config) { c.Write.EnableRemoteWrite, c.Write.EnableOTLP = false, true })
 	got := i.do("POST", "/api/v1/write", "x")
 	require.Equal(t, 404, got.code)
 	require.Equal(t, "remote write receiver needs to be enabled with --web.enable-remote-write-receiver\n", got.text)

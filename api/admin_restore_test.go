@@ -30,7 +30,7 @@ func TestRestoreMetadataWithoutTheReceiver(t *testing.T) {
 		return i.do("POST", "/api/v1/admin/tsdb/restore_metadata", string(snappy.Encode(nil, body)))
 	}
 	i := newInstance(t, func(c *api.Config) {
-		c.Admin.Enable, c.Write.DisableRemoteWrite = true, true
+		c.Admin.Enable, c.Write.EnableRemoteWrite = true, false
 		c.Write.Accept = remoteapi.MessageTypes{remoteapi.WriteV2MessageType}
 	})
 	// Restored series are only in blocks, so their exemplars arrive without a live series.

@@ -78,7 +78,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		},
 		Reads:      api.DefaultReadOptions(),
 		RemoteRead: api.RemoteReadLimits{Samples: 1000, Concurrency: 2, BytesInFrame: 1 << 20},
-		Write:      remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
+		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
 		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n},
 		Logger:     slog.New(slog.DiscardHandler),
 		Registerer: registry,

@@ -63,7 +63,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 func (a *API) registerFeatures() {
 	r := a.cfg.Features
 	r.Set(features.API, "admin", a.cfg.Admin.Enable)
-	r.Set(features.API, "remote_write_receiver", !a.cfg.Write.DisableRemoteWrite)
+	r.Set(features.API, "remote_write_receiver", a.cfg.Write.EnableRemoteWrite)
 	for _, name := range []string{
 		"label_values_match", "query_warnings", "query_stats", "time_range_series", "time_range_labels",
 		"exclude_alerts", "openapi_3.1", "openapi_3.2",

@@ -20,7 +20,7 @@ var receiversField = attribute.NewField[[]string]("receivers")
 // receivers returns the sorted names of the protocols that o enables. The result is never nil.
 func receivers(o remotewrite.Options) []string {
 	names := []string{}
-	if !o.DisableRemoteWrite {
+	if o.EnableRemoteWrite {
 		names = append(names, o.Accept.Strings()...)
 	}
 	if o.EnableOTLP {

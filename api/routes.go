@@ -188,7 +188,7 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	})
 	handle("POST", "/admin/tsdb/restore_metadata", admin{a}.guard(write.ServeRestore))
 	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
-	if !a.cfg.Write.DisableRemoteWrite {
+	if a.cfg.Write.EnableRemoteWrite {
 		handle("POST", "/write", a.whenReady(write.ServeHTTP))
 	}
 	if !a.cfg.Write.EnableOTLP {

@@ -56,6 +56,9 @@ if ! [[ " ${extra[*]-} " =~ \ --cluster\.(key-|tls-config|insecure) ]]; then
   "$bin" keygen "$dir/cluster.key" >/dev/null # It keeps an existing key.
   extra+=(--cluster.key-file="$dir/cluster.key")
 fi
+if [[ " ${extra[*]-} " != *"web.enable-remote-write-receiver "* ]]; then
+  extra+=(--web.enable-remote-write-receiver)
+fi
 start() { # NUMBER
   local i=$1
   # Job control gives the node its own process group, so that Ctrl-C reaches only this script,

@@ -104,7 +104,10 @@ type WebConfig struct {
 	MaxConnections int
 	// MaxNotificationSubscribers limits the clients of /api/v1/notifications/live.
 	MaxNotificationSubscribers int
-	API                        api.Config
+	// ReceiverChosen declares that API.Write.EnableRemoteWrite is false on purpose. Otherwise Start
+	// fails on the data of a release whose receiver was on by default, if clients have written to it.
+	ReceiverChosen bool
+	API            api.Config
 }
 
 // StorageConfig configures the local storage.

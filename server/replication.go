@@ -49,6 +49,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 	}
 	return node.ReplicationOptions{
 		Cluster: c,
+		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n) },
 		BeforeStart: func(n *cluster.Node) {
 			member = n
 			defaultWindowAttr.Publish(n, func() time.Duration { return defaultWindow })

@@ -30,8 +30,8 @@ type Options struct {
 	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
 	// created-timestamp-zero-ingestion feature. If it is false, no such samples are added.
 	ZeroSamples bool
-	// DisableRemoteWrite disables the remote-write receiver. It does not affect OTLP.
-	DisableRemoteWrite bool
+	// EnableRemoteWrite enables the remote-write receiver. It does not affect OTLP.
+	EnableRemoteWrite bool
 	// EnableOTLP enables the OTLP metrics receiver.
 	EnableOTLP bool
 	// ConvertDelta converts OTLP delta samples to cumulative ones.

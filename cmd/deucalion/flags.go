@@ -51,7 +51,6 @@ type options struct {
 	ignored ignoredFlags
 
 	featureList         []string
-	remoteWriteReceiver bool
 	maxBlockDurationSet bool
 	logSegmentBytes     units.Base2Bytes
 	unshippedLogBytes   units.Base2Bytes
@@ -86,7 +85,6 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	warnAboutMonths(app, logger)
 	warnAboutShortBlocks(o.server.Storage.Options.MaxBlockSpan, logger)
 	o.logLevel = o.log.Level.String()
-	o.server.Web.API.Write.DisableRemoteWrite = !o.remoteWriteReceiver
 	o.server.File.Optional = !o.configFileSet
 	o.server.File.Pushed = o.configSource == "cluster"
 	o.server.Cluster.ScaleMinFree = !o.minFreeSet
@@ -152,8 +150,8 @@ func (o *options) webFlags(app *kingpin.Application) {
 		Default("false").BoolVar(&o.server.Web.API.Admin.Enable)
 	app.Flag("web.enable-rules-api", "Enable API endpoints to list and change the rule groups that are stored in the cluster. Stored groups are evaluated even without this flag.").
 		Default("false").BoolVar(&o.server.Web.API.RuleGroups.Enable)
-	app.Flag("web.enable-remote-write-receiver", "Enable API endpoint accepting remote write requests. Unlike in Prometheus, it is enabled by default; --no-web.enable-remote-write-receiver disables it.").
-		Default("true").BoolVar(&o.remoteWriteReceiver)
+	app.Flag("web.enable-remote-write-receiver", "Enable API endpoint accepting remote write requests.").
+		Default("false").IsSetByUser(&o.server.Web.ReceiverChosen).BoolVar(&o.server.Web.API.Write.EnableRemoteWrite)
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(serverDefaults.Web.API.Write.Accept.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})

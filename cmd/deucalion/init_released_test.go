@@ -75,6 +75,7 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 	require.Subset(t, strings.Fields(read("n4/deucalion.args")), []string{
 		"--cluster.peer=n1:9190", "--cluster.bootstrap-expect=4", "--storage.tsdb.retention.time=1y",
 	})
+	require.Contains(t, strings.Fields(read("n1/deucalion.args")), "--web.enable-remote-write-receiver")
 	require.Contains(t, read("n4/backup.args"), "/mnt/backups")
 }
 

@@ -63,8 +63,15 @@ func (b *logBuffer) String() string {
 	return b.buf.String()
 }
 
-// launch starts a server. Unless args sets the listen addresses, it uses ephemeral loopback ports.
+// launch starts a server that accepts remote write.
 func launch(t *testing.T, dir string, args ...string) *process {
+	t.Helper()
+	return launchWithDefaults(t, dir, append(args, "--web.enable-remote-write-receiver")...)
+}
+
+// launchWithDefaults starts a server. Unless args sets the listen addresses, it uses ephemeral
+// loopback ports.
+func launchWithDefaults(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
 	args = append(args, "--storage.tsdb.path="+dir)
 	for _, name := range []string{"--web.listen-address=", "--cluster.listen-address="} {

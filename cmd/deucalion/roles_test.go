@@ -21,7 +21,7 @@ func TestAccessFlags(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
-	base := launch(t, t.TempDir(), "--no-web.enable-remote-write-receiver", "--web.enable-lifecycle",
+	base := launchWithDefaults(t, t.TempDir(), "--web.enable-lifecycle",
 		"--config.file="+put("prometheus.yml", "{}"), "--web.roles.file="+put("roles.yml", "anonymous: [admin]")).ready(t)
 	post := func(path string) int {
 		resp, err := http.Post(base+path, "", nil)

@@ -69,6 +69,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
+    - --web.enable-remote-write-receiver
     - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node1
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.11:9190
@@ -93,6 +94,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
+    - --web.enable-remote-write-receiver
     - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node2
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.12:9190
@@ -117,6 +119,7 @@ services:
     - --config.file=/etc/prometheus/prometheus.yml
     - --storage.tsdb.path=/data
     - --web.enable-lifecycle
+    - --web.enable-remote-write-receiver
     - --web.external-url=${DEUCALION_URL:-http://localhost:9090/}
     - --node.id=node3
     - --cluster.listen-address=${DEUCALION_CLUSTER_NET:-172.30.90}.13:9190

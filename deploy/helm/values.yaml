@@ -40,6 +40,10 @@ retention: ""
 # set `config`, it must define `external_labels`.
 objstore: ""
 
+# Whether the nodes accept remote write. If empty, they do not, but an upgrade stops at its first pod
+# if senders still rely on the earlier default. A flag in `extraArgs` takes precedence.
+enableRemoteWriteReceiver: ""
+
 # Additional flags for every node. The probes, jobs and routes follow a path prefix in
 # `--web.external-url` or `--web.route-prefix`.
 extraArgs: []
@@ -178,8 +182,8 @@ networkPolicy:
 serviceMesh: ""
 
 ingress:
-  # Creates an Ingress for the Service. **Anyone who reaches it can read and write samples**, unless
-  # you set up passwords.
+  # Creates an Ingress for the Service. **Anyone who reaches it can read all samples**, and use every
+  # enabled API, unless you set up passwords.
   enabled: false
   # The class of the Ingress.
   ingressClassName: ""

@@ -84,6 +84,7 @@ func testRecordedInit(t *testing.T, release string) {
 func addRecordedFlags(t *testing.T, n *local.Server, dir string) {
 	t.Helper()
 	n.RemoveFlag("--cluster.key-file")
+	n.RemoveFlag("--web.enable-remote-write-receiver")
 	own := n.Flags()
 	for line := range strings.Lines(readFile(t, dir, "deucalion.args")) {
 		flag := strings.ReplaceAll(strings.TrimSpace(line), "/etc/deucalion", dir)

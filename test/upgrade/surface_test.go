@@ -55,7 +55,10 @@ var testFlags = []string{
 
 // changedDefaults has the current value of each flag whose released default was changed on purpose.
 // Each needs a step in the upgrade notes of the changelog.
-var changedDefaults = map[string]string{"query.consistency": "linearizable"}
+var changedDefaults = map[string]string{
+	"query.consistency":                "linearizable",
+	"web.enable-remote-write-receiver": "false",
+}
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
 // node's current surface.
@@ -88,9 +91,15 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 		"--config.file=" + config, "--objstore.config-file=" + bucket,
 	}}).Nodes[0]
 	s.RemoveFlag("--cluster.key-file")
+	s.RemoveFlag(receiverOn)
 	start(t, s)
 	c := s.Client()
 	t.Cleanup(c.Close)
+	// The flags must have their defaults, but some fields appear only with a receiver.
+	flags := flagsOf(t, c)
+	require.NoError(t, s.Stop())
+	s.AddFlags(receiverOn)
+	start(t, s)
 	require.NoError(t, c.Delete(t.Context(), map[string][]string{"match[]": {"none"}}))
 	require.NoError(t, c.Clean(t.Context()))
 	_, err := c.Snapshot(t.Context())
@@ -102,7 +111,7 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 	return func() surface {
 		maps.Copy(fields, adminFields(t, c))
 		maps.Copy(fields, responseFields(t, c))
-		return surface{flagsOf(t, c), commands, metricsOf(t, c), apiOf(t, c), alerts, fields}
+		return surface{flags, commands, metricsOf(t, c), apiOf(t, c), alerts, fields}
 	}
 }
 

@@ -145,6 +145,10 @@ mounts:
 {{- if not (or (hasKey $flags "--cluster.kubernetes") (hasKey $flags "--no-cluster.kubernetes")) }}
 - --cluster.kubernetes # keeps the last pod in the Service, and the quorum in updates and scaling
 {{- end }}
+{{- $receiverInArgs := or (hasKey $flags "--web.enable-remote-write-receiver") (hasKey $flags "--no-web.enable-remote-write-receiver") }}
+{{- if and (kindIs "bool" .Values.enableRemoteWriteReceiver) (not $receiverInArgs) }}
+- --{{ if not .Values.enableRemoteWriteReceiver }}no-{{ end }}web.enable-remote-write-receiver
+{{- end }}
 {{- with .Values.retention }}
 - --storage.tsdb.retention.time={{ . }}
 {{- end }}

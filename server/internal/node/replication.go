@@ -29,6 +29,9 @@ type ReplicationOptions struct {
 	// Cluster configures Raft and the peer transport. Dir, Logger and Registerer are taken from the
 	// Env. Retention is required.
 	Cluster cluster.Config
+	// Check, if not nil, is called once the log is open, and before anything is replayed or written to
+	// it. An error ends the start.
+	Check func(*cluster.Node) error
 	// BeforeStart, if not nil, is called before the node joins the cluster. Callbacks and status
 	// fields must be registered by then.
 	BeforeStart func(*cluster.Node)
@@ -83,6 +86,11 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		}
 		return nil
 	})
+	if o.Check != nil {
+		if err := o.Check(c); err != nil {
+			return nil, err
+		}
+	}
 	if o.BeforeStart != nil {
 		o.BeforeStart(c)
 	}

@@ -80,7 +80,7 @@ func (p *process) newAPI() http.Handler {
 			LastReload: func() (bool, time.Time) { return true, time.Now() },
 		},
 		Reads:      api.DefaultReadOptions(),
-		Write:      remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
+		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
 		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
 		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
 		Logger:     logger, Registerer: registry, Gatherer: registry,

@@ -22,7 +22,7 @@ var otherDefaults = map[string]bool{
 	// Set by the tests.
 	"config.file": true, "storage.tsdb.path": true, "web.listen-address": true, "storage.tsdb.retention.time": true,
 	"web.route-prefix": true, // Prometheus shows the value that it derives from the external URL.
-	"web.page-title":   true, "web.enable-remote-write-receiver": true, "enable-feature": true,
+	"web.page-title":   true, "enable-feature": true,
 	// Prometheus shows 0 for the default, whereas Deucalion shows the effective value.
 	"storage.tsdb.max-block-duration": true, "storage.tsdb.max-block-chunk-segment-size": true, "storage.tsdb.wal-segment-size": true,
 }

@@ -104,7 +104,7 @@ func startContainers(t *testing.T, image string) []string {
 			"docker", "run", "--detach", "--name=" + name, "--network=host", "--read-only", image,
 			"--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/data", "--node.id=" + name,
 			"--web.listen-address=127.0.0.1:" + port, "--cluster.listen-address=127.0.0.1:" + clusterPorts[i],
-			"--cluster.bootstrap-expect=3", "--cluster.insecure",
+			"--cluster.bootstrap-expect=3", "--cluster.insecure", "--web.enable-remote-write-receiver",
 		}
 		for _, peer := range clusterPorts {
 			command = append(command, "--cluster.peer=127.0.0.1:"+peer)

@@ -45,6 +45,10 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 		return script + "deucalion restart"
 	}
 
+	// This is the step from the upgrade notes for a cluster that has senders.
+	s.run(t, `for node in $NODES; do
+		ssh -n "$node" sudo sed -i "'s/--web.enable-lifecycle/& --web.enable-remote-write-receiver/'" /etc/default/deucalion
+	done`)
 	s.restartUnnoticed(t, "upgrade", install("deucalion-new.deb"))
 	s.requireVersion(t, version)
 	s.workstation.await(t, s.profile+commands[1], "confirm-upgrade")

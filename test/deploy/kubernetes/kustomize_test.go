@@ -19,6 +19,8 @@ func (s *site) kustomize(base string) {
 	s.save("kubernetes.md", "kustomization.yaml", "path/to/deploy/kubernetes", base, "monitoring", s.namespace, "images:", `patches:
 - target: {kind: StatefulSet}
   patch: '[{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests", "value": {"memory": "100Mi"}}]'
+- target: {kind: StatefulSet}
+  patch: '[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--web.enable-remote-write-receiver"}]'
 images:`)
 	s.run(`cp -r "$ROOT"/deploy/kubernetes* . && kubectl apply --kustomize .`)
 	s.awaitRollout()

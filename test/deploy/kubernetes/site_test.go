@@ -54,6 +54,7 @@ func newSite(t *testing.T) *site {
 		helm package "$ROOT/deploy/helm"`)
 	// All machines claim the host's few cores, and several tests share them.
 	s.write("base.yaml", fmt.Sprintf("image: {repository: %s}\nresources: {requests: {cpu: 10m, memory: 100Mi}}\n"+
+		"enableRemoteWriteReceiver: true\n"+
 		"alertmanagers: [{static_configs: [{targets: [%q]}]}]\n", repository, s.alertAddress))
 	t.Cleanup(func() {
 		if t.Failed() {

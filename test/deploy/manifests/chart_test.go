@@ -231,6 +231,28 @@ func TestKubernetesFlagInExtraArgs(t *testing.T) {
 	}
 }
 
+// TestReceiverValue checks that only a choice becomes a flag, because either flag lets an upgraded
+// node start without checking for senders.
+func TestReceiverValue(t *testing.T) {
+	const on, off = "--web.enable-remote-write-receiver", "--no-web.enable-remote-write-receiver"
+	for _, c := range []struct {
+		values map[string]any
+		want   []any
+	}{
+		{map[string]any{}, []any{}},
+		{map[string]any{"enableRemoteWriteReceiver": true}, []any{on}},
+		{map[string]any{"enableRemoteWriteReceiver": false}, []any{off}},
+		{map[string]any{"enableRemoteWriteReceiver": true, "extraArgs": []any{on}}, []any{on}},
+		{map[string]any{"enableRemoteWriteReceiver": true, "extraArgs": []any{off}}, []any{off}},
+	} {
+		got := render(t, "metrics", c.values)
+		args := slices.DeleteFunc(containerOf(got["StatefulSet metrics"])["args"].([]any), func(arg any) bool {
+			return !strings.HasSuffix(arg.(string), "remote-write-receiver")
+		})
+		require.Equal(t, c.want, args, c.values)
+	}
+}
+
 // TestObjectStorage checks that the objstore value mounts the secret and sets external labels. A
 // node with object storage does not start without external labels.
 func TestObjectStorage(t *testing.T) {

@@ -118,10 +118,10 @@ func (s *site) newMachine() *node {
 	return n
 }
 
-// configure sets the flags of the next start. It adds only the ID, the key, and the directory and
-// ports that let several nodes share this machine.
+// configure sets the flags of the next start. It adds only the ID, the key, the receiver, and the
+// directory and ports that let several nodes share this machine.
 func (s *site) configure(n *node, flags ...string) {
-	n.SetFlags("--node.id="+n.Name, "--cluster.key-file="+s.key,
+	n.SetFlags("--node.id="+n.Name, "--cluster.key-file="+s.key, "--web.enable-remote-write-receiver",
 		"--storage.tsdb.path="+n.Dir, "--web.listen-address="+n.Addr, "--cluster.listen-address="+n.clusterAddr)
 	n.AddFlags(flags...)
 }

@@ -123,6 +123,9 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 	if !o.NoAdminAPI {
 		s.args = append(s.args, "--web.enable-admin-api")
 	}
+	if !o.hasFlag("web.enable-remote-write-receiver") {
+		s.args = append(s.args, "--web.enable-remote-write-receiver")
+	}
 	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 		return nil, err
 	}

@@ -158,6 +158,7 @@ func (p *plan) nodeFlags(node string) []string {
 		"--web.public-health-checks",
 		"--web.enable-admin-api",
 		"--web.enable-lifecycle",
+		"--web.enable-remote-write-receiver",
 	}
 	// The web UI links to the advertised address, which must then match the certificate. A name is
 	// not advertised, because every connection between the nodes would depend on DNS.
