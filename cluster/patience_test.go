@@ -356,24 +356,24 @@ func TestLeaderThatCannotCommitIsReplaced(t *testing.T) {
 	}
 }
 
-// The commit index travels with the next entries, so the followers of a busy leader never learn it.
-func TestLeaderThatStallsAheadOfItsFollowersIsReplaced(t *testing.T) {
+// A follower that lacks committed entries is not stuck itself, so it must help to replace the leader.
+func TestLeaderThatStallsAheadOfAFollowerIsReplaced(t *testing.T) {
 	simulate(t, func(t *sim) {
 		c := startSlowCluster(t, 3)
+		behind := c.rest[0]
 		c.smallOnly.Store(c.leader.ID(), true)
-		// The large entry is appended while the followers still write the small one.
-		c.slowDisks(func() time.Duration { return 100 * time.Millisecond }, c.rest...)
-		var writers sync.WaitGroup
-		defer writers.Wait()
-		writers.Go(func() { _, _ = c.leader.write(t.Context(), 1) })
-		time.Sleep(50 * time.Millisecond)
-		writers.Go(func() { _ = c.leader.writeLarge(t.Context()) })
+		// While this follower writes the first entry, the second is committed without it, and then
+		// shares a request with the large one.
+		c.slowDisks(func() time.Duration { return 100 * time.Millisecond }, behind)
+		c.leader.mustWrite(0)
+		c.leader.mustWrite(1)
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		writer.Go(func() { _ = c.leader.writeLarge(t.Context()) })
 		time.Sleep(2 * time.Second)
-		for _, n := range c.rest {
-			require.Zero(t, n.count(), "node %s is not behind, so the test proves nothing", n.ID())
-		}
-		require.Equal(t, 1, c.leader.count())
-		require.Less(t, c.timeWrite(c.rest[0], 2), 2*electionTimeout)
+		require.Less(t, behind.count(), 2, "the follower is not behind, so the test proves nothing")
+		require.Equal(t, 2, c.leader.count())
+		require.Less(t, c.timeWrite(behind, 2), 2*electionTimeout)
 	})
 }
 
