@@ -183,7 +183,7 @@ func newAPI(cfg Config) *API {
 	receiversField.Publish(a.cluster, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning})
+	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, a.islandNotice})
 	return a
 }
 

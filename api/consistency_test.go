@@ -161,3 +161,11 @@ func TestFallbackIsCurrentOrWarns(t *testing.T) {
 		})
 	}
 }
+
+func TestIslandWarnsOfExemplars(t *testing.T) {
+	const notice = "This node has reached no majority."
+	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return notice } })
+	a := i.get("/api/v1/query_exemplars?query=a&consistency=local")
+	require.Equal(t, http.StatusOK, a.code)
+	require.Contains(t, a.text, notice)
+}

@@ -4,6 +4,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -76,15 +77,20 @@ func (a *API) stalenessWarning() string {
 type warningCodec struct {
 	v1.Codec
 	warning func() string
+	// islandNotice is for exemplars, which do not pass through the island's storage.
+	islandNotice func() string
 }
 
 func (c warningCodec) Encode(resp *v1.Response) ([]byte, error) {
+	var warning string
 	switch resp.Data.(type) {
-	case *v1.QueryData, []string, []labels.Labels, []exemplar.QueryResult:
-		warning := c.warning()
-		if warning != "" {
-			resp.Warnings = append(resp.Warnings, warning)
-		}
+	case *v1.QueryData, []string, []labels.Labels:
+		warning = c.warning()
+	case []exemplar.QueryResult:
+		warning = cmp.Or(c.islandNotice(), c.warning())
+	}
+	if warning != "" {
+		resp.Warnings = append(resp.Warnings, warning)
 	}
 	return c.Codec.Encode(resp)
 }
