@@ -34,7 +34,8 @@ const (
 // explanations describe each cause. OWNER is the node whose certificate was rejected, and VERIFIER
 // is the node that rejected it.
 var explanations = map[cause]string{
-	causeAuthority:   "OWNER uses another key or certificate authority than VERIFIER, or its cert_file lacks an intermediate certificate",
+	causeAuthority: "OWNER uses another key or certificate authority than VERIFIER, or one of them was started without a key, " +
+		"or the cert_file of OWNER lacks an intermediate certificate",
 	causeExpired:     "the certificate of OWNER or of its CA has expired; renew it, or check the clock of VERIFIER",
 	causeNotYetValid: "the certificate of OWNER or of its CA is not yet valid; check the clocks of VERIFIER and of the CA",
 	causeNotAllowed:  "the certificate of OWNER has no name that is listed in client_allowed_sans on VERIFIER",
