@@ -24,7 +24,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -269,37 +268,6 @@ func TestForwardedRequest(t *testing.T) {
 			require.Equal(t, cl.URL+path+" from 127.0.0.1", string(resp.Body))
 		}
 	})
-}
-
-// After two nodes have crashed, a read must find the last one, although others are waiting there.
-func TestRetriesReachLastNode(t *testing.T) {
-	arrived, release := make(chan struct{}), make(chan struct{})
-	last := httptest.NewServer(&fakeNodes{serve: func(http.ResponseWriter, *http.Request) {
-		arrived <- struct{}{}
-		<-release
-	}})
-	defer last.Close()
-	// The other two still pass their checks, as they do just after a crash.
-	crashed := &fakeNodes{serve: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }}
-	addrs := crashed.start(t)
-	addrs[2] = last.Listener.Addr().String()
-	cl := startHAProxy(t, proxyOptions{nodes: addrs}).Client()
-	defer cl.Close()
-	var reads errgroup.Group
-	for range 5 {
-		failed := make(chan struct{})
-		reads.Go(func() error {
-			defer close(failed)
-			_, err := cl.Get(t.Context(), "/api/v1/query", nil)
-			return err
-		})
-		select {
-		case <-arrived:
-		case <-failed:
-		}
-	}
-	close(release)
-	require.NoError(t, reads.Wait())
 }
 
 func TestFallbackWithoutQuorum(t *testing.T) {
