@@ -49,7 +49,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "compose", packages: "test/deploy/compose", only: "TestContainerFaults", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 40,
 	},
-	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), setup: judge, load: 40},
+	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
 	{name: "balancers", packages: "test/deploy/balancers", only: "TestFaults", short: true, programs: serverWith(), load: 40},
 	{
 		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade", short: true,
@@ -74,7 +74,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	ui,
 	raceFeatures,
 	{
-		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
+		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
 			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|" +

@@ -25,8 +25,6 @@ const (
 var (
 	imageRoot   = []string{"make server", "make image-root"}
 	faultServer = []framework.Program{framework.FaultServer}
-	// This puts the linearizability checker into the build cache, from which the tests run it.
-	judge = []string{"echo [] | go run -C internal/testkit/linear/judge ."}
 )
 
 // The gate runs these jobs too.
@@ -93,8 +91,8 @@ var groups = []group{
 		{name: "hapair", packages: "test/conformance/hapair", programs: serverWith(framework.Stock), load: alone},
 	}},
 	{"test-faults", "network, clock and process faults", []job{
-		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, seeded: true, duration: "10m", load: core},
-		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, runs: "20", load: core},
+		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), seeded: true, duration: "10m", load: core},
+		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), runs: "20", load: core},
 	}},
 	{"test-robustness", "crashes, corruption, the order of syncs, and CPU quotas", []job{
 		{name: "crash", packages: "test/robustness/crash", programs: faultServer, seeded: true, runs: "36", load: core},
@@ -203,7 +201,7 @@ func serverWith(others ...framework.Program) []framework.Program {
 func simulated(name, only, except string) job {
 	return job{
 		name: name, packages: simulation, only: only, except: except, build: simulationBuild,
-		setup: judge, seeded: true, env: []string{"GOMAXPROCS=1"}, load: core,
+		seeded: true, env: []string{"GOMAXPROCS=1"}, load: core,
 	}
 }
 

@@ -4,18 +4,16 @@
 package bundle
 
 import (
-	"slices"
+	"regexp"
 	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/rogpeppe/go-internal/diff"
 )
 
-const (
-	contextLines = 3
-	// maxDiffLines limits the lines between the first and the last change of a file, because the time
-	// for a comparison grows with their square.
-	maxDiffLines = 10000
-)
+// maxDiffLines limits the lines that are shown for one file.
+const maxDiffLines = 10000
+
+var hunkHeader = regexp.MustCompile(`(?m)^@@ .*$`)
 
 // FileDiff describes a file that differs between two bundles.
 type FileDiff struct {
@@ -73,41 +71,11 @@ func diffSettings(from, to []byte) (lines, note string) {
 	case before == after:
 		return "", "only comments or formatting differ"
 	}
-	a, b := trimCommon(slices.Collect(strings.Lines(before)), slices.Collect(strings.Lines(after)))
-	if len(a)+len(b) > maxDiffLines {
+	unified := string(diff.Diff("", []byte(before), "", []byte(after)))
+	if strings.Count(unified, "\n") > maxDiffLines {
 		return "", "the change is too large to show"
 	}
-	var out strings.Builder
-	write := func(prefix string, lines []string) {
-		for _, line := range lines {
-			out.WriteString(prefix + line)
-		}
-	}
 	// Hunks have no line numbers, because the rendered text lacks the comments of the user's file.
-	for _, hunk := range difflib.NewMatcher(a, b).GetGroupedOpCodes(contextLines) {
-		out.WriteString("@@\n")
-		for _, op := range hunk {
-			if op.Tag == 'e' {
-				write(" ", a[op.I1:op.I2])
-				continue
-			}
-			write("-", a[op.I1:op.I2])
-			write("+", b[op.J1:op.J2])
-		}
-	}
-	return out.String(), ""
-}
-
-// trimCommon removes the lines with which both texts start and end, except for the context.
-func trimCommon(a, b []string) (_, _ []string) {
-	shorter := min(len(a), len(b))
-	start, end := 0, 0
-	for start < shorter && a[start] == b[start] {
-		start++
-	}
-	for start+end < shorter && a[len(a)-1-end] == b[len(b)-1-end] {
-		end++
-	}
-	start, end = max(start-contextLines, 0), max(end-contextLines, 0)
-	return a[start : len(a)-end], b[start : len(b)-end]
+	hunks := hunkHeader.ReplaceAllString(unified, "@@")
+	return hunks[strings.Index(hunks, "@@"):], ""
 }

@@ -1,21 +1,19 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package linear checks register histories for linearizability with Porcupine. The checker runs as
-// a separate program with its own module, in judge/, so that Porcupine is not a dependency of the
-// main module.
+// Package linear checks register histories for linearizability with Porcupine.
 package linear
 
 import (
-	"bytes"
-	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"reflect"
+	"time"
+
+	"github.com/anishathalye/porcupine"
 )
+
+// checkTimeout limits the time spent on one history. It has no effect in simulated time, which
+// stands still during the check.
+const checkTimeout = time.Minute
 
 // Operation is a write to a register or a linearizable read. The register is monotonic: writing a
 // value below the current one has no effect. Times are in nanoseconds. A write with an unknown
@@ -27,31 +25,29 @@ type Operation struct {
 	Call, Return int64
 }
 
-// startDir is the initial working directory, which a test may leave. On an error it is empty, which
-// selects the current one.
-var startDir, _ = os.Getwd()
+var monotonicRegister = porcupine.Model{
+	Init: func() any { return int64(0) },
+	Step: func(state, in, out any) (bool, any) {
+		written := in.(int64)
+		if written > 0 {
+			return true, max(state.(int64), written)
+		}
+		return out == state, state
+	},
+}
 
-// Check checks each history and returns a description of its problem, or "" if it is linearizable.
-// It requires the go command, and that the process started within the main module.
-func Check(ctx context.Context, histories [][]Operation) ([]string, error) {
-	in, err := json.Marshal(histories)
-	if err != nil {
-		return nil, err
+// Check returns an error unless the history of a register is linearizable.
+func Check(ops []Operation) error {
+	var history []porcupine.Operation
+	for _, o := range ops {
+		history = append(history, porcupine.Operation{ClientId: o.Client, Input: o.Write, Output: o.Read, Call: o.Call, Return: o.Return})
 	}
-	list := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", reflect.TypeFor[Operation]().PkgPath())
-	list.Dir = startDir
-	dir, err := list.Output()
-	if err != nil {
-		return nil, fmt.Errorf("find the checker's source: %w", err)
+	switch porcupine.CheckOperationsTimeout(monotonicRegister, history, checkTimeout) {
+	case porcupine.Ok:
+		return nil
+	case porcupine.Illegal:
+		return fmt.Errorf("the history of %d operations is not linearizable", len(ops))
+	default:
+		return fmt.Errorf("the history of %d operations could not be checked within %s", len(ops), checkTimeout)
 	}
-	cmd := exec.CommandContext(ctx, "go", "run", "-buildvcs=false", ".")
-	cmd.Dir, cmd.Stdin = filepath.Join(string(bytes.TrimSpace(dir)), "judge"), bytes.NewReader(in)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("check histories: %w: %s", err, &stderr)
-	}
-	var findings []string
-	return findings, json.Unmarshal(out, &findings)
 }

@@ -243,7 +243,6 @@ func (l *load) reader(client int, m *machine, rng *rand.Rand) {
 func (l *load) check(final map[string][]sample) {
 	known := map[string]bool{}
 	ops := 0
-	var histories [][]linear.Operation
 	for _, r := range l.registers {
 		key := r.labels().String()
 		known[key] = true
@@ -265,15 +264,8 @@ func (l *load) check(final map[string][]sample) {
 			history = append(history, *u)
 		}
 		ops += len(history)
-		histories = append(histories, history)
-	}
-	wrong, err := linear.Check(context.Background(), histories)
-	if err != nil {
-		l.w.Error(err)
-	}
-	for i, what := range wrong {
-		if what != "" {
-			l.w.Errorf("%s: %s", l.registers[i].labels(), what)
+		if err := linear.Check(history); err != nil {
+			l.w.Errorf("%s: %v", key, err)
 		}
 	}
 	for key := range final {

@@ -4,7 +4,6 @@
 package fault
 
 import (
-	"context"
 	"math"
 	"slices"
 	"sync"
@@ -95,21 +94,16 @@ func (g *register) history() []linear.Operation {
 
 // Check checks the histories for linearizability and returns all findings of the workload. It must
 // be called after Stop.
-func (r *Registers) Check(ctx context.Context) ([]string, error) {
-	all := append(r.old, r.current)
-	histories := make([][]linear.Operation, len(all))
-	for i, g := range all {
-		histories[i] = g.history()
-	}
-	problems, err := linear.Check(ctx, histories)
-	for i, problem := range problems {
-		if problem == "" {
-			r.counts.Judged += len(histories[i])
+func (r *Registers) Check() []string {
+	for _, g := range append(r.old, r.current) {
+		history := g.history()
+		if err := linear.Check(history); err != nil {
+			r.findf("register %d: %v", g.number, err)
 		} else {
-			r.findf("register %d: %s", all[i].number, problem)
+			r.counts.Judged += len(history)
 		}
 	}
-	return r.findings, err
+	return r.findings
 }
 
 // violated reports whether the workload already has a finding.

@@ -12,11 +12,8 @@ import (
 )
 
 // checkHistory returns the findings for the history of g.
-func checkHistory(t *testing.T, g *register) []string {
-	t.Helper()
-	findings, err := (&Registers{current: g}).Check(t.Context())
-	require.NoError(t, err)
-	return findings
+func checkHistory(g *register) []string {
+	return (&Registers{current: g}).Check()
 }
 
 func TestHistories(t *testing.T) {
@@ -71,7 +68,7 @@ func TestHistories(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := &register{}
 			tc.history(g)
-			require.Equal(t, tc.violation, len(checkHistory(t, g)) > 0)
+			require.Equal(t, tc.violation, len(checkHistory(g)) > 0)
 		})
 	}
 }

@@ -123,11 +123,7 @@ func (r *run) epoch(ctx context.Context) error {
 	r.report.Acked += acked
 	r.report.Seconds += time.Since(begin).Seconds()
 	r.report.Offered += int(time.Since(begin)/r.Pace) * ledgerWriters * ledgerSeries * ledgerSamples
-	findings, err := registers.Check(context.WithoutCancel(ctx))
-	if err != nil {
-		findings = append(findings, err.Error())
-	}
-	r.report.addFindings(findings...)
+	r.report.addFindings(registers.Check()...)
 	r.report.Registers.add(registers.Counts())
 	r.report.addFindings(epochLedger.Faults()...)
 	r.audit(ctx, len(r.ledgers))

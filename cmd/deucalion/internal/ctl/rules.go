@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
@@ -158,9 +158,8 @@ func (c *ruleComparison) print(w io.Writer, withLines bool) (summary string) {
 	show := func(verb string, id rulegroups.ID, from, to []byte) {
 		fmt.Fprintf(w, "%s %s\n", verb, id)
 		if withLines {
-			lines := func(text []byte) []string { return slices.Collect(strings.Lines(string(text))) }
-			text, _ := difflib.GetUnifiedDiffString(difflib.UnifiedDiff{A: lines(from), B: lines(to), Context: 3}) // A buffer cannot fail.
-			fmt.Fprintln(w, text)
+			_, hunks, _ := strings.Cut(string(diff.Diff("", from, "", to)), "+++ \n") // Without file names.
+			fmt.Fprintln(w, hunks)
 		}
 	}
 	for _, g := range c.change.Set {

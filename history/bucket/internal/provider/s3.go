@@ -62,7 +62,7 @@ func keysOf(c s3.Config) *credentials.Credentials {
 
 // signatureV2 replaces the version 4 signature of each request with one of version 2.
 //
-// objstore implements signature_version2 by overriding Retrieve, but minio-go 7.0.95 calls
+// objstore implements signature_version2 by overriding Retrieve, but minio-go 7.4.1 calls
 // RetrieveWithCredContext, so the setting has no effect. Remove this workaround when
 // TestS3SignatureVersion passes without it.
 type signatureV2 struct {
