@@ -6,18 +6,40 @@
 package upgrade_test
 
 import (
+	"encoding/json"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/local"
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
 func unpack(t *testing.T, release, dir string) {
 	t.Helper()
 	require.NoError(t, upgrade.Unpack(release, dir))
+}
+
+// unpackCluster fills the data directory of each node from an archive that has one per node.
+func unpackCluster(t *testing.T, release string, c *local.Cluster) {
+	t.Helper()
+	all := t.TempDir()
+	unpack(t, release, all)
+	for _, n := range c.Nodes {
+		require.NoError(t, os.Remove(n.Dir))
+		require.NoError(t, os.Rename(filepath.Join(all, n.Name), n.Dir))
+	}
+}
+
+// readJSON decodes the file that is stored with an archive.
+func readJSON(t *testing.T, release string, into any) {
+	t.Helper()
+	text, err := os.ReadFile(release + ".json")
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(text, into))
 }
 
 func releases(t *testing.T) []string {

@@ -32,6 +32,9 @@
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
 // recorded them.
 //
+// testdata/4d36677/{history,expired-migration,histograms,lagging}, testdata/v0.6/receiver-* and
+// testdata/v0.7/jobs were recorded with the binaries of those releases. See record_old_test.go.
+//
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //
 // testdata/v0.6-level17/removals holds a removed node and user snapshots. TestMakeRemovals recorded it.

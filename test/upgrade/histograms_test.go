@@ -99,41 +99,46 @@ func upgradeRequest(by string, shard int, round, origin int64) (request []prompb
 	return request
 }
 
-// TestUpgradeWithHistograms replaces the nodes one by one while an HA pair writes histograms. Each
-// restart, and so the change of the log format level, happens while both replicas have sent half of
-// a scrape, and some failovers are in progress.
-func TestUpgradeWithHistograms(t *testing.T) {
-	fromReleases(t, testUpgradeWithHistograms, release02)
-}
+// histogramsRelease holds three nodes of 0.2.0, which were killed in round 0. Both replicas had sent
+// half of their scrape, and some failovers were in progress.
+const histogramsRelease = "testdata/4d36677/histograms"
 
-func testUpgradeWithHistograms(t *testing.T, previous string) {
-	c := startRelease(t, previous, replicaLabelFlag)
-	nodes := harness.Clients(t, c.Nodes)
-	harness.AwaitLevel(t, entry.LevelHADedup, c.Nodes...)
+// histogramsOrigin is the time of round 0 in histogramsRelease.
+const histogramsOrigin = base + hour
 
-	origin := time.Now().Add(-10 * time.Minute).Truncate(time.Second).UnixMilli()
-	write := func(shard int, round int64) {
-		for i, by := range []string{"a", "b"} {
-			// Like a sender, retry while there is no leader.
-			harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
-				return nodes[i].Write(ctx, upgradeRequest(by, shard, round, origin))
-			})
-		}
+// TestRecordedHistograms lets the HA pair continue. The upgrade has meanwhile replaced the election
+// per series with one per metric family, which must neither split a histogram nor leave a gap.
+func TestRecordedHistograms(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{replicaLabelFlag}})
+	unpackCluster(t, histogramsRelease, c)
+	harness.Start(t, c)
+	harness.AwaitLevel(t, entry.LevelPreviousRelease, c.Nodes...)
+	for _, n := range c.Nodes {
+		require.Empty(t, client.Diff(recorded(t, histogramsRelease).Data, harness.ReadAll(t, n), 10), n.Name)
 	}
-	restarts := map[int64]*local.Server{-8: c.Nodes[0], -4: c.Nodes[1], 0: c.Nodes[2]}
-	for round := int64(firstRound); round <= lastRound; round++ {
-		write(0, round)
-		if n := restarts[round]; n != nil {
-			harness.Upgrade(t, n)
+
+	nodes := harness.Clients(t, c.Nodes)
+	for round := int64(0); round <= lastRound; round++ {
+		if round > 0 {
+			writeShard(t, nodes, 0, round, histogramsOrigin)
 		}
-		if round == 0 {
-			harness.AwaitLevel(t, entry.Level, c.Nodes[0])
-		}
-		write(1, round)
-		checkUpgradeQuantiles(t, nodes[2], round, origin)
+		writeShard(t, nodes, 1, round, histogramsOrigin)
+		checkUpgradeQuantiles(t, nodes[2], round, histogramsOrigin)
 	}
 	harness.Same(t, c)
-	checkUpgradeSamples(t, harness.ReadAll(t, c.Nodes[0]), origin)
+	checkUpgradeSamples(t, harness.ReadAll(t, c.Nodes[0]), histogramsOrigin)
+}
+
+// writeShard sends one shard of a round from replica a to the first node, and from b to the second.
+func writeShard(t *testing.T, nodes []*client.Client, shard int, round, origin int64) {
+	t.Helper()
+	for i, by := range []string{"a", "b"} {
+		// Like a sender, retry while there is no leader.
+		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
+			return nodes[i].Write(ctx, upgradeRequest(by, shard, round, origin))
+		})
+	}
 }
 
 // checkUpgradeQuantiles checks that every live job has the right quantile at the end of a round.

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,18 +42,23 @@ func prepareNode(t *testing.T, sections ...string) *local.Server {
 
 func prepareNodeWithFlags(t *testing.T, flags []string, sections ...string) *local.Server {
 	t.Helper()
+	return prepareCluster(t, 1, flags, sections...).Nodes[0]
+}
+
+func prepareCluster(t *testing.T, nodes int, flags []string, sections ...string) *local.Cluster {
+	t.Helper()
 	dir := t.TempDir()
 	config := filepath.Join(dir, "deucalion.yml")
 	text := "storage: {tsdb: {out_of_order_time_window: 2h}}\n" + strings.Join(sections, "")
 	require.NoError(t, os.WriteFile(config, []byte(text), 0o666))
-	return harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: 1, Flags: append(flags, "--config.file="+config)}).Nodes[0]
+	return harness.Prepare(t, local.ClusterOptions{Dir: dir, Nodes: nodes, Flags: append(flags, "--config.file="+config)})
 }
 
 func queryResults(t *testing.T, s *local.Server) upgrade.Results {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
-	c := s.Client()
+	c := s.Client().At(client.Linearizable)
 	defer c.Close()
 	var a upgrade.Results
 	var err error
@@ -61,19 +67,19 @@ func queryResults(t *testing.T, s *local.Server) upgrade.Results {
 	a.Starts = startTimestamps(t, c)
 	require.NoError(t, c.Data(ctx, "/api/v1/metadata", nil, &a.Metadata))
 	require.NoError(t, c.Data(ctx, "/api/v1/query_exemplars", map[string][]string{
-		"query": {`{__name__=~".+"}`}, "start": {client.Seconds(base)}, "end": {client.Seconds(base + 24*hour)},
+		"query": {`{__name__=~".+"}`}, "start": {client.Seconds(base)}, "end": {client.Seconds(endOfTime)},
 	}, &a.Exemplars))
 	var status struct{ Senders json.RawMessage }
 	require.NoError(t, c.Data(ctx, "/api/v1/cluster", nil, &status))
 	a.Senders = status.Senders
-	a.Digest = digest(t, c)
+	a.Digest = digest(t, c, s.Name)
 	return a
 }
 
 // startTimestamps returns the start timestamps of each series that has any.
 func startTimestamps(t *testing.T, c *client.Client) map[string][]int64 {
 	t.Helper()
-	data, _, err := c.ReadChunks(t.Context(), "Prometheus/3.16.0", base, base+24*hour,
+	data, _, err := c.ReadChunks(t.Context(), "Prometheus/3.16.0", base, endOfTime,
 		&prompb.LabelMatcher{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: ".+"})
 	require.NoError(t, err)
 	out := map[string][]int64{}
@@ -89,23 +95,25 @@ func startTimestamps(t *testing.T, c *client.Client) map[string][]int64 {
 	return out
 }
 
-func digest(t *testing.T, c *client.Client) string {
+// digest returns the hash that a node reports in a consistency check.
+func digest(t *testing.T, c *client.Client, node string) (hash string) {
 	t.Helper()
-	resp, err := c.Post(t.Context(), "/api/v1/admin/cluster/digest", nil)
-	require.NoError(t, err)
-	var report struct {
-		Data struct {
-			Nodes []struct {
-				Result struct {
-					Ranges []struct{ Hash string }
-				}
+	// The node has no result while it is busy with a scheduled check.
+	harness.Await(t, deadline, "the digest of "+node, func(ctx context.Context) error {
+		report, err := c.Digest(ctx)
+		if err != nil {
+			return err
+		}
+		for _, n := range report.Nodes {
+			if n.ID == node && n.Result != nil {
+				require.Len(t, n.Result.Ranges, 1)
+				hash = n.Result.Ranges[0].Hash
+				return nil
 			}
 		}
-	}
-	require.NoError(t, json.Unmarshal(resp.Body, &report))
-	require.Len(t, report.Data.Nodes, 1, "%s", resp.Body)
-	require.Len(t, report.Data.Nodes[0].Result.Ranges, 1, "%s", resp.Body)
-	return report.Data.Nodes[0].Result.Ranges[0].Hash
+		return fmt.Errorf("%w: %+v", errNotYet, report)
+	})
+	return hash
 }
 
 func runCommand(t *testing.T, args ...string) string {
@@ -140,6 +148,8 @@ const (
 	hour = int64(3_600_000)
 	// base is the timestamp of the first sample, 2026-01-01, in milliseconds.
 	base = int64(1_767_225_600_000)
+	// endOfTime is later than every sample.
+	endOfTime = base + 100*365*24*hour
 )
 
 const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
@@ -153,4 +163,14 @@ func send(t *testing.T, s *local.Server, r *prompb.WriteRequest) {
 	resp, err := c.WriteBody(t.Context(), snappy.Encode(nil, raw))
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
+}
+
+// untilEndOf returns the samples of got that are not newer than the newest sample of recorded. A
+// cluster that has scraped goes on writing, if only the stale markers of its targets.
+func untilEndOf(recorded, got client.Data) client.Data {
+	var end int64
+	for _, samples := range recorded {
+		end = max(end, samples[len(samples)-1].T)
+	}
+	return between(got, -base, end-base+1)
 }

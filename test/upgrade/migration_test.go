@@ -6,54 +6,27 @@
 package upgrade_test
 
 import (
-	"context"
-	"errors"
-	"os"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/buckettest"
-	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// The previous release finished a migration, and its retention dropped half of the samples. After
-// an upgrade with a longer retention, they are imported again.
-func TestMigrationOfEarlierVersion(t *testing.T) {
-	fromReleases(t, testMigrationOfEarlierVersion, release02)
-}
+// expiredMigrationRelease is a node on which 0.2.0 has finished a migration. Its retention of three
+// hours then dropped half of the samples. The recorded data includes them.
+const expiredMigrationRelease = "testdata/4d36677/expired-migration"
 
-func testMigrationOfEarlierVersion(t *testing.T, previous string) {
-	o := local.ClusterOptions{Nodes: 1, Dir: t.TempDir(), Bin: previous, Flags: []string{"--storage.tsdb.retention.time=3h"}}
-	c := harness.Prepare(t, o)
-	want := client.Data{}
-	buckettest.WritePrometheusDir(t, c.Nodes[0].Dir, 0, "own", want)
-	harness.Start(t, c)
-	harness.Await(t, time.Minute, "the migration to finish", func(context.Context) error {
-		log, err := os.ReadFile(c.Nodes[0].Log)
-		if err == nil && !strings.Contains(string(log), "delete them") && !strings.Contains(string(log), "left out") {
-			err = errors.New("the log does not show that the migration has finished")
-		}
-		return err
-	})
-	require.NoError(t, c.Nodes[0].Reload()) // A reload applies the retention immediately.
-	harness.Await(t, time.Minute, "retention to drop the old samples", func(ctx context.Context) error {
-		have, err := c.Nodes[0].Client().ReadAll(ctx)
-		if err == nil && len(have[`{__name__="own"}`]) > 190 {
-			err = errors.New("the node still has samples older than the retention")
-		}
-		return err
-	})
-	require.NoError(t, c.Nodes[0].Kill())
-
-	o.Bin, o.Flags = "", []string{"--storage.tsdb.retention.time=1d"}
-	c = harness.Prepare(t, o)
-	harness.Start(t, c)
-	buckettest.AwaitSamples(t, "all samples to be imported again", want, c.Nodes[0].Client().ReadAll)
+// TestRecordedExpiredMigration raises the retention, so the node must import the samples again.
+func TestRecordedExpiredMigration(t *testing.T) {
+	t.Parallel()
+	n := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--storage.tsdb.retention.time=1d"}}).Nodes[0]
+	unpack(t, expiredMigrationRelease, n.Dir)
+	start(t, n)
+	want := recorded(t, expiredMigrationRelease).Data
+	buckettest.AwaitSamples(t, "all samples to be imported again", want, n.Client().ReadAll)
 }
 
 // TestRecordedMigration raises the retention of a node that has migrated only the newer half of an

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -56,7 +55,7 @@ func TestUpgradeWithSenders(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, pushSample(t, n), "only the first start needs the flag")
 			require.NoError(t, n.Stop())
 		}
-	}, release08, framework.Release06)
+	}, release08)
 }
 
 // TestUpgradeWithoutSenders checks that scrapes and rule results do not count as senders.
@@ -70,7 +69,38 @@ func TestUpgradeWithoutSenders(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, pushSample(t, n), name)
 			require.NoError(t, n.Stop())
 		}
-	}, release08, framework.Release06)
+	}, release08)
+}
+
+// receiverReleases is the prefix of four recorded nodes of 0.6.0, one for each ending with and without
+// a sender. Their snapshots do not say which series were pushed.
+const receiverReleases = "testdata/v0.6/receiver-"
+
+// TestRecordedReceiver checks that an upgrade does not turn off a receiver that is in use, and that
+// scrapes and rule results do not count as senders.
+func TestRecordedReceiver(t *testing.T) {
+	t.Parallel()
+	for ending := range endings {
+		for _, use := range []string{"used", "unused"} {
+			t.Run(use+" and "+ending, func(t *testing.T) {
+				release := receiverReleases + use + "-" + ending
+				n := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + os.DevNull}}).Nodes[0]
+				n.RemoveFlag(receiverOn)
+				unpack(t, release, n.Dir)
+				wantStatus := http.StatusNotFound
+				if use == "used" {
+					requireReceiverRefusal(t, n)
+					requireReceiverRefusal(t, n)
+					n.AddFlags(receiverOn)
+					wantStatus = http.StatusNoContent
+				}
+				start(t, n)
+				want := recorded(t, release).Data
+				require.Empty(t, client.Diff(want, untilEndOf(want, readAll(t, n)), 10))
+				require.Equal(t, wantStatus, pushSample(t, n))
+			})
+		}
+	}
 }
 
 // startWithoutReceiverFlag starts a single node, and waits until it has stored a scrape and the
@@ -110,10 +140,5 @@ func pushSample(t *testing.T, n *local.Server) int {
 
 func requireReceiverRefusal(t *testing.T, n *local.Server) {
 	t.Helper()
-	logged := len(readFile(t, n.Log))
-	require.NoError(t, n.Start())
-	ctx, cancel := context.WithTimeout(t.Context(), deadline)
-	defer cancel()
-	require.ErrorIs(t, n.WaitReady(ctx), local.ErrExited)
-	require.Contains(t, readFile(t, n.Log)[logged:], "start the node with "+receiverOn+", or with "+receiverOff)
+	requireStartFails(t, n, "start the node with "+receiverOn+", or with "+receiverOff)
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/buckettest"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
@@ -116,16 +115,15 @@ func TestMakeLineage(t *testing.T) {
 	s.save(lineageRelease)
 }
 
-// TestMakeMarks records marksRelease with the binary of 0.2.0.
+// TestMakeMarks records marksRelease with the binary of 0.2.0 in DEUCALION_BIN.
 func TestMakeMarks(t *testing.T) {
-	old := harness.Build(t, framework.Release(release02))
 	s := newSite(t)
-	s.restart(old)
+	s.restart("")
 	s.write(0, 8*day, "orders", "secret")
 	s.write(8*day, 11*day, "orders")
 	s.sidecar(replacedWrongly, 4*day, "orders", "payments")
 	s.sidecar(replacedWrongly, 6*day, "orders", "payments", "secret")
-	s.restart(old, s.bucketFlag())
+	s.restart("", s.bucketFlag())
 	s.awaitCompacted(10 * day)
 
 	// These blocks are added later because they would have made the node upload the first four
@@ -133,7 +131,7 @@ func TestMakeMarks(t *testing.T) {
 	s.sidecar(deletedSidecar, -6*day, "orders", "secret")
 	s.sidecar(expiredSidecar, -4*day, "orders")
 	s.sidecar(deletedSidecar, -2*day, "orders", "secret")
-	s.restart(old, s.bucketFlag())
+	s.restart("", s.bucketFlag())
 	buckettest.AwaitSamples(t, "the older blocks", between(s.Data, -6*day, 0), func(ctx context.Context) (client.Data, error) {
 		all, err := s.node.Client().ReadAll(ctx)
 		return between(all, -6*day, 0), err
@@ -143,9 +141,9 @@ func TestMakeMarks(t *testing.T) {
 	s.delete("secret")
 	s.awaitCompacted(10 * day)
 
-	s.restart(old, s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
+	s.restart("", s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
 	s.awaitBlocks("the expiry", func(_ string, b buckettest.Block) bool { return b.Mark != nil || b.MaxTime > base-day })
-	s.restart(old, s.bucketFlag())
+	s.restart("", s.bucketFlag())
 	s.write(11*day, 11*day+1, "orders") // This sample is only in the Raft log.
 	s.awaitCompacted(10*day + 14*hour)
 
@@ -235,14 +233,14 @@ func TestMakeSpill(t *testing.T) {
 	data := observeOutage(t, island)
 	require.NoError(t, island.Stop())
 	require.DirExists(t, filepath.Join(island.Dir, "island", "spilled"))
-	packOutage(t, "testdata/v0.6-spilled/outage", c, data)
+	packCluster(t, "testdata/v0.6-spilled/outage", c, data)
 }
 
 func recordOutage(t *testing.T, release, job string) {
 	c := startOutage(t, job)
 	data := observeOutage(t, c.Nodes[2])
 	require.NoError(t, c.Nodes[2].Kill())
-	packOutage(t, release, c, data)
+	packCluster(t, release, c, data)
 }
 
 // startOutage returns a cluster of which only the last node is running.
@@ -264,13 +262,18 @@ func observeOutage(t *testing.T, island *local.Server) outage {
 	return data
 }
 
-func packOutage(t *testing.T, release string, c *local.Cluster, data outage) {
-	all := t.TempDir()
+// packCluster records the data directories of nodes that are not running.
+func packCluster(t *testing.T, release string, c *local.Cluster, results any) {
+	pack(t, release, copyCluster(t, c), results)
+}
+
+func copyCluster(t *testing.T, c *local.Cluster) (dir string) {
+	dir = t.TempDir()
 	for _, n := range c.Nodes {
 		require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
-		require.NoError(t, os.CopyFS(filepath.Join(all, n.Name), os.DirFS(n.Dir)))
+		require.NoError(t, os.CopyFS(filepath.Join(dir, n.Name), os.DirFS(n.Dir)))
 	}
-	pack(t, release, all, data)
+	return dir
 }
 
 // expire removes the samples of a metric before a time from the expected data, and waits for the node

@@ -104,7 +104,7 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 	require.NoError(t, c.Clean(t.Context()))
 	_, err := c.Snapshot(t.Context())
 	require.NoError(t, err)
-	_ = digest(t, c)
+	_ = digest(t, c, s.Name)
 	commands, alerts, fields := commandsOf(t), shippedAlerts(t), declaredFields(t)
 	maps.Copy(fields, membershipFields(t))
 	fields["schema of /cluster"] = clusterSchemaFields(t, c)

@@ -18,16 +18,23 @@ import (
 )
 
 // WritePrometheusDir makes dir the data directory of a Prometheus that has scraped the metrics
-// "both" and own for six hours, at the given second of each minute. It adds the samples to all.
+// "both" and own for the last six hours, at the given second of each minute. It adds the samples to
+// all.
 func WritePrometheusDir(t *testing.T, dir string, second int64, own string, all client.Data) {
+	t.Helper()
+	WritePrometheusDirUntil(t, dir, time.Now(), second, own, all)
+}
+
+// WritePrometheusDirUntil is like WritePrometheusDir for the six hours before end.
+func WritePrometheusDirUntil(t *testing.T, dir string, end time.Time, second int64, own string, all client.Data) {
 	t.Helper()
 	o := tsdb.DefaultOptions()
 	o.NoLockfile = true
 	db, err := tsdb.Open(dir, slog.New(slog.DiscardHandler), nil, o, nil)
 	require.NoError(t, err)
 	db.DisableCompactions()
-	now := time.Now().Truncate(time.Minute)
-	for at := now.Add(-6 * time.Hour); at.Before(now); at = at.Add(time.Minute) {
+	end = end.Truncate(time.Minute)
+	for at := end.Add(-6 * time.Hour); at.Before(end); at = at.Add(time.Minute) {
 		a := db.Appender(t.Context())
 		ms := at.UnixMilli() + second*1000
 		for _, name := range []string{"both", own} {
