@@ -504,7 +504,7 @@ groups:
       summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
       description: 'If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket. `deucalion bucket ls` lists the blocks. Queries of their time ranges fail or carry a warning.'
       #> See [lost and corrupt objects](long-term-storage.md#lost-and-corrupt-objects). `disputed`
-      #> blocks [need a decision](../../CHANGELOG.md#with-a-bucket).
+      #> blocks [need a decision](long-term-storage.md#disputed-blocks).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryForeignChanges
     expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
