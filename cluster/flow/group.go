@@ -6,8 +6,6 @@ package flow
 import (
 	"sync"
 	"time"
-
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
 
 const (
@@ -28,8 +26,7 @@ const (
 // many entries as were in flight concurrently since the previous group was flushed. A single writer
 // never waits.
 type Groups[E any] struct {
-	commit   func([]E)
-	deferred *beat.Queue[E] // Only used by the deprecated methods.
+	commit func([]E)
 
 	mu       sync.Mutex // Protects the fields below.
 	open     *group[E]  // The group that is collecting entries, or nil.
@@ -47,7 +44,7 @@ type group[E any] struct {
 // NewGroups returns a Groups that calls commit for each group on a new goroutine, so a group does
 // not wait for the previous one. The caller must limit the entries in flight; see Inflight.
 func NewGroups[E any](commit func([]E)) *Groups[E] {
-	return &Groups[E]{commit: commit, deferred: beat.NewQueue(commit)}
+	return &Groups[E]{commit: commit}
 }
 
 // Add adds an entry of the given size to the open group. An urgent entry flushes the group

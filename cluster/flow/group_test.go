@@ -85,27 +85,3 @@ func TestGroupWaitTime(t *testing.T) {
 		require.Zero(t, w.waited(GroupBytes, false), "large")
 	})
 }
-
-func TestDeferredEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWriters()
-		waited := func(meanwhile func()) time.Duration {
-			start, done := time.Now(), w.AddDeferred(0, 100, time.Second)
-			meanwhile()
-			<-done
-			return time.Since(start) - commitTime
-		}
-		require.Equal(t, time.Second, waited(func() {}))
-		require.Equal(t, time.Second, waited(func() { w.AddDeferred(0, 100, time.Minute) }))
-		require.Equal(t, time.Millisecond, waited(func() { w.AddDeferred(0, 100, time.Millisecond) }))
-		require.Zero(t, waited(func() { w.AddDeferred(0, GroupBytes, time.Minute) }), "a full group")
-		waited(func() { require.Zero(t, w.waited(100, false), "a single writer must not wait") })
-		require.Zero(t, waited(func() { w.FlushDeferred(t.Context()) }))
-		require.Equal(t, []int{1, 2, 2, 2, 1, 1, 1}, w.sizes)
-
-		start := time.Now()
-		w.AddDeferred(0, GroupBytes, time.Second)
-		w.FlushDeferred(t.Context())
-		require.Equal(t, commitTime, time.Since(start), "FlushDeferred must wait for a group that is being committed")
-	})
-}

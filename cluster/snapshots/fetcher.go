@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
@@ -49,13 +50,11 @@ const (
 
 // Node is the local node, as seen by the Fetcher.
 type Node interface {
+	rebuild.Target
 	// Applied returns the index and term of the last applied entry.
 	Applied() (index, term uint64)
 	// Snapshot takes a local snapshot, if possible.
 	Snapshot(ctx context.Context) error
-	// Fits returns an error that wraps durable.ErrDiskFull if the file system of dir cannot hold
-	// that many more bytes.
-	Fits(dir string, bytes int64) error
 	// Full returns an error that wraps durable.ErrDiskFull while the disk is too full for the node
 	// to write.
 	Full() error
@@ -65,7 +64,7 @@ type Node interface {
 // makes progress, even if a newer offer arrives, because its result can serve as the base of the
 // next fetch.
 type Fetcher struct {
-	node     fullNode
+	node     Node
 	from     files.Streamer
 	store    *Store
 	dir      string
@@ -90,7 +89,7 @@ type Fetcher struct {
 // before Raft starts. The caller must then call Run.
 func NewFetcher(s *Store, n Node, from files.Streamer, reg prometheus.Registerer) *Fetcher {
 	c := &Fetcher{
-		node: resolveNode(n, s.dir), from: from, store: s, dir: filepath.Join(s.dir, incomingName),
+		node: n, from: from, store: s, dir: filepath.Join(s.dir, incomingName),
 		logger: s.logger, wake: make(chan struct{}, 1),
 	}
 	c.metrics = newMetrics(reg, c)

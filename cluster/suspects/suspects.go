@@ -84,8 +84,7 @@ type Cluster interface {
 	MembersChanged() <-chan struct{}
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-	// Show adds a status field.
-	Show(name string, value func() any)
+	attribute.FieldPublisher
 }
 
 // Liveness is the part of *cluster.Node that has proof of crashes.
@@ -173,9 +172,8 @@ func New(o Options) *Quarantine {
 	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
 	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
 	o.Cluster.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
-	status := attribute.FieldPublisherFunc(o.Cluster.Show)
-	lastCrashField.Publish(status, func() *inflight.Crash { return o.Last })
-	quarantinedField.Publish(status, s.List)
+	lastCrashField.Publish(o.Cluster, func() *inflight.Crash { return o.Last })
+	quarantinedField.Publish(o.Cluster, s.List)
 	return s
 }
 

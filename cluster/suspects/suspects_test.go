@@ -69,7 +69,7 @@ type testNode struct {
 }
 
 func (n *testNode) ID() string                           { return n.id }
-func (n *testNode) Show(string, func() any)              {}
+func (n *testNode) AddStatusField(string, func() any)    {}
 func (n *testNode) HandlePeers(p string, h http.Handler) { n.mux.Handle(p, h) }
 func (n *testNode) Servers() (out []string) {
 	n.cluster.mu.Lock()

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
@@ -146,27 +145,6 @@ func TestUploadRemovesNoFile(t *testing.T) {
 	require.NoError(t, mem.Upload(t.Context(), name.String()+"/left", strings.NewReader("x")))
 	require.NoError(t, upload(deleteGuard{mem, t}))
 	require.Len(t, mem.Objects(), 3)
-}
-
-// TestSweepBrokenMark checks that a truncated deletion mark is rewritten, and that a removed mark
-// is not restored.
-func TestSweepBrokenMark(t *testing.T) {
-	b := objstore.NewInMemBucket()
-	broken, unmarked := ulid.ULID{1}, ulid.ULID{2}
-	for _, id := range []ulid.ULID{broken, unmarked} {
-		require.NoError(t, b.Upload(t.Context(), id.String()+"/meta.json", strings.NewReader(`{"ulid": "`+id.String()+`"}`)))
-		require.NoError(t, b.Upload(t.Context(), id.String()+"/deletion-mark.json", strings.NewReader(`{"id`)))
-	}
-	c, err := Read(t.Context(), b, map[ulid.ULID]*Meta{}, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	require.Len(t, c.Marked, 2)
-	require.NoError(t, Unmark(t.Context(), b, unmarked))
-	for i, left := range []int{3, 1} {
-		_, err := c.Sweep(t.Context(), b, time.Now().Add(time.Duration(i)*time.Hour))
-		require.NoError(t, err)
-		require.Len(t, b.Objects(), left)
-	}
-	require.Contains(t, b.Objects(), unmarked.String()+"/meta.json")
 }
 
 // TestListLeavesOutBrokenBlocks checks that invalid blocks of other writers do not hide the valid

@@ -46,7 +46,7 @@ func (m *DeletionMark) Valid() bool { return m.Version == 1 && m.DeletionTime > 
 func (m *DeletionMark) Unproven() bool {
 	_, replaced := m.Replacement()
 	return m.Proof == nil && (replaced || m.UnprovenExpiry() ||
-		m.Details == Emptied || m.Details == "other blocks have its samples" || m.Details == unreadableMark)
+		m.Details == Emptied || m.Details == "other blocks have its samples" || m.Details == "its mark could not be read")
 }
 
 // UnprovenExpiry reports whether the mark is Unproven and names the retention as its reason.

@@ -33,9 +33,6 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 // not. Such an island covers for no other node.
 func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(lacks) }
 
-// Tell implements scraper.Cluster by calling PublishAttribute.
-func (s *ScraperView) Tell(name string, value func() any) { s.PublishAttribute(name, value) }
-
 // PublishAttribute publishes a node attribute, except while this node scrapes all targets as an
 // island, so that no peer counts on it for a share of them.
 func (s *ScraperView) PublishAttribute(name string, value func() any) {

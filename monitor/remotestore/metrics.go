@@ -27,10 +27,8 @@ type shipMetrics struct {
 	failing  *prometheus.GaugeVec
 	skipped  *prometheus.CounterVec
 	lost     *prometheus.CounterVec
-	rewinds  *prometheus.CounterVec
 	rejected *prometheus.CounterVec
 	dropped  *prometheus.CounterVec
-	relayed  *prometheus.CounterVec
 	failures *prometheus.CounterVec
 	unsent   prometheus.Counter
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
@@ -71,14 +69,10 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Raft log entries that were never sent to the remote-write endpoint because the log had been compacted.", "remote_name"),
 		lost: counter("deucalion_remote_storage_lost_samples_total",
 			"Samples that were never sent to the remote-write endpoint because their series had been evicted from the series table.", "remote_name"),
-		rewinds: counter("deucalion_remote_storage_rewinds_total",
-			"Deprecated: always 0, because a remote-write queue no longer drops data when it reshards.", "remote_name"),
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
 			"Samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
 			"Samples that were dropped because the remote-write endpoint rejected them and no other node was found that could send them.", "remote_name"),
-		relayed: counter("deucalion_remote_storage_relayed_requests_total",
-			"Deprecated: always 0, because a leader that cannot send hands over instead of relaying requests.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
 		unsent: p.NewCounter(prometheus.CounterOpts{
@@ -140,7 +134,7 @@ func (s queueStatus) withBacklog(delay time.Duration, newestStored int64) queueS
 }
 
 func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {
-	return []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected, m.dropped, m.relayed}
+	return []*prometheus.CounterVec{m.skipped, m.lost, m.rejected, m.dropped}
 }
 
 // feedStarted exports the counters of an endpoint with the value zero, so that rate() sees their

@@ -53,7 +53,7 @@ func (*fakePeer) MayHaveLeader() bool                        { return true }
 func (*fakePeer) AddHealthCheck(health.Reason, health.Check) {}
 
 func (p *fakePeer) PublishAttribute(name string, value func() any) {
-	p.cluster.update(func() { p.Tell(name, value) })
+	p.cluster.update(func() { p.Peer.PublishAttribute(name, value) })
 }
 
 func (p *fakePeer) Agreement() *rollout.Registry { return p.cluster.agreement.Registry(p.ID()) }

@@ -223,7 +223,7 @@ func TestFaultyNodeLosesOneScrape(t *testing.T) {
 // An older version does not take over declined targets, so none may be left to it.
 func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
-		c.nodes[1].Tell(stateAttribute.Name(), func() any { return nil })
+		c.nodes[1].PublishAttribute(stateAttribute.Name(), func() any { return nil })
 		time.Sleep(30 * time.Second)
 		share := testutil.ToFloat64(c.nodes[1].targets)
 		c.respond(unauthorized, c.nodes[0])

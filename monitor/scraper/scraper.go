@@ -49,7 +49,7 @@ type Cluster interface {
 	Machines() (byNode map[string]string, many bool)
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-	Tell(name string, value func() any)
+	attribute.Publisher
 	WhileLeading(fn func(ctx context.Context))
 }
 
@@ -228,7 +228,6 @@ func New(o Options) (*Scraper, error) {
 		Name: "deucalion_scrape_panics_total",
 		Help: "Scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
 	})
-	registerDeprecatedMetrics(metrics)
 	s.moves.WithLabelValues("in")
 	s.moves.WithLabelValues("out")
 	return s, nil
@@ -255,18 +254,16 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
 	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
 	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
-	s.cluster.HandlePeers(probePath, serveJSON(refuseProbes))
 	s.cluster.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
 	s.cluster.HandlePeers(sharePath, serveJSON(s.schedule.share))
 	s.cluster.HandlePeers(relayPath, s.peers)
-	publisher := attribute.PublisherFunc(s.cluster.Tell)
-	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
-	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().localOnly })
-	targetsAttribute.PublishOptional(publisher, func() (string, bool) {
+	scrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
+	localScrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().localOnly })
+	targetsAttribute.PublishOptional(s.cluster, func() (string, bool) {
 		inv := s.inventory.Load()
 		return inv.hash, inv.sets != nil || s.participation.Load().offers
 	})
-	stateAttribute.Publish(publisher, s.state)
+	stateAttribute.Publish(s.cluster, s.state)
 	machineLocalField.Publish(s.cluster, s.machineLocalItems)
 }
 

@@ -29,8 +29,6 @@ type catchUpTarget struct {
 	shortages   chan<- rebuild.Shortage
 }
 
-var _ rebuild.Target = (*catchUpTarget)(nil)
-
 func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
 
 // Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last
@@ -80,12 +78,6 @@ func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
 	case t.shortages <- s:
 	default: // The leader repeats its offer.
 	}
-}
-
-func (t *catchUpTarget) Fits(_ string, bytes int64) error {
-	r, err := t.Reserve(bytes, false)
-	r.Release()
-	return err
 }
 
 func (t *catchUpTarget) Full() error { return t.disk.Full() }

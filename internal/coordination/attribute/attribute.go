@@ -18,22 +18,10 @@ type Publisher interface {
 	PublishAttribute(name string, value func() any)
 }
 
-// PublisherFunc adapts a function to Publisher.
-type PublisherFunc func(name string, value func() any)
-
-// PublishAttribute calls f.
-func (f PublisherFunc) PublishAttribute(name string, value func() any) { f(name, value) }
-
 // FieldPublisher publishes status fields. It is implemented by *cluster.Node.
 type FieldPublisher interface {
 	AddStatusField(name string, value func() any)
 }
-
-// FieldPublisherFunc adapts a function to FieldPublisher.
-type FieldPublisherFunc func(name string, value func() any)
-
-// AddStatusField calls f.
-func (f FieldPublisherFunc) AddStatusField(name string, value func() any) { f(name, value) }
 
 // Key identifies a node attribute with values of type T.
 type Key[T any] struct {

@@ -72,15 +72,18 @@ func TestLookup(t *testing.T) {
 	require.Equal(t, attribute.Stale, attribute.Lookup(key, recent, "n3").State)
 }
 
-func TestPublish(t *testing.T) {
-	published := map[string]any{}
-	record := func(name string, value func() any) { published[name] = value() }
-	attributes, fields := attribute.PublisherFunc(record), attribute.FieldPublisherFunc(record)
+// recorder holds the values of the published attributes and status fields.
+type recorder map[string]any
 
-	attribute.NewKey[int]("a").Publish(attributes, func() int { return 0 })
-	attribute.NewKey[int]("b").PublishOptional(attributes, func() (int, bool) { return 1, true })
-	attribute.NewKey[int]("c").PublishOptional(attributes, func() (int, bool) { return 2, false })
-	attribute.NewField[int]("d").Publish(fields, func() int { return 3 })
-	attribute.NewField[int]("e").PublishOptional(fields, func() (int, bool) { return 4, false })
+func (r recorder) PublishAttribute(name string, value func() any) { r[name] = value() }
+func (r recorder) AddStatusField(name string, value func() any)   { r[name] = value() }
+
+func TestPublish(t *testing.T) {
+	published := recorder{}
+	attribute.NewKey[int]("a").Publish(published, func() int { return 0 })
+	attribute.NewKey[int]("b").PublishOptional(published, func() (int, bool) { return 1, true })
+	attribute.NewKey[int]("c").PublishOptional(published, func() (int, bool) { return 2, false })
+	attribute.NewField[int]("d").Publish(published, func() int { return 3 })
+	attribute.NewField[int]("e").PublishOptional(published, func() (int, bool) { return 4, false })
 	require.Equal(t, map[string]any{"a": 0, "b": 1, "c": nil, "d": 3, "e": nil}, published)
 }

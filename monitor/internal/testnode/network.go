@@ -97,8 +97,8 @@ func (*Peer) MembersChanged() <-chan struct{} {
 	return changed
 }
 
-// Tell publishes an attribute of the node, or replaces it. A nil value hides the attribute.
-func (p *Peer) Tell(name string, value func() any) {
+// PublishAttribute publishes an attribute of the node, or replaces it. A nil value hides it.
+func (p *Peer) PublishAttribute(name string, value func() any) {
 	p.network.mu.Lock()
 	defer p.network.mu.Unlock()
 	p.attributes[name] = value

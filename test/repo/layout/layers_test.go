@@ -49,10 +49,10 @@ var tiers = []tier{
 		// The building blocks of cluster.Node.
 		"cluster/flow cluster/internal/fitness cluster/raftlog cluster/statefulset cluster/wire",
 		"cluster/files cluster/gossip cluster/identity cluster/peers",
-		"cluster/diskspace cluster/recovery cluster/transfer",
+		"cluster/diskspace cluster/recovery",
 		"cluster/internal/clone cluster/internal/disk/* cluster/internal/levelhold cluster/internal/metric cluster/internal/settingsvote",
 		"cluster/snapshots",
-		"cluster/machine cluster/raftnet cluster/room",
+		"cluster/machine cluster/raftnet",
 		// The components of cluster.Node.
 		"cluster/internal/raftnode",
 		"cluster/internal/request",
