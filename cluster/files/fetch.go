@@ -17,9 +17,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -112,28 +115,27 @@ func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.F
 func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, report ProgressFunc) error {
 	tracker := progress.From(ctx)
 	last := time.Now() // When data was last received.
-	for wait := retryMin; ; wait = min(2*wait, retryMax) {
+	pauses := retry.Doubling(retryMin, retryMax)
+	err := retry.Loop(ctx, pauses, func() error {
 		err := s.attempt(ctx, path, x, name, func(n int, have int64) {
 			if n > 0 {
-				last, wait = time.Now(), retryMin
+				last = time.Now()
+				pauses.Reset()
 				tracker.Tick()
 			}
 			report(n, have)
 		})
-		if err == nil {
-			tracker.Tick()
-			return nil
-		}
 		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrChecksumMismatch) || IsFull(err) ||
 			time.Since(last) >= s.Patience {
-			return fmt.Errorf("%s from node %s: %w", path, s.Node, err)
+			return backoff.Permanent(err)
 		}
-		s.Failed(err, wait)
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		return err
+	}, s.Failed)
+	if err != nil {
+		return fmt.Errorf("%s from node %s: %w", path, s.Node, err)
 	}
+	tracker.Tick()
+	return nil
 }
 
 // IsFull reports whether err indicates insufficient disk space.

@@ -14,11 +14,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 )
 
 const (
@@ -42,29 +45,34 @@ var errFilesGone = errors.New("no member has the import's files anymore")
 func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (string, error) {
 	m.touch(x.ID)
 	defer m.waiting.Set(0)
-	for wait := retryMin; ; wait = min(2*wait, retryMax) {
+	firstAttempt := true
+	err := retry.Loop(m.cluster.Context(), retry.Doubling(retryMin, retryMax), func() error {
 		present, err := m.hasFiles(x)
 		if err == nil && !present {
 			m.waiting.Set(1)
-			if wait == retryMin { // Log only on the first attempt.
+			if firstAttempt {
 				m.logger.Warn("Blocks of a committed import are missing; applying entries is paused until they have been fetched",
 					"id", x.ID, "index", index, "bytes", x.Bytes())
 			}
 			err = m.fetchFromPeers(ctx, x)
 		}
-		switch {
-		case err == nil:
-			return m.recordIndex(x, index), nil
-		case ctx.Err() != nil || m.cluster.Context().Err() != nil:
-			return "", errors.Join(err, cluster.ErrStopped)
-		case errors.Is(err, wire.ErrGone):
-			return "", fmt.Errorf("%w: %w", errFilesGone, errors.Join(err, m.repairIfSuperseded(ctx, index)))
+		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) {
+			return backoff.Permanent(err)
 		}
+		return err
+	}, func(err error, wait time.Duration) {
+		firstAttempt = false
 		m.waiting.Set(1)
 		m.logger.Error("Failed to fetch or read the blocks of an import; will retry", "id", x.ID, "index", index, "err", err,
 			"advice", durable.Advice(err, filepath.Dir(m.dir)), "wait", wait)
-		cluster.Sleep(m.cluster.Context(), wait)
+	})
+	switch {
+	case err == nil:
+		return m.recordIndex(x, index), nil
+	case ctx.Err() != nil || m.cluster.Context().Err() != nil:
+		return "", errors.Join(err, cluster.ErrStopped)
 	}
+	return "", fmt.Errorf("%w: %w", errFilesGone, errors.Join(err, m.repairIfSuperseded(ctx, index)))
 }
 
 // fetchFromPeers fetches the files of x from any other member. It first removes the list file, so
@@ -111,15 +119,15 @@ func (m *Importer) recordIndex(x entry.Import, index uint64) string {
 
 // persistIndex writes the index file of an import, retrying until it succeeds or ctx is done.
 func (m *Importer) persistIndex(ctx context.Context, id string, index uint64) {
-	for wait := retryMin; ctx.Err() == nil; wait = min(2*wait, retryMax) {
+	_ = retry.Loop(ctx, retry.Doubling(retryMin, retryMax), func() error {
 		err := durable.ReplaceFile(filepath.Join(m.path(id), indexFile), strconv.AppendUint(nil, index, 10))
-		// The import may have been deleted in the meantime.
-		if err == nil || errors.Is(err, os.ErrNotExist) {
-			return
+		if errors.Is(err, os.ErrNotExist) { // The import has been deleted in the meantime.
+			return nil
 		}
+		return err
+	}, func(err error, wait time.Duration) {
 		m.logger.Error("Failed to persist the log index of an import; will retry", "id", id, "index", index, "err", err, "wait", wait)
-		cluster.Sleep(ctx, wait)
-	}
+	})
 }
 
 // logIndex returns the log index of an import. ok is false if the import has not been applied.

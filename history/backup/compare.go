@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	promstorage "github.com/prometheus/prometheus/storage"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
@@ -23,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -208,21 +210,19 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *report.Report, err error) {
 	isBusy := func(n report.Node) bool { return n.Result != nil && n.Result.Busy }
 	deadline := time.Now().Add(stallLimit)
-	for pause := minDigestPause; ; pause = min(2*pause, maxDigestPause) {
-		err = t.node.Do(ctx, func() (err error) {
+	err = retry.Loop(ctx, retry.Doubling(minDigestPause, maxDigestPause), func() error {
+		err := t.node.Do(ctx, func() (err error) {
 			got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
 			return err
 		})
 		if err != nil || !slices.ContainsFunc(got.Nodes, isBusy) || time.Now().After(deadline) {
-			return got, err
+			return backoff.Permanent(err)
 		}
+		return errors.New("a node is busy")
+	}, func(error, time.Duration) {
 		t.logger.Info("Waiting for a running consistency check before checking the imported samples")
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
+	})
+	return got, err
 }
 
 func errUnchecked(node, reason, advice string) error {

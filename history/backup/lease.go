@@ -7,15 +7,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -156,27 +159,25 @@ func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 	ctx, cancel := progress.Watch(ctx, stallLimit/2)
 	defer cancel()
 	began, name, fewest := time.Now(), prunes[0], math.MaxInt
-	for pause := time.Second; ; pause = min(2*pause, maxPrunePause) {
-		var dirs []string
-		tick.Sleep(ctx, pause)
-		err := ctx.Err()
-		if err == nil {
-			prunes, _, err = l.others(untracked(ctx), pruningSuffix)
+	err = retry.Loop(ctx, retry.Doubling(time.Second, maxPrunePause), func() error {
+		prunes, _, err := l.others(untracked(ctx), pruningSuffix)
+		if err != nil || len(prunes) == 0 {
+			return backoff.Permanent(err)
 		}
-		if err == nil && len(prunes) == 0 {
-			return nil
-		}
-		if err == nil {
-			dirs, err = listNames(untracked(ctx), l.repo.objects, "/")
-		}
+		dirs, err := listNames(untracked(ctx), l.repo.objects, "/")
 		if err != nil {
-			return fmt.Errorf("another process has been pruning for %s (%s/%s): %w", time.Since(began).Round(time.Second), folder, name, err)
+			return backoff.Permanent(err)
 		}
 		if len(dirs) < fewest {
 			fewest = len(dirs)
 			progress.Tick(ctx)
 		}
+		return errors.New("still pruning")
+	}, nil)
+	if err != nil {
+		return fmt.Errorf("another process has been pruning for %s (%s/%s): %w", time.Since(began).Round(time.Second), folder, name, err)
 	}
+	return nil
 }
 
 func (r *Repository) writeBlockList(ctx context.Context, object string, blocks []ulid.ULID) error {

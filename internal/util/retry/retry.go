@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package retry repeats failed transfers with bounded exponential backoff.
+// Package retry repeats failed operations with exponential backoff.
 package retry
 
 import (
@@ -10,31 +10,50 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/cenkalti/backoff/v5"
 )
 
-// The pauses double, and add up to about half a minute, which outlasts an election or a restart.
+// The pauses of Do add up to about half a minute, which outlasts an election or a restart.
 const (
 	firstPause = 500 * time.Millisecond
 	maxRetries = 6
 )
 
+// Doubling returns pauses that double from first up to limit, without jitter.
+func Doubling(first, limit time.Duration) *backoff.ExponentialBackOff {
+	return &backoff.ExponentialBackOff{InitialInterval: first, Multiplier: 2, MaxInterval: limit}
+}
+
+// Loop calls f until it succeeds or returns a backoff.Permanent error, without a time limit. It calls
+// notify, unless that is nil, before each pause. If ctx ends the loop, Loop returns its cause.
+func Loop(ctx context.Context, pauses backoff.BackOff, f func() error, notify backoff.Notify) error {
+	_, err := backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, f() },
+		backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(0), backoff.WithNotify(notify))
+	return err
+}
+
 // Do calls f until it succeeds, fails with an error that is not transient, or has used up its
 // retries. It returns the last error.
 func Do(ctx context.Context, logger *slog.Logger, transient func(error) bool, f func() error) error {
-	for retries := 0; ; retries++ {
+	var attempts int
+	var retried error // The error that awaits its retry.
+	err := Loop(ctx, Doubling(firstPause, firstPause<<maxRetries), func() error {
+		attempts, retried = attempts+1, nil
 		err := f()
-		if err == nil || ctx.Err() != nil || !transient(err) {
-			return err
+		switch {
+		case err == nil || ctx.Err() != nil || !transient(err):
+			return backoff.Permanent(err)
+		case attempts > maxRetries:
+			return backoff.Permanent(fmt.Errorf("failed after %d attempts: %w", attempts, err))
 		}
-		if retries == maxRetries {
-			return fmt.Errorf("failed after %d attempts: %w", retries+1, err)
-		}
-		pause := firstPause << retries
+		retried = err
+		return err
+	}, func(err error, pause time.Duration) {
 		logger.Warn("Transfer failed, will retry", "in", pause, "err", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return errors.Join(err, ctx.Err())
-		}
+	})
+	if retried != nil {
+		return errors.Join(retried, ctx.Err())
 	}
+	return err
 }
