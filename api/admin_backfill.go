@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // backfillRules evaluates recording rules over the first slice of a time range, and imports the
@@ -151,7 +152,7 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 		oldest = min(local.Agreed, now.Add(-kept).UnixMilli())
 	}
 	const remedy = "to keep older samples, raise the retention or set a retention policy"
-	limit := time.UnixMilli(oldest).UTC().Format(time.RFC3339)
+	limit := timefmt.Millis(oldest)
 	switch {
 	case report.End < oldest:
 		return 0, fmt.Errorf("the time range is older than the retention, which reaches back to %s; %s", limit, remedy)

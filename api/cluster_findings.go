@@ -11,13 +11,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 const (
@@ -211,7 +212,7 @@ func (d *diagnosis) checkBucket(n nodeStatus) {
 	}
 	if leads && bucket.AwaitingAdoption > 0 {
 		d.add(health.Warning, "", fmt.Sprintf("deletes or retention cannot be applied to %s in object storage; "+
-			"run deucalion bucket adopt if these blocks belong to this cluster", plural.Count(bucket.AwaitingAdoption, "unadopted block")))
+			"run deucalion bucket adopt if these blocks belong to this cluster", english.Plural(bucket.AwaitingAdoption, "unadopted block", "")))
 	}
 }
 

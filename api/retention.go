@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
@@ -94,7 +95,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 	inUndoWindow := state.Grace != nil
 	if purged && inUndoWindow {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the nodes were short of space, and have already removed the expired samples before %s; "+
-			"only a bucket or a backup can return those", time.UnixMilli(before).UTC().Format(time.RFC3339)))
+			"only a bucket or a backup can return those", timefmt.Millis(before)))
 	}
 	switch {
 	case s.NodePolicy == s.Policy:

@@ -15,11 +15,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/util/httputil"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
@@ -89,7 +89,7 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 		}
 		if n := evaluation.AwaitingEvaluation(); n > 0 {
 			next = withWarning(fmt.Sprintf("node %s has taken over the rules; the health of %s is unknown until the next evaluation",
-				a.id, plural.Count(n, "rule group")), next)
+				a.id, english.Plural(n, "rule group", "")), next)
 		}
 	}
 	next(w, r.WithContext(context.WithValue(r.Context(), evaluationKey{}, evaluation)))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -25,7 +26,7 @@ func (m *Importer) checkBucket(block string, minTime, cutoff int64) error {
 		return nil
 	}
 	return fmt.Errorf("block %s has samples before %s: %w; set the flag and restart the node, or import through another node",
-		block, formatTime(cutoff), ErrNoBucket)
+		block, timefmt.Millis(cutoff), ErrNoBucket)
 }
 
 // installedBlock is a block of an import that the nodes install.
@@ -61,14 +62,14 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 			}
 			r.Warnings = append(r.Warnings,
 				fmt.Sprintf("block %s is only partly imported: %d of its %d samples are older than the retention, which reaches back to %s; %s",
-					k.name, expired.Samples, b.Samples, formatTime(cutoff), raiseRetention))
+					k.name, expired.Samples, b.Samples, timefmt.Millis(cutoff), raiseRetention))
 			r.Expired += expired.Samples
 			r.Samples -= expired.Samples
 			b.Samples -= expired.Samples
 			b.MinTime = min(cutoff, b.MaxTime)
 		case b.MinTime < now.Expected && !m.fsm.Settings().Bucket:
 			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s",
-				k.name, formatTime(now.Expected), raiseRetention))
+				k.name, timefmt.Millis(now.Expected), raiseRetention))
 		}
 	}
 	return nil
@@ -94,8 +95,6 @@ func (m *Importer) sizeCutoff() int64 {
 }
 
 const raiseRetention = "to keep these samples, raise the retention on all nodes and import again"
-
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 // countExpiredByPolicy counts the samples of a prepared block that the retention policy expires.
 // They are imported like all others, but queries do not return them.

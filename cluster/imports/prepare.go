@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -155,7 +156,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	}
 	beyondRetention, canUpload := whole.MaxTime <= cutoff, j.uploadOld != nil
 	if beyondRetention && !canUpload {
-		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, formatTime(cutoff), raiseRetention)
+		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, timefmt.Millis(cutoff), raiseRetention)
 		r.Expired += whole.Samples
 		return os.RemoveAll(whole.Dir(parent))
 	}

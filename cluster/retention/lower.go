@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -107,5 +108,5 @@ func formatCutoff(t int64) string {
 	if t == storage.NoTime {
 		return "none"
 	}
-	return time.UnixMilli(t).UTC().Format(time.RFC3339)
+	return timefmt.Millis(t)
 }

@@ -28,7 +28,7 @@ func TestRestoreAfterTotalLoss(t *testing.T) {
 	name, id, url := made[1], made[2], "--url="+replacement.ready(t)
 	execute(cli.ExitOK, "backup", "--to="+dir, "--keep=1", url)
 
-	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +0\.\d KiB$`, execute(cli.ExitOK, "backup", "list", "--from="+dir))
+	require.Regexp(t, `(?m)^`+name+` +`+id+` +\{\} .* 1 +\d{3} B$`, execute(cli.ExitOK, "backup", "list", "--from="+dir))
 	require.Contains(t, execute(cli.ExitOK, "backup", "verify", "--from="+dir), "backup "+name+" is good")
 	require.Contains(t, execute(cli.ExitFailed, "restore", "--from="+dir, url), name)
 	out := execute(cli.ExitOK, "restore", "--from="+dir, "--cluster-id="+id, url)

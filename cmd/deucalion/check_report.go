@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -115,10 +115,10 @@ func (r *checkReport) finish(stdout, stderr io.Writer) (err error) {
 	cli.PrintWarnings(stderr, findings)
 	switch {
 	case failed > 0:
-		return fmt.Errorf("%d of %s failed", failed, plural.Count(len(r.files), "file"))
+		return fmt.Errorf("%d of %s failed", failed, english.Plural(len(r.files), "file", ""))
 	case r.lintFatal && len(findings) > 0:
 		r.onlyLintFailed = true
-		return fmt.Errorf("%s, and --lint-fatal is set", plural.Count(len(findings), "lint finding"))
+		return fmt.Errorf("%s, and --lint-fatal is set", english.Plural(len(findings), "lint finding", ""))
 	}
 	return err
 }

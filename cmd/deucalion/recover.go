@@ -20,12 +20,13 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cluster/survivor"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/util/dirlock"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -190,7 +191,7 @@ func checkOwner(dir string) error {
 func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
 	newest := "none"
 	if remains.Newest != storage.NoTime {
-		newest = time.UnixMilli(remains.Newest).UTC().Format(time.RFC3339)
+		newest = timefmt.Millis(remains.Newest)
 	}
 	written := "at an unknown time"
 	if !remains.Written.IsZero() {
@@ -249,7 +250,7 @@ func describeTakeover(blocks int, clone bool) string {
 		return "As a clone, the new cluster does not change the original's blocks in long-term storage or prune its backups. " +
 			"Give it other external labels, Alertmanagers and remote_write endpoints before you start it."
 	case blocks > 0:
-		return fmt.Sprintf("The new cluster TAKES OVER THE BUCKET with %s, and the backups: its deletes, retention and pruning will remove data from them.", plural.Count(blocks, "block")) + otherwise
+		return fmt.Sprintf("The new cluster TAKES OVER THE BUCKET with %s, and the backups: its deletes, retention and pruning will remove data from them.", english.Plural(blocks, "block", "")) + otherwise
 	}
 	return "The new cluster takes over the backups and any bucket of the old one." + otherwise
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
+	"github.com/dustin/go-humanize/english"
 	promstorage "github.com/prometheus/prometheus/storage"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
@@ -23,8 +24,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/retry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -71,7 +72,7 @@ func (t *restoreTarget) confirm(ctx context.Context, staged []*stagedBlock, newe
 	case errors.Is(err, errExpiring) && newerFollow:
 	case errors.Is(err, errExpiring), errors.Is(err, errDiffers):
 		t.report.unconfirmed = append(t.report.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
-			formatTime(staged[0].mint), formatTime(staged[len(staged)-1].maxt), err))
+			timefmt.Millis(staged[0].mint), timefmt.Millis(staged[len(staged)-1].maxt), err))
 	default:
 		return fmt.Errorf("check the imported samples: %w", err)
 	}
@@ -114,10 +115,10 @@ func (t *restoreTarget) compare(ctx context.Context, staged []*stagedBlock) erro
 		}
 	}
 	if d.changed > 0 {
-		err = fmt.Errorf("the cluster already had other values for %s, and keeps them; to replace them, delete them and restore again", plural.Count(int64(d.changed), "sample"))
+		err = fmt.Errorf("the cluster already had other values for %s, and keeps them; to replace them, delete them and restore again", english.Plural(int(d.changed), "sample", ""))
 	}
 	if d.missing > 0 {
-		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention", plural.Count(int64(d.missing), "sample")))
+		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention", english.Plural(int(d.missing), "sample", "")))
 	}
 	if err != nil {
 		return fmt.Errorf("%w, first in %s: %w", errDiffers, d.example, err)
@@ -158,7 +159,7 @@ func (t *restoreTarget) agreedDigests(ctx context.Context, ranges []entry.TimeRa
 			b := n.Result.Ranges[i]
 			if a != b {
 				return nil, fmt.Errorf("from %s, node %s has %d samples (hash %s), but node %s has %d (hash %s); run \"deucalion digest\"",
-					formatTime(a.Mint), first.ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
+					timefmt.Millis(a.Mint), first.ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
 			}
 		}
 	}
@@ -228,5 +229,3 @@ func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (go
 func errUnchecked(node, reason, advice string) error {
 	return fmt.Errorf("node %s could not be checked (%s); %s", node, cmp.Or(reason, "no digest"), advice)
 }
-
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // diffWindow is the time range, in milliseconds, that the target exports at once for a comparison.
@@ -118,7 +119,7 @@ func (d *difference) add(s storage.Series, have chunkenc.Iterator, cutoff int64)
 			continue
 		}
 		if d.example == "" {
-			d.example = fmt.Sprintf("%s at %s", s.Labels(), formatTime(t))
+			d.example = fmt.Sprintf("%s at %s", s.Labels(), timefmt.Millis(t))
 		}
 	}
 	return errors.Join(want.Err(), have.Err())

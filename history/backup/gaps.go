@@ -11,13 +11,14 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -56,12 +57,12 @@ const maxNamedBlocks = 10
 
 // String describes the gap in one line.
 func (g Gap) String() string {
-	text := fmt.Sprintf("samples from %s to %s", formatTime(g.MinTime), formatTime(g.MaxTime))
+	text := fmt.Sprintf("samples from %s to %s", timefmt.Millis(g.MinTime), timefmt.Millis(g.MaxTime))
 	switch n := len(g.Blocks); {
 	case n > maxNamedBlocks:
 		text = fmt.Sprintf("%d blocks with %s, the first of them %v", n, text, g.Blocks[:maxNamedBlocks])
 	case n > 0:
-		text = fmt.Sprintf("%s with %s %v", plural.Count(n, "block"), text, g.Blocks)
+		text = fmt.Sprintf("%s with %s %v", english.Plural(n, "block", ""), text, g.Blocks)
 	}
 	return text + ": " + g.Cause
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -171,7 +172,7 @@ func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (m
 			}
 			p.digest, err = r.stager.stage(ctx, p, p.stagedDir(work))
 			if err != nil {
-				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
+				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, timefmt.Millis(p.block.MinTime), timefmt.Millis(p.block.MaxTime), err)
 				if !errors.Is(err, bucket.ErrCorrupt) {
 					return err
 				}

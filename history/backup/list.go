@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
-
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 var errNoBackup = errors.New("no backup found")
@@ -201,7 +201,7 @@ func describe(newest []*Backup) string {
 	var text strings.Builder
 	text.WriteString("\nThe newest backup of each cluster:")
 	for _, b := range newest {
-		fmt.Fprintf(&text, "\n  %s: %s, %.1f MiB", b, plural.Count(len(b.Blocks), "block"), float64(b.Bytes())/(1<<20))
+		fmt.Fprintf(&text, "\n  %s: %s, %s", b, english.Plural(len(b.Blocks), "block", ""), humanize.IBytes(uint64(b.Bytes())))
 	}
 	return text.String()
 }

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 // restoreReport collects what the parts of a restore have to tell the user.
@@ -56,7 +56,7 @@ func (r *restoreReport) gapsError(accepted bool) error {
 	if len(r.skipped) > 0 {
 		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup. "+
 			"If the original cluster still runs, \"deucalion backup verify\" and then a new backup repair them:\n%w",
-			plural.Count(len(r.skipped), "block"), errors.Join(r.skipped...)))
+			english.Plural(len(r.skipped), "block", ""), errors.Join(r.skipped...)))
 	}
 	return errors.Join(errs...)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -248,7 +249,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	parts = r.prepare(ctx, parts)
 	if r.excluded.skipsExpired() && r.report.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
-			formatTime(r.target.cutoff()), r.report.plan.Remedy())
+			timefmt.Millis(r.target.cutoff()), r.report.plan.Remedy())
 	}
 	if r.opts.Planned != nil {
 		r.opts.Planned(r.report.plan)

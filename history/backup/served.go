@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -83,7 +84,7 @@ func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool 
 	default:
 		f.report.skipped = append(f.report.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
 			`replace its objects and run "deucalion bucket verify", or move it out and run "deucalion bucket forget"`,
-			x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), info.State))
+			x.ULID, timefmt.Millis(x.MinTime), timefmt.Millis(x.MaxTime), info.State))
 	}
 	return true
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -207,7 +208,7 @@ func (t *backupRun) add(ctx context.Context, p client.Partition) (transferred bo
 		return transferred, err
 	}
 	if !base.isCheckpoint { // Otherwise its upload was probably interrupted.
-		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", formatTime(p.Start), "err", err)
+		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", timefmt.Millis(p.Start), "err", err)
 	}
 	return true, t.export(ctx, p)
 }
@@ -285,7 +286,7 @@ func (t *backupRun) store(ctx context.Context, x Block, dir string, m tsdb.Block
 	if err != nil && !intact {
 		return err
 	}
-	t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(x.MinTime), "bytes", x.Bytes)
+	t.logger.Info("Stored a block", "block", x.ULID, "from", timefmt.Millis(x.MinTime), "bytes", x.Bytes)
 	return t.finishBlock(ctx, x)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -75,7 +76,7 @@ func (u *unitRunner) run(ctx context.Context, mint, maxt int64, work func() erro
 		if err == nil {
 			return true, nil
 		}
-		err = fmt.Errorf("samples from %s to %s: %w", formatTime(mint), formatTime(maxt), err)
+		err = fmt.Errorf("samples from %s to %s: %w", timefmt.Millis(mint), timefmt.Millis(maxt), err)
 		if ctx.Err() != nil || affectsAllUnits(err) || !u.awaitServices(ctx) {
 			return false, err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -187,7 +188,7 @@ func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) 
 		err = f(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), err)
+		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, timefmt.Millis(x.MinTime), timefmt.Millis(x.MaxTime), err)
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/warn"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -84,7 +85,7 @@ func (q *querier) fail(ctx context.Context, err error) error {
 	for _, b := range q.blocks {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
-	err = fmt.Errorf("samples before %s cannot be read from object storage: %w", time.UnixMilli(end+1).UTC().Format(time.RFC3339), err)
+	err = fmt.Errorf("samples before %s cannot be read from object storage: %w", timefmt.Millis(end+1), err)
 	return admission.AbortIncomplete(ctx, err, !errors.Is(err, pages.ErrCorrupt))
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // AdoptRequest selects blocks for adoption, which transfers them to the cluster. If Blocks and
@@ -243,7 +244,7 @@ func expiringSeries(blocks []AdoptItem, policy expiry.Policy) (out []string) {
 			series = "all series that match no rule of the retention policy"
 		}
 		out = append(out, fmt.Sprintf("in %d of the blocks, the samples before %s will be DELETED for %s, because of the retention of %s",
-			reached, formatTime(rule.Cutoff), series, expiry.FormatRetention(rule.Retention)))
+			reached, timefmt.Millis(rule.Cutoff), series, expiry.FormatRetention(rule.Retention)))
 	}
 	return out
 }
@@ -304,7 +305,7 @@ func (s *survey) reviewInherited(plan *AdoptPlan, discard bool) catalog.Review {
 			selectors = append(selectors, "{"+strings.Join(parts, ", ")+"}")
 		}
 		plan.Deletes = append(plan.Deletes, fmt.Sprintf("%s from %s to %s, deleted at %s",
-			strings.Join(selectors, " or "), formatTime(max(m.Mint, 0)), formatTime(m.Maxt), formatTime(m.Time)))
+			strings.Join(selectors, " or "), timefmt.Millis(max(m.Mint, 0)), timefmt.Millis(m.Maxt), timefmt.Millis(m.Time)))
 	}
 	return review
 }

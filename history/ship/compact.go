@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const (
@@ -77,7 +78,7 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 		case err == nil:
 			return true, nil
 		case !errors.Is(err, durable.ErrDiskFull):
-			return true, l.blockFailed(term, key, fmt.Errorf("range from %s: %w", formatTime(x.from), err), x.blocks...)
+			return true, l.blockFailed(term, key, fmt.Errorf("range from %s: %w", timefmt.Millis(x.from), err), x.blocks...)
 		case key.task == "rewrite":
 			l.postponed, l.postponedErr, waiting = key, err, true
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // Inventory describes all blocks in the bucket, and the blocks in the catalog that are missing from
@@ -129,7 +130,7 @@ func (s *survey) listedState(b catalog.Block) string {
 	case b.Proof != 0 && !b.Writable(s.identity.scope):
 		return b.Proof.String() + ", awaits adoption"
 	case b.Proof != 0 && o.marked():
-		return b.Proof.String() + ", removal after " + formatTime(o.mark.DeletionTime*1000+s.catalog.Expiry.State().DeletionDelay().Milliseconds())
+		return b.Proof.String() + ", removal after " + timefmt.Millis(o.mark.DeletionTime*1000+s.catalog.Expiry.State().DeletionDelay().Milliseconds())
 	case b.Proof != 0:
 		return b.Proof.String()
 	case o.gone:

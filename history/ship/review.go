@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // review derives the next catalog from observations of the bucket. It makes no requests.
@@ -87,7 +88,7 @@ func (r *review) noLongerForeign(b catalog.Block) bool {
 		return false
 	case o.gone && !o.marked():
 		r.logger.Warn("A read-only block has disappeared from object storage",
-			"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+			"block", b.ULID, "from", timefmt.Millis(b.MinTime), "to", timefmt.Millis(b.MaxTime))
 		return true
 	case o.marked() && (o.meta == nil || !r.overruled(o.mark)):
 		return true
@@ -116,7 +117,7 @@ func (r *review) refresh(b *catalog.Block) {
 	r.setHealth(b, health)
 	if health != catalog.Healthy && b.Proof == 0 {
 		r.logger.Error("A block in object storage has lost objects",
-			"block", b.ULID, "owner", b.Owner, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime), "state", health, "err", o.broken)
+			"block", b.ULID, "owner", b.Owner, "from", timefmt.Millis(b.MinTime), "to", timefmt.Millis(b.MaxTime), "state", health, "err", o.broken)
 	}
 }
 

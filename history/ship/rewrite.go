@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // A block that does not fit on the disk is rewritten in parts, one time range after the other. Each
@@ -73,7 +74,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 		return err
 	}
 	l.opts.Logger.Info("Compacted blocks in object storage", "inputs", len(x.blocks),
-		"from", formatTime(x.from), "to", formatTime(x.to), "samples", w.out.Stats.NumSamples, "complete", w.last)
+		"from", timefmt.Millis(x.from), "to", timefmt.Millis(x.to), "samples", w.out.Stats.NumSamples, "complete", w.last)
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -95,7 +96,7 @@ func summary(c catalog.Catalog, scope catalog.Scope, until int64) Status {
 		s.Warnings = append(s.Warnings, extraLabelsWarning(c.ExtraLabels))
 	}
 	if fenced(c) {
-		s.Warnings = append(s.Warnings, "another copy of this cluster has written to the bucket; compaction and deletion are paused until "+formatTime(c.FencedUntil))
+		s.Warnings = append(s.Warnings, "another copy of this cluster has written to the bucket; compaction and deletion are paused until "+timefmt.Millis(c.FencedUntil))
 	}
 	return s
 }

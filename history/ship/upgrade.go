@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -153,7 +154,7 @@ func (l *leader) compareDisputed(term context.Context, c catalog.Catalog) (more 
 	if !redundant {
 		l.opts.Logger.Error("An earlier version marked a block for deletion, but no other block has all its samples. "+
 			"Run `deucalion bucket adopt --block` to keep it, or remove it from the bucket if its samples were deleted on purpose",
-			"block", b.ULID, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime))
+			"block", b.ULID, "from", timefmt.Millis(b.MinTime), "to", timefmt.Millis(b.MaxTime))
 	}
 	return true, nil
 }

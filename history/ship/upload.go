@@ -10,13 +10,13 @@ import (
 	"math"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -121,7 +121,7 @@ func (l *leader) uploadLocal(term context.Context, r catalog.Range, done func(e 
 	var b *catalog.Block
 	if !out.empty() {
 		if b, err = l.uploader().upload(term, c, out.dir, newMeta(out.BlockMeta, l.labels, origin), l.knownMetas(repaired)); err != nil {
-			return false, fmt.Errorf("range from %s: %w", formatTime(r.From), err)
+			return false, fmt.Errorf("range from %s: %w", timefmt.Millis(r.From), err)
 		}
 	}
 	err = l.update(term, func(e *edit) error {
@@ -131,7 +131,7 @@ func (l *leader) uploadLocal(term context.Context, r catalog.Range, done func(e 
 	})
 	if err == nil && b != nil {
 		l.opts.Logger.Info("Uploaded block", "block", b.ULID,
-			"from", formatTime(r.From), "to", formatTime(r.To), "samples", out.Stats.NumSamples, "repairs", len(repaired))
+			"from", timefmt.Millis(r.From), "to", timefmt.Millis(r.To), "samples", out.Stats.NumSamples, "repairs", len(repaired))
 	}
 	return err == nil, err
 }
@@ -174,11 +174,9 @@ func (l *leader) buildLocal(ctx context.Context, r catalog.Range) (builtBlock, e
 			return out, fmt.Errorf("compare local samples with earlier uploads: %w", err)
 		}
 		l.failedComparisons = 0
-		l.opts.Logger.Warn("Cannot compare local samples with earlier uploads; uploading the whole range", "from", formatTime(r.From), "err", err)
+		l.opts.Logger.Warn("Cannot compare local samples with earlier uploads; uploading the whole range", "from", timefmt.Millis(r.From), "err", err)
 	}
 	out, err := uploadBuilder(store.Dir, l.disk(), local).buildPrefix(ctx, r, compaction.Size{})
 	l.opts.FSM.StopOnWriteError(err)
 	return out, err
 }
-
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/alecthomas/units"
+	"github.com/dustin/go-humanize"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -37,9 +37,6 @@ func lowMemoryError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s; make the target expose fewer series, or give the nodes more memory",
 		errLowMemory, fmt.Sprintf(format, args...))
 }
-
-// formatBytes rounds n to its largest unit.
-func formatBytes(n int64) string { return units.Base2Bytes(n).Floor().String() }
 
 // scrapeBudget divides the allowance of memory.Scrapes among the running scrapes. A scrape that does
 // not fit waits. If that does not help, it borrows the idle shares of other consumers, and as a last
@@ -117,7 +114,7 @@ func (r *reservation) growToward(least, predicted int64) error {
 			return nil
 		}
 		if most := b.maxScrapeBytes(); least > most {
-			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", formatBytes(least), formatBytes(most))
+			return lowMemoryError("it needs at least %s, and this node has %s for one scrape", humanize.IBytes(uint64(least)), humanize.IBytes(uint64(most)))
 		}
 		waited := time.Since(start)
 		if (b.borrower == r || waited >= patience) && b.borrow(r, size) {
@@ -130,7 +127,7 @@ func (r *reservation) growToward(least, predicted int64) error {
 			return nil
 		}
 		if !time.Now().Before(r.deadline) {
-			return lowMemoryError("it needs %s, which did not become free in time", formatBytes(size))
+			return lowMemoryError("it needs %s, which did not become free in time", humanize.IBytes(uint64(size)))
 		}
 		// Scrapes that are committing free their memory without an abort, so a large scrape waits for
 		// them as long as that leaves it half of its time.
@@ -256,7 +253,7 @@ func (b *scrapeBudget) checkCritical() {
 }
 
 func (b *scrapeBudget) abort(r *reservation) {
-	r.err = lowMemoryError("it was aborted at %s as the largest scrape on a node that is low on memory", formatBytes(r.size()))
+	r.err = lowMemoryError("it was aborted at %s as the largest scrape on a node that is low on memory", humanize.IBytes(uint64(r.size())))
 	if r.cancel != nil {
 		r.cancel()
 	}

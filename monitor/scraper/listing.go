@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/peerjson"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 // The list of all targets is put together from the nodes' shares, which change at different times.
@@ -91,19 +91,19 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 	}
 	faults := findListFaults(s.expectedTargets(job, start), reports)
 	if faults.waiting > 0 {
-		warnings = append(warnings, "the first scrape of "+plural.Count(faults.waiting, "target")+" is waiting for its turn, because the nodes are busy with new series")
+		warnings = append(warnings, "the first scrape of "+english.Plural(faults.waiting, "target", "")+" is waiting for its turn, because the nodes are busy with new series")
 	}
 	if faults.missing > 0 {
-		warnings = append(warnings, plural.Count(faults.missing, "target")+" may be missing until another node has taken over")
+		warnings = append(warnings, english.Plural(faults.missing, "target", "")+" may be missing until another node has taken over")
 	}
 	if faults.repeated > 0 {
-		warnings = append(warnings, plural.Count(faults.repeated, "target")+" may be listed twice while moving between nodes")
+		warnings = append(warnings, english.Plural(faults.repeated, "target", "")+" may be listed twice while moving between nodes")
 	}
 	if !metadata && faults.unknown > 0 {
-		warnings = append(warnings, "the health of "+plural.Count(faults.unknown, "target")+" is unknown until the next scrape, after a move or a restart")
+		warnings = append(warnings, "the health of "+english.Plural(faults.unknown, "target", "")+" is unknown until the next scrape, after a move or a restart")
 	}
 	if metadata && faults.noMetadata > 0 {
-		warnings = append(warnings, "the metadata of "+plural.Count(faults.noMetadata, "target")+" is missing until the next scrape, after a move or a restart")
+		warnings = append(warnings, "the metadata of "+english.Plural(faults.noMetadata, "target", "")+" is missing until the next scrape, after a move or a restart")
 	}
 	return warnings
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/dustin/go-humanize"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -141,7 +142,7 @@ func (l *meteredLoop) reserve() error {
 		l.cacheGrown = false
 		l.cache.report()
 		if l.cache.exceedsShare() {
-			return lowMemoryError("the scrape caches of this node are full, and this target's is among the largest (%s)", formatBytes(l.cache.size.Series))
+			return lowMemoryError("the scrape caches of this node are full, and this target's is among the largest (%s)", humanize.IBytes(uint64(l.cache.size.Series)))
 		}
 	}
 	return l.reservation.growTo(int64(cap(l.body.bytes)) + l.nextCheck)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/model/histogram"
@@ -155,7 +156,7 @@ func (q *commitQueue) detach(a *queuedAppender, result <-chan error) bool {
 		q.bytes.Add(-a.bytes)
 		q.full.Inc()
 		if q.logLimiter.Allow("full") {
-			q.logger.Warn("Scrape commit queue is full; targets are not scraped until their commits finish", "limit", formatBytes(limit))
+			q.logger.Warn("Scrape commit queue is full; targets are not scraped until their commits finish", "limit", humanize.IBytes(uint64(limit)))
 		}
 		return false
 	}

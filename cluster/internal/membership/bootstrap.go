@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
@@ -253,7 +254,7 @@ func (b *bootstrapper) nextStep() string {
 func describeCatchUp(p *snapshots.Progress) string {
 	text := fmt.Sprintf("fetching a snapshot from node %s", p.Source)
 	if p.FetchBytes > 0 {
-		text += fmt.Sprintf(", %.1f of %.1f MiB done", float64(p.FetchedBytes)/(1<<20), float64(p.FetchBytes)/(1<<20))
+		text += fmt.Sprintf(", %s of %s done", humanize.IBytes(uint64(p.FetchedBytes)), humanize.IBytes(uint64(p.FetchBytes)))
 	}
 	if p.Step.Step != "" {
 		text += " (" + p.Step.String() + ")"

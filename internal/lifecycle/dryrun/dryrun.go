@@ -14,12 +14,12 @@ import (
 	"math"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -56,9 +56,9 @@ type Result struct {
 // DescribeSamples returns the number of samples as text, such as "12 samples".
 func (r *Result) DescribeSamples() string {
 	if r.MoreSamples {
-		return "more than " + plural.Count(r.Samples, "sample")
+		return "more than " + english.Plural(int(r.Samples), "sample", "")
 	}
-	return plural.Count(r.Samples, "sample")
+	return english.Plural(int(r.Samples), "sample", "")
 }
 
 // End returns the time at which the delete should end, so that it covers the counted and the hidden

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // Preview is the effect of a policy, in addition to the deletes and the retention that are already in
@@ -93,7 +95,7 @@ func (h *Hidden) Warning() string {
 		return ""
 	}
 	return fmt.Sprintf("a change of the retention %s; revert it before %s to keep them, see `deucalion retention show`",
-		effect, time.UnixMilli(removedFrom).UTC().Format(time.RFC3339))
+		effect, timefmt.Millis(removedFrom))
 }
 
 // Limits are the retention limits of a node that apply to all series, whatever their rule.

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/alecthomas/units"
+	"github.com/dustin/go-humanize"
 	"github.com/prometheus/prometheus/promql"
 )
 
@@ -103,7 +103,7 @@ const advice = "select fewer series, use a shorter time range or a larger step, 
 
 func tooLargeError(need, have int64) *Error {
 	return &Error{reasonTooLarge, fmt.Sprintf("query needs at least %s of memory, but this node has only %s for queries: %s",
-		formatBytes(need), formatBytes(have), advice)}
+		humanize.IBytes(uint64(need)), humanize.IBytes(uint64(have)), advice)}
 }
 
 func (b *Budget) busyError(waited time.Duration) *Error {
@@ -119,8 +119,6 @@ func overloadError() *Error {
 func outOfMemoryError() *Error {
 	return &Error{reasonMemory, "this node is about to run out of memory and aborted its largest query: " + advice}
 }
-
-func formatBytes(bytes int64) string { return units.Base2Bytes(bytes).Round(1).String() }
 
 // waitError returns the error for a read whose context was done while it was waiting.
 func (r *Read) waitError(ctx context.Context) error {

@@ -96,7 +96,7 @@ func TestOversizedReadIsRejected(t *testing.T) {
 		ctx, r := b.Begin(t.Context(), "query", "")
 		defer r.End()
 		err := r.reserve(ctx, 750*mib)
-		require.ErrorContains(t, err, "needs at least 750MiB of memory, but this node has only 700MiB for queries")
+		require.ErrorContains(t, err, "needs at least 750 MiB of memory, but this node has only 700 MiB for queries")
 		require.Equal(t, 422, r.Refusal().Status())
 		require.Error(t, ctx.Err())
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // Path is the route of the API.
@@ -239,9 +240,7 @@ func (s *Slice) earliest(stage []*rule) (first *ruleState) {
 }
 
 func (r *rule) explain(t int64, err error) error {
-	return fmt.Errorf("rule %q of group %q at %s: %w", r.name, r.group.Name, formatTime(t), err)
+	return fmt.Errorf("rule %q of group %q at %s: %w", r.name, r.group.Name, timefmt.Millis(t), err)
 }
 
 func roundUp(t, interval int64) int64 { return (t + interval - 1) / interval * interval }
-
-func formatTime(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339) }

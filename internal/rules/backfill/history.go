@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // MissingHistoryError means that a rule outside the backfill lacks results that the backfill reads.
@@ -26,7 +27,7 @@ type MissingHistoryError struct {
 
 func (e *MissingHistoryError) Error() string {
 	return fmt.Sprintf("rule %q depends on rule %q of %s, which lacks history at %s",
-		e.reader.name, e.input.name, e.input.group, formatTime(e.at))
+		e.reader.name, e.input.name, e.input.group, timefmt.Millis(e.at))
 }
 
 // historyCheck finds the rules that lack history which one rule of the backfill depends on.
@@ -173,7 +174,7 @@ func (c *historyCheck) warn(input *rule, at int64) {
 	c.warned[input] = true
 	c.slice.warn("rule %q depends on results of rule %q from before the start, which are missing, so its values are incomplete "+
 		"as long as it reads that time; to repair them, backfill again with --start=%s, including group %q, and run the commands that it reports",
-		c.reader.name, input.name, formatTime(at), input.group.Name)
+		c.reader.name, input.name, timefmt.Millis(at), input.group.Name)
 }
 
 // checkAfterEnd warns if backfilled samples after the end read results that this backfill has added.
@@ -201,7 +202,7 @@ func (c *historyCheck) checkAfterEnd(ctx context.Context, end int64) error {
 		return err
 	}
 	s.warn("rule %q has samples after the end that were computed without the history which this backfill has added; "+
-		"to repair them, backfill again with --start=%s and without --end, and run the commands that it reports", r.name, formatTime(end))
+		"to repair them, backfill again with --start=%s and without --end, and run the commands that it reports", r.name, timefmt.Millis(end))
 	return nil
 }
 

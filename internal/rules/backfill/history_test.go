@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const loadedRules = `groups:
@@ -128,7 +130,7 @@ func TestWarnsAboutHistoryBeforeStart(t *testing.T) {
 			require.Empty(t, s.Warnings, expr)
 			continue
 		}
-		require.Contains(t, fmt.Sprint(s.Warnings), "--start="+formatTime(start*minute), expr)
+		require.Contains(t, fmt.Sprint(s.Warnings), "--start="+timefmt.Millis(start*minute), expr)
 		s, err = p.Evaluate(t.Context(), o, firstSample*minute, 110*minute)
 		require.NoError(t, err)
 		require.Empty(t, s.Warnings, expr)

@@ -12,13 +12,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 // maxRules limits the analysis of the dependencies, which compares all pairs of rules.
@@ -89,7 +89,7 @@ func NewPlan(groups []rulegroups.Group, global config.GlobalConfig, parse parser
 	case len(p.rules) > maxRules:
 		return nil, fmt.Errorf("the groups have %d recording rules, and the limit is %d; select fewer groups", len(p.rules), maxRules)
 	case alerts > 0:
-		p.Warnings = append(p.Warnings, "skipped "+plural.Count(alerts, "alerting rule")+", because only recording rules can be backfilled")
+		p.Warnings = append(p.Warnings, "skipped "+english.Plural(alerts, "alerting rule", "")+", because only recording rules can be backfilled")
 	}
 	p.findInputs(newCatalog(p.rules, others, global, parse))
 	p.rankRules()

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // maxSteps limits the evaluations in one query. After a time without input, a batch is long, and a
@@ -178,7 +180,7 @@ func (s *Slice) finishStep(ctx context.Context, r *ruleState, result []sample) e
 func (r *ruleState) fail(err error) {
 	r.report.Failed++
 	if r.report.Error == "" {
-		r.report.Error = fmt.Sprintf("%s: %.1000s", formatTime(r.next), err)
+		r.report.Error = fmt.Sprintf("%s: %.1000s", timefmt.Millis(r.next), err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // maxMargin limits the time that is skipped because the ranges of a rule reach into expired input. A
@@ -41,7 +42,7 @@ func (p *Plan) LimitToInput(report *Report, policy expiry.Policy, lookback time.
 		}
 	}
 	if limiting != nil {
-		cause := fmt.Sprintf("the input of rule %q has expired before %s", limiting.name, formatTime(start))
+		cause := fmt.Sprintf("the input of rule %q has expired before %s", limiting.name, timefmt.Millis(start))
 		if start > report.End {
 			return fmt.Errorf("%s; choose a later time range, or leave that rule out", cause)
 		}

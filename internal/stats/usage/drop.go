@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/grafana/regexp"
+
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const (
@@ -75,14 +77,14 @@ func (s *Snapshot) DropWarnings(names []string) []string {
 	reliableFrom := s.since + minRecording.Milliseconds()
 	if s.since != 0 && s.now < reliableFrom {
 		warnings = append(warnings, fmt.Sprintf("usage has been recorded only since %s, so earlier uses are unknown; "+
-			"search your dashboards for these metrics, or wait until %s", formatTime(s.since), formatTime(reliableFrom)))
+			"search your dashboards for these metrics, or wait until %s", timefmt.Millis(s.since), timefmt.Millis(reliableFrom)))
 	}
 	if s.remoteWrite {
 		warnings = append(warnings, "remote_write forwards samples to another system, which may use these metrics and would lose them too")
 	}
 	for _, name := range sortedSet(names) {
 		if last := s.lastUses[keyOf(name)]; last != 0 {
-			warnings = append(warnings, fmt.Sprintf("%q was last used at %s", name, formatTime(last)))
+			warnings = append(warnings, fmt.Sprintf("%q was last used at %s", name, timefmt.Millis(last)))
 		}
 	}
 	for _, name := range sortedSet(names) {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/grafana/regexp"
 	"github.com/prometheus/common/model"
+
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // Report is the data of /api/v1/status/metric_names_stats. Its times are Unix seconds, as in
@@ -79,7 +81,7 @@ func (s *Snapshot) Report(f Filter) Report {
 	r.Warnings = s.gapWarnings()
 	if r.Complete && s.now-f.UnusedFor.Milliseconds() < s.since {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("usage has been recorded only since %s, so these metrics may have been used in the last %s",
-			formatTime(s.since), model.Duration(f.UnusedFor)))
+			timefmt.Millis(s.since), model.Duration(f.UnusedFor)))
 	}
 	return r
 }
@@ -106,5 +108,3 @@ func (s *Snapshot) gapWarnings() []string {
 	}
 	return warnings
 }
-
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

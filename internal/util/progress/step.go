@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Unit is the plural noun for what a step counts, such as "blocks".
@@ -45,11 +47,11 @@ func (s Status) String() string {
 	case s.Total > 0 && s.Unit == Percent:
 		text += fmt.Sprintf(": %d%%", s.percent())
 	case s.Total > 0 && s.Unit == Bytes:
-		text += fmt.Sprintf(": %d%% of %s", s.percent(), formatBytes(s.Total))
+		text += fmt.Sprintf(": %d%% of %s", s.percent(), humanize.IBytes(uint64(s.Total)))
 	case s.Total > 0:
 		text += fmt.Sprintf(": %d of %d %s", s.Done, s.Total, s.Unit)
 	case s.Done > 0 && s.Unit == Bytes:
-		text += ": " + formatBytes(s.Done)
+		text += ": " + humanize.IBytes(uint64(s.Done))
 	case s.Done > 0 && s.Unit != Percent:
 		text += fmt.Sprintf(": %d %s", s.Done, s.Unit)
 	}
@@ -60,17 +62,6 @@ func (s Status) String() string {
 }
 
 func (s Status) percent() int { return min(100, int(100*float64(s.Done)/float64(s.Total))) }
-
-func formatBytes(n int64) string {
-	size := float64(n) / 1024
-	for _, unit := range []string{"KiB", "MiB", "GiB"} {
-		if size < 1024 {
-			return fmt.Sprintf("%.1f %s", size, unit)
-		}
-		size /= 1024
-	}
-	return fmt.Sprintf("%.1f TiB", size)
-}
 
 // Step is a part of an operation that a user is told about. Safe for concurrent use.
 type Step struct {

@@ -9,10 +9,10 @@ package diskusage
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 )
@@ -119,16 +119,8 @@ func (l List) String() string {
 	var parts []string
 	for _, kind := range kinds {
 		if l.Bytes[kind] > 0 {
-			parts = append(parts, descriptions[kind]+" "+formatBytes(l.Bytes[kind]))
+			parts = append(parts, descriptions[kind]+" "+humanize.IBytes(uint64(l.Bytes[kind])))
 		}
 	}
 	return strings.Join(parts, ", ")
-}
-
-func formatBytes(n int64) string {
-	size, units := float64(n)/1024, []string{"KiB", "MiB", "GiB", "TiB"}
-	for size >= 1024 && len(units) > 1 {
-		size, units = size/1024, units[1:]
-	}
-	return fmt.Sprintf("%.1f %s", size, units[0])
 }

@@ -56,7 +56,7 @@ func TestScanCountsEachFileOnce(t *testing.T) {
 	require.Equal(t, "old Prometheus files and user snapshots", list.LinkedBy(samples.Blocks, 100))
 	require.Empty(t, list.LinkedBy(samples.Blocks, 99))
 	require.Equal(t, []string{"raft/stable.db.damaged-1", "snapshots-raft/1-1-1.damaged", "snapshots-raft/1-2-2.damaged"}, list.Quarantined)
-	require.Regexp(t, `^other programs 5.6 MiB, old Prometheus files 128.0 KiB, `, list.String())
+	require.Regexp(t, `^other programs 5.6 MiB, old Prometheus files 128 KiB, `, list.String())
 
 	samples.Cutoff = samples.HiddenBefore
 	list, err = Scan(dir, 0, samples)

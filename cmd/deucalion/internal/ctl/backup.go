@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 func backupCommand(stdout, stderr io.Writer) cli.Job {
@@ -152,14 +154,14 @@ func printBackupExclusions(w io.Writer, b *backup.Backup, scheduled bool) {
 	printPolicyExclusions(w, "excluded by", b.RetentionPolicy)
 	if r := b.Retention; r != nil && r.UndoUntil != 0 {
 		fmt.Fprintf(w, "warning: the backup lacks any samples that a recent change of the retention hides; the change can be undone until %s\n",
-			formatTime(r.UndoUntil))
+			timefmt.Millis(r.UndoUntil))
 	}
 	if !lacksLongTerm(b) {
 		return
 	}
 	samples, remedy := "samples that have left the nodes", "pass --self-contained"
 	if b.LongTerm != nil && b.LongTerm.Kept > 0 {
-		samples = "samples before " + formatTime(b.LongTerm.Kept)
+		samples = "samples before " + timefmt.Millis(b.LongTerm.Kept)
 	}
 	if scheduled {
 		remedy = "start the nodes with --backup.self-contained"
@@ -168,9 +170,9 @@ func printBackupExclusions(w io.Writer, b *backup.Backup, scheduled bool) {
 }
 
 func backupSize(b *backup.Backup) string {
-	size := fmt.Sprintf("%s, %s", countBlocks(len(b.Blocks)), formatBytes(b.Bytes()))
+	size := fmt.Sprintf("%s, %s", countBlocks(len(b.Blocks)), humanize.IBytes(uint64(b.Bytes())))
 	if n := len(b.RuleGroups); n > 0 {
-		size += ", " + plural.Count(n, "rule group")
+		size += ", " + english.Plural(n, "rule group", "")
 	}
 	if b.Config != nil {
 		size += fmt.Sprintf(", configuration version %d with its secrets", b.Config.Number)
@@ -219,7 +221,7 @@ func backupListCommand(stdout, stderr io.Writer) cli.Job {
 			if !ok {
 				start, end = "-", "-"
 			}
-			size := formatBytes(b.Bytes())
+			size := humanize.IBytes(uint64(b.Bytes()))
 			if b.SelfContained {
 				size += " (self-contained)"
 			}
@@ -241,7 +243,7 @@ func backupRange(b *backup.Backup) (from, to string, ok bool) {
 	if n == 0 {
 		return "", "", false
 	}
-	return formatTime(b.Blocks[0].MinTime), formatTime(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli())), true
+	return timefmt.Millis(b.Blocks[0].MinTime), timefmt.Millis(min(b.Blocks[n-1].MaxTime, b.Time.UnixMilli())), true
 }
 
 func backupVerifyCommand(stdout, stderr io.Writer) cli.Job {

@@ -16,13 +16,15 @@ import (
 	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 func bucketListCommand(stdout, stderr io.Writer) cli.Job {
@@ -53,10 +55,10 @@ func blockColumns(b ship.BlockInfo) string {
 	if b.MinTime == 0 && b.MaxTime == 0 {
 		return b.ULID.String() + "\t-\t-\t-\t-"
 	}
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), formatBytes(b.Bytes), b.Labels)
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, timefmt.Millis(b.MinTime), timefmt.Millis(b.MaxTime), humanize.IBytes(uint64(b.Bytes)), b.Labels)
 }
 
-func countBlocks(n int) string { return plural.Count(n, "block") }
+func countBlocks(n int) string { return english.Plural(n, "block", "") }
 
 func bucketVerifyCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion bucket verify", "Have a node read the blocks in the cluster's long-term storage and compare them with their checksums. "+
@@ -130,7 +132,7 @@ func bucketForgetCommand(stdout, _ io.Writer) cli.Job {
 	return cli.Job{App: app, Node: node, Action: "forgetting the block", Work: func(ctx context.Context) error {
 		b, err := client.PostForm[ship.BlockInfo](ctx, node.URL, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
 		if err == nil {
-			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", formatTime(b.MinTime), formatTime(b.MaxTime), b.ULID)
+			fmt.Fprintf(stdout, "Queries from %s to %s no longer need block %s.\n", timefmt.Millis(b.MinTime), timefmt.Millis(b.MaxTime), b.ULID)
 		}
 		return err
 	}}

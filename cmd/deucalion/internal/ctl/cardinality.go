@@ -15,11 +15,13 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // cardinalityTimeout exceeds the server's default query timeout, whose error is more specific.
@@ -83,13 +85,13 @@ func getCardinality(ctx context.Context, node *nodeFlags, params url.Values) (*c
 }
 
 func printCardinality(w io.Writer, s *cardinality.Status, by string) error {
-	span := fmt.Sprintf("from %s to %s", formatTime(s.HeadStats.MinTime), formatTime(s.HeadStats.MaxTime))
+	span := fmt.Sprintf("from %s to %s", timefmt.Millis(s.HeadStats.MinTime), timefmt.Millis(s.HeadStats.MaxTime))
 	if s.TotalSeries == 0 {
 		_, err := fmt.Fprintf(w, "No matching series has a sample %s.\n", span)
 		return err
 	}
 	fmt.Fprintf(w, "%d active series %s, %.1f new per hour, an estimated %s on each node.\n\n",
-		s.TotalSeries, span, s.NewSeriesPerHour, formatBytes(s.EstimatedBytes))
+		s.TotalSeries, span, s.NewSeriesPerHour, humanize.IBytes(uint64(s.EstimatedBytes)))
 	err := errors.Join(printSeriesGroups(w, strings.ToUpper(by), s.SeriesCountByFocusLabelValue), printSeriesGroups(w, "METRIC", s.SeriesCountByMetricName))
 	t := cli.NewTable(w, "LABEL", "VALUES")
 	for _, label := range s.LabelValueCountByLabelName {
@@ -104,7 +106,7 @@ func printSeriesGroups(w io.Writer, title string, groups []cardinality.Group) er
 	}
 	t := cli.NewTable(w, title, "ACTIVE SERIES", "NEW PER HOUR", "ESTIMATED BYTES")
 	for _, g := range groups {
-		t.Row(cmp.Or(g.Name, "(none)"), g.Value, fmt.Sprintf("%.1f", g.NewSeriesPerHour), formatBytes(g.EstimatedBytes))
+		t.Row(cmp.Or(g.Name, "(none)"), g.Value, fmt.Sprintf("%.1f", g.NewSeriesPerHour), humanize.IBytes(uint64(g.EstimatedBytes)))
 	}
 	t.Row()
 	return t.Flush()

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/pushlog"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 const configNeedsAdminAPI = "The server must run with --web.enable-admin-api."
@@ -162,7 +162,7 @@ func printComparison(w io.Writer, c *bundle.Comparison) {
 	case len(c.Files) == 0:
 		fmt.Fprintf(w, "No differences from version %d.\n", c.Version)
 	default:
-		fmt.Fprintf(w, "Differences from version %d in %s. Nothing was applied.\n", c.Version, plural.Count(len(c.Files), "file"))
+		fmt.Fprintf(w, "Differences from version %d in %s. Nothing was applied.\n", c.Version, english.Plural(len(c.Files), "file", ""))
 	}
 }
 

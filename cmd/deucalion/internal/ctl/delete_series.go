@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const deleteSeriesPath = "api/v1/admin/tsdb/delete_series"
@@ -165,7 +166,7 @@ func (d *seriesDeletion) print(plan *dryrun.Result) error {
 	}
 	if plan.Samples > 0 {
 		fmt.Fprintf(&b, "\nThis would delete %s of %d series, from %s to %s.\n",
-			plan.DescribeSamples(), plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
+			plan.DescribeSamples(), plan.Series, timefmt.Millis(plan.MinTime), timefmt.Millis(plan.MaxTime))
 	}
 	cli.PrintWarnings(&b, plan.Warnings)
 	if plan.MatchesEverything {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // compareInParts compares a time range from its end, one part at a time, and merges the reports. So
@@ -45,11 +46,11 @@ func describePart(part *digest.Report, isNewest bool) string {
 	x := part.Ranges[0]
 	switch {
 	case isNewest:
-		return "from " + formatTime(x.Mint) + " on"
+		return "from " + timefmt.Millis(x.Mint) + " on"
 	case part.Partial:
-		return "from " + formatTime(x.Mint) + " to " + formatTime(x.Maxt)
+		return "from " + timefmt.Millis(x.Mint) + " to " + timefmt.Millis(x.Maxt)
 	}
-	return "up to " + formatTime(x.Maxt)
+	return "up to " + timefmt.Millis(x.Maxt)
 }
 
 // mergeDigests adds the report of an earlier part to total, which may be nil. The worse result wins.

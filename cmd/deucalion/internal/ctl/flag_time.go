@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const pastTimeFormats = "an age such as 1d, a UTC date such as 2026-01-31, RFC 3339 or Unix seconds"
@@ -99,7 +100,7 @@ func (p *pastTime) setNumber(seconds float64) error {
 	mayBeHour := hourErr == nil && strings.HasPrefix(p.text, "20")
 	if seconds != 0 && !isThisCentury(p.at) || mayBeHour {
 		p.warning = fmt.Sprintf("%s is read as Unix seconds, which is %s; write an age as 30d, and a date as 2026-01-31",
-			p.text, formatTime(p.at.UnixMilli()))
+			p.text, timefmt.Millis(p.at.UnixMilli()))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
@@ -38,7 +39,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 			return err
 		}
 		for _, b := range report.Blocks {
-			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
+			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, timefmt.Millis(b.MinTime), timefmt.Millis(b.MaxTime), b.Series, b.Samples)
 		}
 		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
 		if report.Deduplicated > 0 {
@@ -63,7 +64,7 @@ func checkSizeLimit(r *imports.Report) error {
 		return nil
 	}
 	return fmt.Errorf("the import is incomplete, so keep the old files: the size limit drops the samples before %s; "+
-		"raise --storage.tsdb.retention.size and import again", formatTime(r.ExpectedCutoff))
+		"raise --storage.tsdb.retention.size and import again", timefmt.Millis(r.ExpectedCutoff))
 }
 
 // importSet holds the blocks that the import command sends.

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/stats/usage"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 const (
@@ -70,7 +71,7 @@ func printMetricUsage(w io.Writer, r *usage.Report) error {
 		case *m.LastUse == 0:
 			t.Row(m.Series, "unused", m.Name)
 		default:
-			t.Row(m.Series, formatTime(*m.LastUse*1000), m.Name)
+			t.Row(m.Series, timefmt.Millis(*m.LastUse*1000), m.Name)
 		}
 	}
 	if err := t.Flush(); err != nil {
@@ -80,7 +81,7 @@ func printMetricUsage(w io.Writer, r *usage.Report) error {
 		fmt.Fprintf(w, "showing %d of %d metrics; --limit=0 lists all\n", len(r.Records), r.Matched)
 	}
 	if r.Since != nil {
-		fmt.Fprintf(w, "usage has been recorded since %s\n", formatTime(*r.Since*1000))
+		fmt.Fprintf(w, "usage has been recorded since %s\n", timefmt.Millis(*r.Since*1000))
 	}
 	forwards := "no samples"
 	if r.RemoteWrite {

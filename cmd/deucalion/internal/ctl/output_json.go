@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // The types in this file are the output of --output=json, which docs/reference/commands.md
@@ -95,7 +96,7 @@ type backupJSON struct {
 func newBackupJSON(b *backup.Backup, failure error) backupJSON {
 	row := backupJSON{
 		Name: b.Name(), ClusterID: b.ClusterID, Labels: map[string]string{},
-		Time: new(formatTime(b.Time.UnixMilli())), Blocks: len(b.Blocks), Bytes: b.Bytes(), SelfContained: b.SelfContained,
+		Time: new(timefmt.Millis(b.Time.UnixMilli())), Blocks: len(b.Blocks), Bytes: b.Bytes(), SelfContained: b.SelfContained,
 	}
 	maps.Copy(row.Labels, b.Labels)
 	if b.Config != nil {
@@ -136,7 +137,7 @@ func blocksJSON(blocks []ship.BlockInfo) []blockJSON {
 	for _, b := range blocks {
 		row := blockJSON{ULID: b.ULID.String(), Bytes: b.Bytes, Labels: b.Labels, Owner: b.Owner, State: b.State}
 		if b.MinTime != 0 || b.MaxTime != 0 {
-			row.From, row.To = new(formatTime(b.MinTime)), new(formatTime(b.MaxTime))
+			row.From, row.To = new(timefmt.Millis(b.MinTime)), new(timefmt.Millis(b.MaxTime))
 		}
 		rows = append(rows, row)
 	}
@@ -161,7 +162,7 @@ type quarantineJSON struct {
 func quarantinesJSON(list *api.QuarantineList) []quarantineJSON {
 	rows := []quarantineJSON{}
 	for _, w := range list.Work {
-		rows = append(rows, quarantineJSON{w.ID, string(w.Kind), w.Name, orEmpty(w.Nodes), orEmpty(w.OnlyOn), formatTime(w.Until.UnixMilli())})
+		rows = append(rows, quarantineJSON{w.ID, string(w.Kind), w.Name, orEmpty(w.Nodes), orEmpty(w.OnlyOn), timefmt.Millis(w.Until.UnixMilli())})
 	}
 	return rows
 }

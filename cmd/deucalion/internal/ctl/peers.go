@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
@@ -161,7 +162,7 @@ func catchUpNote(p snapshots.Progress) string {
 		note += " from node " + p.Source
 	}
 	if p.FetchBytes > 0 {
-		note += fmt.Sprintf(", %s of %s (%d%%)", formatBytes(p.FetchedBytes), formatBytes(p.FetchBytes), 100*p.FetchedBytes/p.FetchBytes)
+		note += fmt.Sprintf(", %s of %s (%d%%)", humanize.IBytes(uint64(p.FetchedBytes)), humanize.IBytes(uint64(p.FetchBytes)), 100*p.FetchedBytes/p.FetchBytes)
 	}
 	if p.Step.Step != "" {
 		note += " (" + p.Step.String() + ")"

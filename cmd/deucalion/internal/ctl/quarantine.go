@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 func quarantineListCommand(stdout, _ io.Writer) cli.Job {
@@ -41,7 +42,7 @@ func quarantineListCommand(stdout, _ io.Writer) cli.Job {
 		fmt.Fprintln(t, "ID\tKIND\tCRASHED\tREJECTED BY\tUNTIL\tNAME")
 		for _, w := range list.Work {
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%q\n", w.ID, w.Kind, strings.Join(w.Nodes, ","),
-				cmp.Or(strings.Join(w.OnlyOn, ","), "all"), formatTime(w.Until.UnixMilli()), w.Name)
+				cmp.Or(strings.Join(w.OnlyOn, ","), "all"), timefmt.Millis(w.Until.UnixMilli()), w.Name)
 		}
 		return t.Flush()
 	}}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
@@ -42,7 +43,7 @@ func queriesListCommand(stdout, stderr io.Writer) cli.Job {
 			if q.WaitingFor != "" {
 				q.State += " for " + q.WaitingFor
 			}
-			t.Row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
+			t.Row(q.ID, q.State, q.Duration, humanize.IBytes(uint64(q.MemoryBytes)), q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
 		return t.Flush()
 	}}
@@ -84,7 +85,7 @@ func queriesTopCommand(stdout, stderr io.Writer) cli.Job {
 			if q.TimeRangeSeconds > 0 {
 				span = model.Duration(time.Duration(q.TimeRangeSeconds) * time.Second).String()
 			}
-			t.Row(fmt.Sprintf("%.3fs", q.CPUSeconds), formatBytes(q.PeakMemoryBytes), q.Count, span,
+			t.Row(fmt.Sprintf("%.3fs", q.CPUSeconds), humanize.IBytes(uint64(q.PeakMemoryBytes)), q.Count, span,
 				q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
 		return t.Flush()

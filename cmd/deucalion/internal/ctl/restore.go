@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 	"github.com/mattn/go-isatty"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 func restoreCommand(stdout, stderr io.Writer) cli.Job {
@@ -138,7 +139,7 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 	}
 	switch gaps := len(r.Gaps) + len(r.Unreadable); {
 	case gaps > 0:
-		fmt.Fprintf(w, "%sRestore finished with %s.\n", &except, plural.Count(gaps, "accepted gap"))
+		fmt.Fprintf(w, "%sRestore finished with %s.\n", &except, english.Plural(gaps, "accepted gap", ""))
 	case except.Len() > 0 || p.Deletes > 0:
 		fmt.Fprintf(w, "%sRestore complete: the cluster serves %s, with the exceptions above.\n", &except, served)
 	default:
@@ -149,11 +150,11 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 // printExclusions counts the samples that a restore has left out on purpose.
 func printExclusions(w io.Writer, r backup.Result, until time.Time) {
 	if !r.ExpiredBefore.IsZero() {
-		fmt.Fprintf(w, "excluded by the retention: %s before %s\n", plural.Count(r.Expired, "sample"), formatTime(r.ExpiredBefore.UnixMilli()))
+		fmt.Fprintf(w, "excluded by the retention: %s before %s\n", english.Plural(int(r.Expired), "sample", ""), timefmt.Millis(r.ExpiredBefore.UnixMilli()))
 	}
 	if r.OverSize > 0 {
 		fmt.Fprintf(w, "excluded by the size limit: the cluster is expected to drop about %s before %s\n",
-			plural.Count(r.OverSize, "sample"), formatTime(r.OverSizeBefore.UnixMilli()))
+			english.Plural(int(r.OverSize), "sample", ""), timefmt.Millis(r.OverSizeBefore.UnixMilli()))
 	}
 	// During an undo window, the retention time also appears as a default rule.
 	if r.ExpiredBefore.IsZero() || len(r.Policy) > 0 && !r.Policy[0].IsDefault() {
@@ -163,7 +164,7 @@ func printExclusions(w io.Writer, r backup.Result, until time.Time) {
 		fmt.Fprintf(w, "  in total: %d samples of the downloaded blocks\n", r.ExpiredByPolicy)
 	}
 	if !until.IsZero() {
-		fmt.Fprintf(w, "excluded by --until: %s after %s\n", plural.Count(r.AfterUntil, "sample"), formatTime(until.UnixMilli()))
+		fmt.Fprintf(w, "excluded by --until: %s after %s\n", english.Plural(int(r.AfterUntil), "sample", ""), timefmt.Millis(until.UnixMilli()))
 	}
 	printDeletedAndUncounted(w, r)
 }
@@ -183,14 +184,14 @@ func printPolicyExclusions(w io.Writer, verb string, p expiry.Policy) {
 		return
 	}
 	if p[0].IsDefault() { // There is no policy, but a shortened retention time hides samples.
-		fmt.Fprintf(w, "%s the retention time, for all series: samples before %s\n", verb, formatTime(p[0].Cutoff))
+		fmt.Fprintf(w, "%s the retention time, for all series: samples before %s\n", verb, timefmt.Millis(p[0].Cutoff))
 		return
 	}
 	fmt.Fprintln(w, verb, "the retention policy, whose first matching rule applies:")
 	for _, rule := range p {
 		excluded := "nothing"
 		if rule.Cutoff != expiry.NoCutoff {
-			excluded = "samples before " + formatTime(rule.Cutoff)
+			excluded = "samples before " + timefmt.Millis(rule.Cutoff)
 		}
 		fmt.Fprintf(w, "  %s: %s\n", cmp.Or(rule.Selector(), "all other series"), excluded)
 	}

@@ -15,12 +15,14 @@ import (
 	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize"
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/lowdisk"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 func retentionShowCommand(stdout, _ io.Writer) cli.Job {
@@ -94,7 +96,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 				matched = strconv.FormatInt(*e.Matched, 10)
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", result.Limits.Describe(e.Rule), formatCutoff(e.Rule), matched,
-				e.Series, formatBytes(e.LocalBytes), formatBytes(e.BucketBytes), describeSelector(e.Rule))
+				e.Series, humanize.IBytes(uint64(e.LocalBytes)), humanize.IBytes(uint64(e.BucketBytes)), describeSelector(e.Rule))
 		}
 		fmt.Fprintln(t, "\nMATCHES counts the series under each rule, and SERIES those that would lose samples now. Nothing was changed.")
 		printLimits(t, result.Limits)
@@ -119,7 +121,7 @@ func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bo
 	}
 	t := cli.NewTable(w, "NODE", "BLOCKS", "MUST SHRINK TO", "REMOVES BEFORE")
 	for _, n := range advice.Needs {
-		t.Row(n.ID, formatBytes(n.BlocksBytes), formatBytes(n.MaxBlocksBytes), formatTime(n.RemovesBefore.UnixMilli()))
+		t.Row(n.ID, humanize.IBytes(uint64(n.BlocksBytes)), humanize.IBytes(uint64(n.MaxBlocksBytes)), timefmt.Millis(n.RemovesBefore.UnixMilli()))
 	}
 	err = t.Flush()
 	if advice.Time != "" {
@@ -137,7 +139,7 @@ func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bo
 
 func printLimits(w io.Writer, l expiry.Limits) {
 	if l.SizeBytes > 0 {
-		fmt.Fprintf(w, "Size limit: %s per node. Beyond it, expired samples are removed, and then the oldest of all series.\n", formatBytes(l.SizeBytes))
+		fmt.Fprintf(w, "Size limit: %s per node. Beyond it, expired samples are removed, and then the oldest of all series.\n", humanize.IBytes(uint64(l.SizeBytes)))
 	}
 	if l.Bucket != "" {
 		unlimited := strings.NewReplacer(expiry.FormatRetention(expiry.Forever), "none")
@@ -149,7 +151,7 @@ func printHidden(w io.Writer, h *expiry.Hidden) {
 	if h == nil {
 		return
 	}
-	fmt.Fprintf(w, "\nThe retention has changed recently. The undo window ends at %s.\n", formatTime(h.Until))
+	fmt.Fprintf(w, "\nThe retention has changed recently. The undo window ends at %s.\n", timefmt.Millis(h.Until))
 	for _, change := range h.Changes {
 		fmt.Fprintf(w, "Change: %s\n", change)
 	}
@@ -163,14 +165,14 @@ func printHidden(w io.Writer, h *expiry.Hidden) {
 	}
 	fmt.Fprintln(w, "\nHIDDEN SAMPLES\tSERIES\tPER NODE\tIN BUCKET\tREMOVED FROM\tRULE")
 	for _, r := range h.Rules {
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Samples, r.Series, formatBytes(r.LocalBytes), formatBytes(r.BucketBytes),
-			formatTime(r.RemovedFrom), cmp.Or(r.Match, otherSeries))
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Samples, r.Series, humanize.IBytes(uint64(r.LocalBytes)), humanize.IBytes(uint64(r.BucketBytes)),
+			timefmt.Millis(r.RemovedFrom), cmp.Or(r.Match, otherSeries))
 	}
 	fmt.Fprintln(w)
 	from, to := h.Range()
 	hasRange := to.UnixMilli() != 0 // Older releases report no range.
 	if hasRange {
-		fmt.Fprintf(w, "Hidden time range: %s to %s\n", formatTime(from.UnixMilli()), formatTime(to.UnixMilli()))
+		fmt.Fprintf(w, "Hidden time range: %s to %s\n", timefmt.Millis(from.UnixMilli()), timefmt.Millis(to.UnixMilli()))
 	}
 }
 
@@ -180,7 +182,7 @@ func formatCutoff(r expiry.Rule) string {
 	if r.Cutoff == expiry.NoCutoff {
 		return "-"
 	}
-	return formatTime(r.Cutoff)
+	return timefmt.Millis(r.Cutoff)
 }
 
 func describeSelector(r expiry.Rule) string { return cmp.Or(r.Selector(), otherSeries) }

@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
 
 // ruleBackfill is a run of "deucalion rules backfill".
@@ -122,7 +123,7 @@ func (b *ruleBackfill) run(ctx context.Context, typedStart, typedEnd string) err
 			checkpoint.save(b.total.Next)
 		case existing > 0:
 			b.total.Next = min(resumeAt, b.total.End)
-			fmt.Fprintf(b.stderr, "resuming an interrupted backfill at %s\n", formatTime(b.total.Next))
+			fmt.Fprintf(b.stderr, "resuming an interrupted backfill at %s\n", timefmt.Millis(b.total.Next))
 		}
 		b.form.Set("start", client.Seconds(b.total.Next))
 		b.form.Set("end", client.Seconds(b.total.End))
@@ -134,7 +135,7 @@ func (b *ruleBackfill) run(ctx context.Context, typedStart, typedEnd string) err
 			if b.total.Repair != nil {
 				next = b.total.Repair.Start
 			}
-			return fmt.Errorf("%w; to resume, repeat the command or use --start=%s", err, formatTime(next))
+			return fmt.Errorf("%w; to resume, repeat the command or use --start=%s", err, timefmt.Millis(next))
 		}
 	}
 	checkpoint.remove()
@@ -205,7 +206,7 @@ func (b *ruleBackfill) showProgress() {
 	}
 	b.shownPercent, b.shownAt = percent, time.Now()
 	written, _ := b.samples()
-	fmt.Fprintf(b.stderr, "%3d%%  up to %s  %s written\n", percent, formatTime(b.total.Next), plural.Count(written, "sample"))
+	fmt.Fprintf(b.stderr, "%3d%%  up to %s  %s written\n", percent, timefmt.Millis(b.total.Next), english.Plural(int(written), "sample", ""))
 }
 
 // print shows the totals. It returns an error if an evaluation has failed, or if the cluster keeps
@@ -214,7 +215,7 @@ func (b *ruleBackfill) print(w io.Writer, asJSON bool) error {
 	var differing, failure error
 	for _, r := range b.total.Rules {
 		if r.Differing > 0 {
-			b.warn(fmt.Sprintf("the results of rule %q differ from %s, which a backfill does not overwrite", r.Record, plural.Count(r.Differing, "existing sample")))
+			b.warn(fmt.Sprintf("the results of rule %q differ from %s, which a backfill does not overwrite", r.Record, english.Plural(int(r.Differing), "existing sample", "")))
 			differing = errors.New("some existing samples differ from the results, and were kept; the results that were missing have been imported")
 		}
 		if r.Failed > 0 {

@@ -12,11 +12,11 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 func rulesGetCommand(stdout, stderr io.Writer) cli.Job {
@@ -43,7 +43,7 @@ func rulesGetCommand(stdout, stderr io.Writer) cli.Job {
 			err = cli.PrintJSON(stdout, orEmpty(groups))
 		case *dir != "":
 			if err = ruledir.Write(*dir, groups); err == nil {
-				fmt.Fprintf(stdout, "Wrote %s to %s.\n", plural.Count(len(groups), "group"), *dir)
+				fmt.Fprintf(stdout, "Wrote %s to %s.\n", english.Plural(len(groups), "group", ""), *dir)
 			}
 		case len(groups) == 0:
 			fmt.Fprintln(stderr, "no stored rule groups")
