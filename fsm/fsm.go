@@ -141,6 +141,8 @@ func Open(o Options, from string) (*FSM, error) {
 		sums:    table.NewSums(),
 		batches: sync.Pool{New: func() any { return &Batch{} }},
 	}
+	f.limiter.warning.Interval = exhaustedLogInterval
+	f.metadataLimiter.warning.Interval = metadataLogInterval
 	so := o.Storage
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
 	so.Memory = o.Memory

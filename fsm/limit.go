@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
@@ -122,8 +123,8 @@ type seriesLimiter struct {
 	limit      atomic.Pointer[SeriesLimit]
 	pending    pendingSeries
 	offenders  offenderLog
-	shareBytes atomic.Int64 // Heap memory of shares.
-	warnedAt   atomic.Int64 // When logExhausted last logged, in Unix nanoseconds.
+	shareBytes atomic.Int64   // Heap memory of shares.
+	warning    rate.Sometimes // Used by logExhausted.
 
 	mu     sync.Mutex // Protects shares. Only taken close to the limit.
 	shares shareTracker
@@ -146,14 +147,15 @@ func (f *FSM) logExhausted(l *SeriesLimit) {
 	if size := f.tableSize(); !l.hasLowMemoryNode() && l.usage(size) >= fairshare.Ordinary.Ceiling() {
 		node = [numDimensions]string{bySeries: l.Node, byLabelBytes: l.LabelNode, byBytes: l.BytesNode}[l.closest(size)]
 	}
-	now, last := time.Now().UnixNano(), f.limiter.warnedAt.Load()
-	due := time.Duration(now-last) >= exhaustedLogInterval
-	if node != "" && due && f.limiter.warnedAt.CompareAndSwap(last, now) {
+	if node == "" {
+		return
+	}
+	f.limiter.warning.Do(func() {
 		limit, _ := l.Effective()
 		f.logger.Warn("Rejecting the new series of all jobs because the series exceed the capacity of a node; "+
 			"give that node more memory, raise its --storage.max-series, or stop it",
 			"limiting_node", node, "series", f.SeriesCount(), "limit", limit)
-	}
+	})
 }
 
 // SeriesLimit returns the series limit in effect.

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/metadata"
+	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/families"
@@ -44,13 +45,13 @@ const (
 // metadataLimiter holds a proposer's state for limiting metadata. It is safe for concurrent use.
 type metadataLimiter struct {
 	pending atomic.Int64 // Cost of the metadata that is being proposed.
+	warning rate.Sometimes
 
 	mu         sync.Mutex // Protects the fields below.
 	generation uint64     // The generation that the reserve is counted for.
 	reserved   map[uint64]struct{}
 	bySource   map[string]int64
 	total      int64
-	loggedAt   time.Time
 }
 
 // reserve charges m to its source's part of a reserve of the given size, and reports whether it
@@ -70,16 +71,6 @@ func (l *metadataLimiter) reserve(generation uint64, size int64, source string, 
 	l.reserved[hash] = struct{}{}
 	l.bySource[strings.Clone(source)] += cost
 	l.total += cost
-	return true
-}
-
-func (l *metadataLimiter) shouldLog() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if time.Since(l.loggedAt) < metadataLogInterval {
-		return false
-	}
-	l.loggedAt = time.Now()
 	return true
 }
 
@@ -133,11 +124,13 @@ func (b *Batch) limitMetadata() (done func()) {
 	for reason, n := range dropped {
 		f.metrics.metadataDropped.WithLabelValues(reason).Add(float64(n))
 	}
-	if len(dropped) > 0 && l.shouldLog() {
-		f.logger.Warn("Dropped metric metadata because it exceeds its share of memory; samples are not affected. "+
-			"Look for a source that generates metric names, or give the nodes more memory",
-			"example", example, "without_series", dropped[droppedNoSeries], "with_series", dropped[droppedMemory],
-			"used_bytes", f.metadata.bytes.Load(), "allowance_bytes", allowance)
+	if len(dropped) > 0 {
+		l.warning.Do(func() {
+			f.logger.Warn("Dropped metric metadata because it exceeds its share of memory; samples are not affected. "+
+				"Look for a source that generates metric names, or give the nodes more memory",
+				"example", example, "without_series", dropped[droppedNoSeries], "with_series", dropped[droppedMemory],
+				"used_bytes", f.metadata.bytes.Load(), "allowance_bytes", allowance)
+		})
 	}
 	return func() { l.pending.Add(-pending) }
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
@@ -40,7 +42,10 @@ type Node struct {
 }
 
 // Rejoin blocks until the node may vote again or ctx is done.
-func (s *State) Rejoin(ctx context.Context, n Node) { (&rejoin{State: s, Node: n}).run(ctx) }
+func (s *State) Rejoin(ctx context.Context, n Node) {
+	r := &rejoin{State: s, Node: n, waitingLog: rate.Sometimes{Interval: rejoinLogInterval}}
+	r.run(ctx)
+}
 
 // rejoin determines when a recovering node can safely vote again. It has two steps:
 //
@@ -69,7 +74,7 @@ type rejoin struct {
 	*State
 	Node
 
-	logged         time.Time
+	waitingLog     rate.Sometimes
 	reportedVoters []string // Voters of the newest configuration that any peer reported.
 	minTermKnown   bool     // Whether step 1 is complete.
 	voter          bool     // Whether this node is a voter in that configuration.
@@ -249,16 +254,17 @@ func (r *rejoin) caughtUp(reports map[string]peers.Report) bool {
 
 // logWaiting logs the reason why the node is still recovering, at most once per rejoinLogInterval.
 func (r *rejoin) logWaiting(waitingFor string, lost []string) {
-	if time.Since(r.logged) < rejoinLogInterval || time.Since(r.Started) < time.Second {
+	if time.Since(r.Started) < time.Second {
 		return
 	}
-	r.logged = time.Now()
-	l := r.logger.With("waiting", waitingFor, "reason", r.Reason(), "voters", r.reportedVoters)
-	if len(lost) == 0 {
-		l.Info("This node cannot vote until it has recovered its Raft state")
-		return
-	}
-	l.Error("This node cannot recover automatically, and the cluster may have no leader: acknowledged samples may exist only in the lost data. "+
-		"Keep all data directories. Start the missing nodes with their data or, if no quorum is intact, stop all nodes and run deucalion recover",
-		"also_lost", lost)
+	r.waitingLog.Do(func() {
+		l := r.logger.With("waiting", waitingFor, "reason", r.Reason(), "voters", r.reportedVoters)
+		if len(lost) == 0 {
+			l.Info("This node cannot vote until it has recovered its Raft state")
+			return
+		}
+		l.Error("This node cannot recover automatically, and the cluster may have no leader: acknowledged samples may exist only in the lost data. "+
+			"Keep all data directories. Start the missing nodes with their data or, if no quorum is intact, stop all nodes and run deucalion recover",
+			"also_lost", lost)
+	})
 }

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
@@ -52,7 +54,8 @@ func (s *shipper) setRecordCheck(x recordCheck) {
 // watchRecord periodically looks for the owner record in this node's bucket, until ctx is canceled.
 func (s *shipper) watchRecord(ctx context.Context) {
 	var token string
-	var checked, warned time.Time
+	var checked time.Time
+	warning := rate.Sometimes{Interval: retryInterval}
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
 		c, err := s.catalog.Get()
 		if err != nil || c.RecordToken == token && time.Since(checked) < s.recordInterval(c) {
@@ -66,17 +69,18 @@ func (s *shipper) watchRecord(ctx context.Context) {
 		if err == nil {
 			s.setRecordCheck(recordCheck{token, found})
 		}
-		if err == nil && found || time.Since(warned) < retryInterval {
+		if err == nil && found {
 			continue
 		}
-		warned = time.Now()
-		s.metrics.failures.Inc()
-		if err != nil {
-			s.opts.Logger.Warn("Cannot read the cluster's owner record in object storage, will retry", "err", err)
-		} else {
-			s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts",
-				"record", c.Record)
-		}
+		warning.Do(func() {
+			s.metrics.failures.Inc()
+			if err != nil {
+				s.opts.Logger.Warn("Cannot read the cluster's owner record in object storage, will retry", "err", err)
+			} else {
+				s.opts.Logger.Warn("The cluster's owner record is missing in this node's bucket; check its --objstore.config-file and mounts",
+					"record", c.Record)
+			}
+		})
 	}
 }
 

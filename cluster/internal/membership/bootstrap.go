@@ -17,6 +17,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
@@ -92,7 +93,7 @@ func (b *bootstrapper) meta() gossip.Meta {
 
 // run returns when this node belongs to a cluster or ctx is done.
 func (b *bootstrapper) run(ctx context.Context) {
-	var logged time.Time
+	waiting := rate.Sometimes{Interval: waitingLogInterval}
 	b.running = time.Now()
 	for ctx.Err() == nil && !b.raft.HasState() {
 		group := b.initialMembers(ctx)
@@ -103,17 +104,20 @@ func (b *bootstrapper) run(ctx context.Context) {
 			}
 			b.joinErrors.Record("form", reason)
 		}
-		if time.Since(logged) > waitingLogInterval && !b.raft.HasState() {
-			logged = time.Now()
-			level := slog.LevelInfo
-			if time.Since(b.started) > waitingLogInterval { // An operator may have to step in.
-				level = slog.LevelWarn
-			}
-			b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
+		if !b.raft.HasState() {
+			waiting.Do(func() { b.logWaiting(ctx) })
 		}
 		tick.Sleep(ctx, bootstrapInterval)
 	}
 	b.peers.NotifyChanged() // The first election need not wait for the next periodic check.
+}
+
+func (b *bootstrapper) logWaiting(ctx context.Context) {
+	level := slog.LevelInfo
+	if time.Since(b.started) > waitingLogInterval { // An operator may have to step in.
+		level = slog.LevelWarn
+	}
+	b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
 }
 
 // initialMembers returns the members of the cluster that this node should bootstrap now, or nil if
