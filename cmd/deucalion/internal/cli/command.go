@@ -16,7 +16,6 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/display"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -93,8 +92,8 @@ func (c Command) Run(ctx context.Context, args []string, stdout, stderr io.Write
 		c.printGroupHelp(stderr)
 		return ExitUsage
 	}
-	screen := display.New(stderr)
-	j := c.NewJob(screen.Share(stdout), screen.Share(stderr))
+	var screen console
+	j := c.NewJob(screen.share(stdout), screen.share(stderr))
 	var exit *int
 	j.App.UsageWriter(stdout).ErrorWriter(stderr)
 	j.App.HelpFlag.Short('h')
@@ -107,13 +106,13 @@ func (c Command) Run(ctx context.Context, args []string, stdout, stderr io.Write
 	if err != nil {
 		err = c.UsageError(err, args)
 	} else if j.Node != nil {
-		err = j.Node.Parse(screen.Share(stderr))
+		err = j.Node.Parse(screen.share(stderr))
 	}
 	code := ExitOK
 	if err != nil {
 		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", err)
 		code = ExitUsage
-	} else if err := screen.Run(ctx, j.Action, j.run); err != nil {
+	} else if err := screen.run(ctx, stderr, j.Action, j.run); err != nil {
 		fmt.Fprintf(stderr, "Error %s: %s\n", j.Action, redact.Error(err))
 		code = ExitFailed
 	}
