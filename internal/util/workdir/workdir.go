@@ -15,11 +15,14 @@ import (
 	"regexp"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/prometheus/tsdb/fileutil"
 )
 
 const (
 	prefix   = "deucalion-work-"
 	lockFile = "lock"
+	filesDir = "files"
 	// maxAge is how long Sweep keeps an unmodified file that has no lock.
 	maxAge = 7 * 24 * time.Hour
 )
@@ -28,35 +31,28 @@ var (
 	lockedName = regexp.MustCompile(`^` + prefix + `\d+$`)
 	// unlockedName matches journals, and the directories of releases up to 0.7.0.
 	unlockedName = regexp.MustCompile(`^(` + journalPrefix + `[0-9a-f]{32}|deucalion-(backup|restore|verify|import)-\d+)$`)
-
-	errTaken = errors.New("another process has locked or removed the directory")
 )
 
 // Dir is a temporary directory.
 type Dir struct {
 	// Path is empty at first, and belongs to the caller.
 	Path string
-	lock *os.File
+	lock fileutil.Releaser
 }
 
 // New creates a directory in parent, or in the system's temporary directory if parent is empty.
 func New(parent string) (*Dir, error) {
-	for {
-		root, err := os.MkdirTemp(parent, prefix)
-		if err != nil {
-			return nil, err
-		}
-		d := &Dir{Path: filepath.Join(root, "files")}
-		d.lock, err = lock(root)
-		if errors.Is(err, errTaken) { // A sweep saw the directory before it was locked.
-			continue
-		}
-		// On a file system without locks, Sweep cannot lock the directory either, and leaves it.
-		if err := os.Mkdir(d.Path, 0o777); err != nil {
-			return nil, errors.Join(err, d.Remove())
-		}
-		return d, nil
+	root, err := os.MkdirTemp(parent, prefix)
+	if err != nil {
+		return nil, err
 	}
+	d := &Dir{Path: filepath.Join(root, filesDir)}
+	// On a file system without locks, Sweep cannot lock the directory either, and leaves it.
+	d.lock, _, _ = fileutil.Flock(filepath.Join(root, lockFile))
+	if err := os.Mkdir(d.Path, 0o777); err != nil {
+		return nil, errors.Join(err, d.Remove())
+	}
+	return d, nil
 }
 
 // Remove removes the directory with its contents.
@@ -64,28 +60,9 @@ func (d *Dir) Remove() error {
 	err := os.RemoveAll(d.Path)
 	// NFS cannot remove a directory with an open file.
 	if d.lock != nil {
-		err = errors.Join(err, d.lock.Close())
+		err = errors.Join(err, d.lock.Release())
 	}
 	return errors.Join(err, os.RemoveAll(filepath.Dir(d.Path)))
-}
-
-func lock(root string) (*os.File, error) {
-	name := filepath.Join(root, lockFile)
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
-	if err == nil {
-		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if err == nil {
-			_, err = os.Stat(name)
-		}
-		if err == nil {
-			return f, nil
-		}
-		_ = f.Close() // Nothing was written.
-	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, errTaken
-	}
-	return nil, err
 }
 
 // Sweep removes this user's work directories in parent whose processes have died, and the journals
@@ -103,7 +80,7 @@ func Sweep(parent string) error {
 		switch {
 		case statErr != nil || !isOwn(info):
 		case isLocked:
-			err = errors.Join(err, removeIfDead(path))
+			err = errors.Join(err, removeIfDead(path, time.Since(info.ModTime())))
 		case time.Since(info.ModTime()) > maxAge:
 			err = errors.Join(err, os.RemoveAll(path))
 		}
@@ -111,14 +88,16 @@ func Sweep(parent string) error {
 	return err
 }
 
-func removeIfDead(root string) error {
-	held, _ := lock(root)
-	if held == nil {
+func removeIfDead(root string, age time.Duration) error {
+	// New creates filesDir only after it has taken the lock, so it may still be about to take it.
+	if _, err := os.Stat(filepath.Join(root, filesDir)); err != nil && age <= maxAge {
 		return nil
 	}
-	// The lock must outlast its file, or the creator of a new directory could still take it.
-	_ = os.RemoveAll(root) // On NFS, only the second attempt succeeds.
-	return errors.Join(held.Close(), os.RemoveAll(root))
+	lock, _, _ := fileutil.Flock(filepath.Join(root, lockFile))
+	if lock == nil {
+		return nil
+	}
+	return errors.Join(lock.Release(), os.RemoveAll(root))
 }
 
 func orDefault(parent string) string {

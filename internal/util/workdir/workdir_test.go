@@ -19,7 +19,7 @@ func TestSweepRemovesOnlyTheFilesOfDeadRuns(t *testing.T) {
 	require.NoError(t, err)
 	dead, err := New(parent)
 	require.NoError(t, err)
-	require.NoError(t, dead.lock.Close())
+	require.NoError(t, dead.lock.Release())
 	old := time.Now().Add(-maxAge - time.Hour)
 	for _, name := range []string{"deucalion-restore-1", "deucalion-restore-2", "deucalion-backup-files"} {
 		require.NoError(t, os.Mkdir(filepath.Join(parent, name), 0o777))
@@ -34,6 +34,19 @@ func TestSweepRemovesOnlyTheFilesOfDeadRuns(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(parent, "*"))
 	require.NoError(t, err)
 	require.Equal(t, []string{filepath.Join(parent, "deucalion-backup-files"), filepath.Join(parent, "deucalion-restore-2")}, left)
+}
+
+func TestSweepLeavesADirectoryThatIsNotLockedYet(t *testing.T) {
+	parent := t.TempDir()
+	root, err := os.MkdirTemp(parent, prefix)
+	require.NoError(t, err)
+	require.NoError(t, Sweep(parent))
+	require.DirExists(t, root)
+
+	old := time.Now().Add(-maxAge - time.Hour)
+	require.NoError(t, os.Chtimes(root, old, old))
+	require.NoError(t, Sweep(parent))
+	require.NoDirExists(t, root)
 }
 
 func TestJournalSurvivesATornWrite(t *testing.T) {
