@@ -10,15 +10,9 @@ const Tags = "disable_grpc_modules,remove_all_sd"
 // Releases are the commits of the releases in docs/contributing/releasing.md, oldest first.
 var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d", "2cfaef28"}
 
-// LastRelease is the commit of the latest release.
+// LastRelease is the commit of the latest release. It is the only one that tests build and run; the
+// others are covered by their recorded data.
 var LastRelease = Releases[len(Releases)-1]
-
-// OlderFormat is the release from which the tests upgrade to a higher log format level, and go back.
-// It is the oldest one that allows the way back, because that one can read the least.
-const OlderFormat = Release06
-
-// Release06 is the commit of 0.6.0, for the tests of what only an upgrade from that release involves.
-const Release06 = "42de8e7b"
 
 // Program describes how a binary is built.
 type Program struct {

@@ -63,7 +63,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	{name: "disks", packages: "test/robustness/disks", short: true, programs: serverWith(), parallel: 4, load: 60},
 	{
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
-		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestPushWhileUpgradeIsHeld|TestSurface",
+		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
 	},
 	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},

@@ -75,7 +75,7 @@ var groups = []group{
 		{name: "config", packages: "test/e2e/config", programs: serverWith(), parallel: 3, load: 50},
 		{name: "crashloop", packages: "test/e2e/crashloop", programs: faultServer, load: 40},
 		{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: 50},
-		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(framework.Stock, framework.Release(framework.OlderFormat)), parallel: 5, load: core},
+		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(framework.Stock, framework.Release(framework.LastRelease)), parallel: 5, load: core},
 		{name: "scrape", packages: "test/e2e/scrape", programs: serverWith(), load: core},
 	}},
 	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
@@ -109,10 +109,7 @@ var groups = []group{
 	{"test-upgrade", "recorded data of all releases, and rolling upgrades", []job{
 		{
 			name: "upgrade", packages: "test/upgrade", parallel: 4, load: alone,
-			programs: serverWith(
-				framework.Release(framework.LastRelease), framework.Release(framework.OlderFormat),
-				framework.Release(framework.Release06), framework.Release("4d36677"),
-			),
+			programs: serverWith(framework.Release(framework.LastRelease)),
 		},
 	}},
 	{"test-balancers", "the same clients and faults through HAProxy, nginx, a TCP balancer and DNS", []job{
@@ -126,7 +123,7 @@ var groups = []group{
 		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(), load: 50},
 		{
 			name: "compose", packages: "test/deploy/compose", parallel: 3, load: containerLoad,
-			programs: []framework.Program{framework.Release(framework.Release06)},
+			programs: []framework.Program{framework.Release(framework.LastRelease)},
 			setup:    imageRoot, wrapper: scripts + "containers.sh",
 		},
 		{
@@ -147,7 +144,7 @@ var groups = []group{
 		name: "kubernetes", packages: "test/deploy/kubernetes", wrapper: scripts + "kubernetes.sh", parallel: 5, load: alone,
 		programs: []framework.Program{
 			framework.Server.WithKubernetes(),
-			framework.Release(framework.LastRelease).WithKubernetes(), framework.Release(framework.Release06).WithKubernetes(),
+			framework.Release(framework.LastRelease).WithKubernetes(),
 		},
 	}}},
 	{"test-ui", "the web UI in Chromium", []job{ui}},

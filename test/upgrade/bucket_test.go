@@ -8,47 +8,40 @@ package upgrade_test
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestBucket restores from the buckets that releases wrote: first from the backup, and then from
-// only the blocks that were uploaded before the backup.
-func TestBucket(t *testing.T) {
-	t.Parallel()
-	archives, err := filepath.Glob("testdata/*/bucket.tar.gz")
-	require.NoError(t, err)
-	require.NotEmpty(t, archives)
-	for _, archive := range archives {
-		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
-			testBucket(t, strings.TrimSuffix(archive, ".tar.gz"))
-		})
-	}
-}
+// TestBucket restores the backup in the bucket of each release. It then restores only the blocks that
+// were uploaded before the backup, and lets a new cluster query them in place.
+func TestBucket(t *testing.T) { forEachRecording(t, "bucket", testBucket) }
 
 func testBucket(t *testing.T, release string) {
-	want := recorded(t, release).Data
-	dir := t.TempDir()
-	unpack(t, release, dir)
-	s := startWithLongRetention(t)
-	runCommand(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
-	require.Empty(t, client.Diff(want, readAll(t, s), 10))
-
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, "backup")))
-	s = startWithLongRetention(t)
-	runCommand(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
-	got := readAll(t, s)
-	require.NotEmpty(t, got)
-	for key, samples := range got { // The newest time range had not been uploaded.
-		require.Equal(t, want[key][:len(samples)], samples, key)
-		require.Greater(t, len(samples), len(want[key])/2)
+	all := recorded(t, release).Data
+	s := newSite(t)
+	unpack(t, release, s.bucket)
+	requireRestored := func(want client.Data) {
+		t.Helper()
+		n := startWithLongRetention(t)
+		runCommand(t, "restore", "--from="+s.bucket, "--url=http://"+n.Addr)
+		require.Empty(t, client.Diff(want, readAll(t, n), 10))
+		require.NoError(t, n.Kill())
 	}
+	requireRestored(all)
+
+	// The recorder has written ten hours, of which the last two were too recent for an upload.
+	uploaded := between(all, 0, 8*hour)
+	require.NoError(t, os.RemoveAll(filepath.Join(s.bucket, "backup")))
+	requireRestored(uploaded)
+
+	s.restart("", s.bucketFlag())
+	buckettest.AwaitSamples(t, "the uploaded samples", uploaded, s.node.Client().ReadAll)
 }
 
 // startWithLongRetention starts a node whose retention is long enough to keep the fixture's
@@ -56,7 +49,7 @@ func testBucket(t *testing.T, release string) {
 func startWithLongRetention(t *testing.T) *local.Server {
 	t.Helper()
 	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{
-		"--config.file=" + externalLabelsConfig(t), "--storage.tsdb.retention.time=100y",
+		"--config.file=" + externalLabelsConfig(t), longRetention,
 	}}).Nodes[0]
 	start(t, s)
 	return s

@@ -2,26 +2,29 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package upgrade tests compatibility with data that other versions wrote. This version must return
-// every sample from the data directory of a released version. It must reject a data directory in a
-// newer format and leave it unchanged.
+// every sample from the data directories, buckets, backups and island stores of all releases. It must
+// reject a data directory in a newer format and leave it unchanged.
 //
-// Tests that call fromReleases build the binaries of releases, and upgrade running clusters.
-// TestUndoUpgrade also goes back, so 0.6.0 and later must read what this version has stored. Two
-// such tests are elsewhere, because they depend on the fixtures of their suites:
-// TestContainerUpgrade in test/deploy/compose, and TestRevertUpgrade in test/e2e/runbook.
+// Tests that call lastRelease build the binary of the last release, and upgrade running clusters.
+// TestUndoUpgrade also goes back, so that release must read what this version has stored. More such
+// tests are in test/deploy and test/e2e/runbook, because they depend on the fixtures of those suites.
+// Earlier releases are never built: only their recordings are opened.
 //
-// The TestMake functions record fixtures, and need the build tag "record".
+// coverage_test.go names the test for each archive, and fails if a release lacks a recording. The
+// TestMake functions record fixtures with the binary in DEUCALION_BIN, and need the build tag
+// "record". A fixture must never be regenerated.
 //
 // testdata holds one archive per release. Each is the data directory of a node that was killed, so
 // it contains both a snapshot and a log to replay. A JSON file of the same name holds the node's
-// query results from before the kill. test/tools/scripts/fixture.sh creates these fixtures, and they must
-// never be regenerated.
+// query results from before the kill. test/tools/scripts/fixture.sh creates these fixtures.
 //
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
 // testdata/*/outage holds three nodes, one of which has samples from island mode to merge. In
 // testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that.
+// outage-samples.json has all samples after the merge. The binary of the release has read them, or
+// that of 0.8.0 for a recording from between two releases.
 //
 // testdata/*/bucket holds uploaded blocks and a backup, both of which this version must restore.
 //
@@ -32,8 +35,11 @@
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
 // recorded them.
 //
-// testdata/4d36677/{history,expired-migration,histograms,lagging}, testdata/v0.6/receiver-* and
-// testdata/v0.7/jobs were recorded with the binaries of those releases. See record_old_test.go.
+// testdata/4d36677/lagging holds three nodes with unequal logs. testdata/4d36677/histograms holds
+// three nodes in the middle of a scrape of an HA pair. testdata/4d36677/history has an unfinished
+// delete in a bucket, and testdata/4d36677/expired-migration a migration whose samples have expired.
+// testdata/v0.6/receiver-* hold nodes with and without senders. In testdata/v0.7/jobs, two jobs scrape
+// the same targets. Their recorders are in record_old_test.go.
 //
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //
@@ -60,8 +66,8 @@
 // testdata/v0.8-level21/definitions holds series that were defined before their samples, and a request
 // that spans three hours. TestMakeDefinitions recorded it.
 //
-// TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
-// routes, metrics, alerts and JSON fields of each release.
+// TestSurface compares this version with the surface.json of the last release, which lists its flags,
+// commands, routes, metrics, alerts and JSON fields.
 //
 // docs/contributing/releasing.md maps the versions to their commits and to the names in testdata.
 package upgrade

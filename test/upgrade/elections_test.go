@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,7 +32,7 @@ type electionScript struct {
 	series, want string
 }
 
-// electionScripts have other results below entry.LevelStrictElections. The recorded fixtures depend
+// electionScripts have other results below log format level 12. The recorded fixtures depend
 // on them, so a script must not be changed.
 var electionScripts = []electionScript{
 	{
@@ -174,19 +173,12 @@ func checkScripts(t *testing.T, data client.Data) {
 // them from its log. Nodes of both versions apply the same log during an upgrade, so every decision
 // must be the same.
 func TestElections(t *testing.T) {
-	t.Parallel()
-	archives, err := filepath.Glob("testdata/*/elections.tar.gz")
-	require.NoError(t, err)
-	require.NotEmpty(t, archives)
-	for _, archive := range archives {
-		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
-			release := strings.TrimSuffix(archive, ".tar.gz")
-			s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
-			unpack(t, release, s.Dir)
-			start(t, s)
-			got := queryResults(t, s)
-			checkScripts(t, got.Data)
-			requireSameResults(t, recorded(t, release), got)
-		})
-	}
+	forEachRecording(t, "elections", func(t *testing.T, release string) {
+		s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
+		unpack(t, release, s.Dir)
+		start(t, s)
+		got := queryResults(t, s)
+		checkScripts(t, got.Data)
+		requireSameResults(t, recorded(t, release), got)
+	})
 }

@@ -43,7 +43,7 @@ func prepareTwoJobs(t *testing.T) *twoJobs {
 			"metric_relabel_configs: [{source_labels: [__name__], regex: %[1]s, action: keep}]", metric, interval)
 		return strings.Replace(targets.ScrapeConfig("app", jobsTargets), "job_name: app", settings, 1)
 	}
-	c.Cluster = prepareCluster(t, 3, nil, fmt.Sprintf("scrape_configs: [%s, %s]\n", job("cheap", "1s"), job("expensive", "4s")))
+	c.Cluster = prepareCluster(t, 3, []string{longRetention}, fmt.Sprintf("scrape_configs: [%s, %s]\n", job("cheap", "1s"), job("expensive", "4s")))
 	return c
 }
 

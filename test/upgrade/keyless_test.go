@@ -12,23 +12,20 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// release08 is the commit of 0.8.0, the last release in which nodes on loopback need no key.
-const release08 = "2cfaef28"
-
-// TestUpgradeWithoutKey takes a cluster on loopback through a rolling upgrade and back.
+// TestUpgradeWithoutKey takes a cluster on loopback through a rolling upgrade and back. In 0.8.0, such
+// nodes need no key.
 func TestUpgradeWithoutKey(t *testing.T) {
-	fromReleases(t, func(t *testing.T, previous string) {
-		c := harness.Prepare(t, local.ClusterOptions{Bin: previous})
-		for _, n := range c.Nodes {
-			n.RemoveFlag("--cluster.key-file")
-		}
-		harness.Start(t, c)
-		awaitMembers(t, c)
-		for _, n := range c.Nodes {
-			harness.Upgrade(t, n, "--cluster.insecure")
-			harness.Same(t, c)
-		}
-		restartWith(t, c.Nodes[0], previous)
+	previous := lastRelease(t)
+	c := harness.Prepare(t, local.ClusterOptions{Bin: previous})
+	for _, n := range c.Nodes {
+		n.RemoveFlag("--cluster.key-file")
+	}
+	harness.Start(t, c)
+	awaitMembers(t, c)
+	for _, n := range c.Nodes {
+		harness.Upgrade(t, n, "--cluster.insecure")
 		harness.Same(t, c)
-	}, release08)
+	}
+	restartWith(t, c.Nodes[0], previous)
+	harness.Same(t, c)
 }

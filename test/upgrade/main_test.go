@@ -154,6 +154,9 @@ const (
 
 const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
 
+// longRetention keeps recorded samples, although the cluster also has samples of today.
+const longRetention = "--storage.tsdb.retention.time=100y"
+
 func send(t *testing.T, s *local.Server, r *prompb.WriteRequest) {
 	t.Helper()
 	raw, err := r.Marshal()

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
@@ -22,10 +21,7 @@ import (
 // TestUpgradeWithHAPair replaces the nodes one by one while an HA pair writes. Deduplication must
 // never pause.
 func TestUpgradeWithHAPair(t *testing.T) {
-	fromReleases(t, testUpgradeWithHAPair, framework.LastRelease, framework.OlderFormat)
-}
-
-func testUpgradeWithHAPair(t *testing.T, previous string) {
+	previous := lastRelease(t)
 	c := startRelease(t, previous, replicaLabelFlag)
 	nodes := harness.Clients(t, c.Nodes)
 

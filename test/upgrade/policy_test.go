@@ -7,14 +7,11 @@ package upgrade_test
 
 import (
 	"context"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/buckettest"
@@ -81,45 +78,4 @@ func TestPolicy(t *testing.T) {
 		return nil
 	})
 	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10), "expired samples have come back")
-}
-
-// An earlier release cannot apply a policy, so a majority of upgraded nodes is not enough.
-func TestRetentionPolicyInRollingUpgrade(t *testing.T) {
-	fromReleases(t, testRetentionPolicyInRollingUpgrade, release02)
-}
-
-func testRetentionPolicyInRollingUpgrade(t *testing.T, previous string) {
-	c := startRelease(t, previous)
-	newest := time.Now().Add(-time.Minute).UnixMilli()
-	cl := harness.Clients(t, c.Nodes)[0]
-	require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{
-		{Labels: client.Labels("__name__", "debug"), Samples: []prompb.Sample{{Timestamp: newest - 3*hour, Value: 1}}},
-	}))
-	require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{
-		{Labels: client.Labels("__name__", "orders"), Samples: []prompb.Sample{{Timestamp: newest - 3*hour, Value: 1}, {Timestamp: newest, Value: 2}}},
-	}))
-	all := harness.ReadAll(t, c.Nodes[0])
-	require.Len(t, all, 2)
-
-	flag := policyFlag(t, "rules: [{match: debug, retention: 1h}]")
-	for i, n := range c.Nodes {
-		if i == 2 {
-			// Only an upgraded leader could propose the policy.
-			runCommand(t, "transfer-leader", "--url=http://"+c.Nodes[0].Addr, "--id="+c.Nodes[0].Name)
-			harness.Await(t, deadline, "the warning", func(context.Context) error {
-				if !strings.Contains(runCommand(t, "peers", "--url=http://"+c.Nodes[0].Addr), "none until all nodes are upgraded") {
-					return errNotYet
-				}
-				return nil
-			})
-			for _, n := range c.Nodes {
-				require.Empty(t, client.Diff(all, harness.ReadAll(t, n), 10), n.Name)
-			}
-		}
-		harness.Upgrade(t, n, flag)
-	}
-	maps.DeleteFunc(all, func(key string, _ []client.Sample) bool { return strings.Contains(key, "debug") })
-	for _, cl := range harness.Clients(t, c.Nodes) {
-		buckettest.AwaitSamples(t, "the policy to take effect", all, cl.ReadAll)
-	}
 }

@@ -6,14 +6,15 @@
 package upgrade_test
 
 import (
-	"encoding/json"
-	"os"
+	"math"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 // pushedRelease is a Raft snapshot from shortly after a long outage. It has pushed and recorded
@@ -24,16 +25,38 @@ const pushedRelease = "testdata/v0.6-level18/pushed"
 func TestPushedSeries(t *testing.T) {
 	t.Parallel()
 	var want map[string]bool
-	b, err := os.ReadFile(pushedRelease + ".json")
-	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(b, &want))
+	readJSON(t, pushedRelease, &want)
 	require.NotEmpty(t, want)
 	// The snapshot has a flag by which all unknown series counted as pushed. The ruler now infers that
 	// from the length of the outage.
 	want["forgotten"] = false
 	snapshot := t.TempDir()
 	unpack(t, pushedRelease, snapshot)
-	requirePushed(t, openState(t, snapshot), want)
+	state := openState(t, snapshot)
+	requirePushed(t, state, want)
+
+	samples := client.Data{}
+	for name, at := range map[string]int64{"forgotten": 0, "first": 2 * hour, "recorded": 2 * hour, "second": 2 * hour} {
+		samples[name] = []client.Sample{{T: base + at, Bits: math.Float64bits(1)}}
+	}
+	require.Empty(t, client.Diff(samples, samplesByName(t, state), 10))
+}
+
+func samplesByName(t *testing.T, f *fsm.FSM) client.Data {
+	q, err := f.Querier(0, endOfTime)
+	require.NoError(t, err)
+	defer q.Close()
+	data := client.Data{}
+	set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
+	for set.Next() {
+		name, it := set.At().Labels().Get("__name__"), set.At().Iterator(nil)
+		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
+			data[name] = append(data[name], client.SampleOf(it, kind))
+		}
+		require.NoError(t, it.Err())
+	}
+	require.NoError(t, set.Err())
+	return data
 }
 
 func openState(t *testing.T, snapshot string) *fsm.FSM {

@@ -33,43 +33,41 @@ var endings = map[string]func(*local.Server) error{"stopped": (*local.Server).St
 
 // TestUpgradeWithSenders checks that an upgrade does not turn off a receiver that is in use.
 func TestUpgradeWithSenders(t *testing.T) {
-	fromReleases(t, func(t *testing.T, previous string) {
-		for name, choice := range map[string]string{"stopped": receiverOn, "killed": receiverOff} {
-			n := startWithoutReceiverFlag(t, previous)
-			require.Equal(t, http.StatusNoContent, pushSample(t, n))
-			require.NoError(t, endings[name](n))
-			n.SetBinary(os.Getenv("DEUCALION_BIN"))
-			requireReceiverRefusal(t, n)
-			requireReceiverRefusal(t, n)
+	previous := lastRelease(t)
+	for name, choice := range map[string]string{"stopped": receiverOn, "killed": receiverOff} {
+		n := startWithoutReceiverFlag(t, previous)
+		require.Equal(t, http.StatusNoContent, pushSample(t, n))
+		require.NoError(t, endings[name](n))
+		n.SetBinary(os.Getenv("DEUCALION_BIN"))
+		requireReceiverRefusal(t, n)
+		requireReceiverRefusal(t, n)
 
-			n.SetBinary(previous)
-			start(t, n)
-			require.Contains(t, readAll(t, n), client.Key(client.Labels("__name__", "pushed")), name)
-			require.Equal(t, http.StatusNoContent, pushSample(t, n))
+		n.SetBinary(previous)
+		start(t, n)
+		require.Contains(t, readAll(t, n), client.Key(client.Labels("__name__", "pushed")), name)
+		require.Equal(t, http.StatusNoContent, pushSample(t, n))
 
-			n.AddFlags(choice)
-			restartWith(t, n, os.Getenv("DEUCALION_BIN"))
-			require.Equal(t, choice == receiverOn, pushSample(t, n) == http.StatusNoContent, name)
-			n.RemoveFlag(choice)
-			restartWith(t, n, os.Getenv("DEUCALION_BIN"))
-			require.Equal(t, http.StatusNotFound, pushSample(t, n), "only the first start needs the flag")
-			require.NoError(t, n.Stop())
-		}
-	}, release08)
+		n.AddFlags(choice)
+		restartWith(t, n, os.Getenv("DEUCALION_BIN"))
+		require.Equal(t, choice == receiverOn, pushSample(t, n) == http.StatusNoContent, name)
+		n.RemoveFlag(choice)
+		restartWith(t, n, os.Getenv("DEUCALION_BIN"))
+		require.Equal(t, http.StatusNotFound, pushSample(t, n), "only the first start needs the flag")
+		require.NoError(t, n.Stop())
+	}
 }
 
 // TestUpgradeWithoutSenders checks that scrapes and rule results do not count as senders.
 func TestUpgradeWithoutSenders(t *testing.T) {
-	fromReleases(t, func(t *testing.T, previous string) {
-		for name, end := range endings {
-			n := startWithoutReceiverFlag(t, previous)
-			require.NoError(t, end(n))
-			n.SetBinary(os.Getenv("DEUCALION_BIN"))
-			start(t, n)
-			require.Equal(t, http.StatusNotFound, pushSample(t, n), name)
-			require.NoError(t, n.Stop())
-		}
-	}, release08)
+	previous := lastRelease(t)
+	for name, end := range endings {
+		n := startWithoutReceiverFlag(t, previous)
+		require.NoError(t, end(n))
+		n.SetBinary(os.Getenv("DEUCALION_BIN"))
+		start(t, n)
+		require.Equal(t, http.StatusNotFound, pushSample(t, n), name)
+		require.NoError(t, n.Stop())
+	}
 }
 
 // receiverReleases is the prefix of four recorded nodes of 0.6.0, one for each ending with and without
@@ -84,7 +82,7 @@ func TestRecordedReceiver(t *testing.T) {
 		for _, use := range []string{"used", "unused"} {
 			t.Run(use+" and "+ending, func(t *testing.T) {
 				release := receiverReleases + use + "-" + ending
-				n := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + os.DevNull}}).Nodes[0]
+				n := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--config.file=" + os.DevNull, longRetention}}).Nodes[0]
 				n.RemoveFlag(receiverOn)
 				unpack(t, release, n.Dir)
 				wantStatus := http.StatusNotFound

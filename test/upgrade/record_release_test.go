@@ -40,6 +40,12 @@ func pack(t *testing.T, release, dir string, results any) {
 	defer out.Close()
 	cmd.Stdout = out
 	require.NoError(t, cmd.Run())
+	writeJSON(t, release, results)
+}
+
+func writeJSON(t *testing.T, release string, results any) {
+	t.Helper()
+	require.NoFileExists(t, release+".json", "a fixture must never be regenerated")
 	b, err := json.Marshal(results)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(release+".json", b, 0o666))
@@ -51,11 +57,12 @@ func TestMakeBucket(t *testing.T) {
 	bucket := t.TempDir()
 	config := filepath.Join(t.TempDir(), "bucket.yml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", bucket), 0o600))
-	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{
+	cluster := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{
 		"--config.file=" + externalLabelsConfig(t), "--objstore.config-file=" + config,
-	}}).Nodes[0]
+	}})
+	s := cluster.Nodes[0]
 	start(t, s)
-	harness.AwaitLevel(t, entry.Level, s)
+	releaseLevel(t, cluster)
 	for from := int64(0); from < 600; from += 60 {
 		send(t, s, &prompb.WriteRequest{Timeseries: testSeries(from, from+60)})
 	}

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -27,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
 // TestMakeCatalog records catalogRelease with this tree's binary.
@@ -180,11 +182,11 @@ func TestMakeScrapeMembers(t *testing.T) {
 	s.save(membersRelease)
 }
 
-// TestMakeOutage records outageRelease with the binary in DEUCALION_BIN.
+// TestMakeOutage records an outage with the binary in DEUCALION_BIN, which may be that of any release.
 func TestMakeOutage(t *testing.T) {
 	targets := fake.StaticTargets("answer 42\n")
 	t.Cleanup(targets.Close)
-	recordOutage(t, outageRelease, targets.ScrapeConfig("j", 1))
+	recordOutage(t, filepath.Join(outputDir(t), "outage"), targets.ScrapeConfig("j", 1))
 }
 
 // TestMakeEpisodes records the outage of a release, with a target that exposes timestamps and one
@@ -234,6 +236,7 @@ func TestMakeSpill(t *testing.T) {
 	require.NoError(t, island.Stop())
 	require.DirExists(t, filepath.Join(island.Dir, "island", "spilled"))
 	packCluster(t, "testdata/v0.6-spilled/outage", c, data)
+	recordOutageSamples(t, "testdata/v0.6-spilled/outage")
 }
 
 func recordOutage(t *testing.T, release, job string) {
@@ -241,6 +244,37 @@ func recordOutage(t *testing.T, release, job string) {
 	data := observeOutage(t, c.Nodes[2])
 	require.NoError(t, c.Nodes[2].Kill())
 	packCluster(t, release, c, data)
+	recordOutageSamples(t, release)
+}
+
+// TestMakeOutageSamples adds the samples to an outage that was recorded without them.
+func TestMakeOutageSamples(t *testing.T) {
+	recordOutageSamples(t, filepath.Join(outputDir(t), "outage"))
+}
+
+// recordOutageSamples stores the samples of a recorded outage after its merge, up to the last scrape.
+// Later stale markers depend on when the recording is opened.
+func recordOutageSamples(t *testing.T, release string) {
+	all := harness.ReadAll(t, mergeOutage(t, release).Nodes[0])
+	var end int64
+	for _, samples := range all {
+		for _, x := range samples {
+			if x.Bits != value.StaleNaN {
+				end = max(end, x.T)
+			}
+		}
+	}
+	writeJSON(t, release+samplesSuffix, upgrade.Results{Data: between(all, 0, end-base+1)})
+}
+
+// TestMakeUnfinishedSamples stores the samples of unfinishedRelease.
+func TestMakeUnfinishedSamples(t *testing.T) {
+	dir := t.TempDir()
+	unpack(t, unfinishedRelease, dir)
+	n := prepareNodeWithFlags(t, []string{longRetention})
+	start(t, n)
+	runCommand(t, "restore", "--from="+dir, "--url="+n.Addr, "--external-label=cluster=eu1")
+	writeJSON(t, unfinishedRelease, upgrade.Results{Data: readAll(t, n)})
 }
 
 // startOutage returns a cluster of which only the last node is running.
@@ -255,7 +289,7 @@ func startOutage(t *testing.T, job string) *local.Cluster {
 }
 
 func observeOutage(t *testing.T, island *local.Server) outage {
-	time.Sleep(15 * time.Second)
+	time.Sleep(20 * time.Second)
 	now := time.Now().UnixMilli()
 	data := outage{now, scraped(t, island, now)}
 	require.Greater(t, len(data.Scraped), 10)

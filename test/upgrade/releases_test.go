@@ -8,7 +8,6 @@ package upgrade_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -17,25 +16,11 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// release02 is the commit of 0.2.0. Only an upgrade from it changes the rules of HA elections, makes
-// the rules API and retention policies wait for the last node, and takes over a bucket that has no
-// ownership records.
-const release02 = "4d36677"
-
-// fromReleases runs test in parallel with the binary of each commit. With -short, it omits all but
-// the last release.
-func fromReleases(t *testing.T, test func(t *testing.T, previous string), commits ...string) {
+// lastRelease returns the binary of the last release, and lets t run in parallel.
+func lastRelease(t *testing.T) string {
+	bin := harness.Build(t, framework.Release(framework.LastRelease))
 	t.Parallel()
-	for _, commit := range slices.Compact(commits) {
-		if testing.Short() && commit != framework.LastRelease {
-			continue
-		}
-		t.Run(commit, func(t *testing.T) {
-			previous := harness.Build(t, framework.Release(commit))
-			t.Parallel()
-			test(t, previous)
-		})
-	}
+	return bin
 }
 
 // startRelease starts three nodes with the binary of a release, and waits until all are voters.

@@ -7,11 +7,9 @@ package upgrade_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
+	"math"
 	"net/http"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -19,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -30,19 +29,19 @@ const removalsRelease = "testdata/v0.6-level17/removals"
 func TestRemovals(t *testing.T) {
 	t.Parallel()
 	var want []usersnapshot.Info
-	b, err := os.ReadFile(removalsRelease + ".json")
-	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(b, &want))
-	all := t.TempDir()
-	unpack(t, removalsRelease, all)
+	readJSON(t, removalsRelease, &want)
 	c := harness.Prepare(t, local.ClusterOptions{})
+	unpackCluster(t, removalsRelease, c)
 	for _, n := range c.Nodes {
-		require.NoError(t, os.RemoveAll(n.Dir))
-		require.NoError(t, os.CopyFS(n.Dir, os.DirFS(filepath.Join(all, n.Name))))
 		require.NoError(t, n.Start())
 	}
 	harness.WaitReady(t, c.Nodes[0])
 	awaitUserSnapshots(t, c.Nodes[0], want)
+	samples := client.Data{`{__name__="sample"}`: {{T: base, Bits: math.Float64bits(1)}}}
+	for _, n := range c.Nodes[:2] {
+		harness.WaitReady(t, n)
+		require.Empty(t, client.Diff(samples, harness.ReadAll(t, n), 10), n.Name)
+	}
 
 	removed := harness.Clients(t, c.Nodes)[2]
 	harness.Await(t, deadline, "the removed node to be refused", func(ctx context.Context) error {

@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/ledger"
@@ -23,22 +22,22 @@ import (
 // rolling restart. Clients of the load balancer must see no errors, and the only elections are
 // those in which a leader hands over before it stops. With -short, the second restart is omitted.
 func TestRollingUpgrade(t *testing.T) {
-	const retention = "--storage.tsdb.retention.time=10y"
-	fromReleases(t, func(t *testing.T, previous string) {
-		upgradeUnderLoad(t, startRelease(t, previous, retention))
-	}, framework.LastRelease, framework.OlderFormat, release02)
-	if testing.Short() {
-		return
+	upgradeUnderLoad(t, startRelease(t, lastRelease(t), longRetention))
+}
+
+// TestRollingRestartOnOldestData does the same in a cluster that has grown from the oldest data
+// directory, whose log format level it must raise.
+func TestRollingRestartOnOldestData(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{longRetention}})
+	unpack(t, "testdata/v0.1", c.Nodes[0].Dir)
+	harness.Start(t, c)
+	awaitMembers(t, c)
+	upgradeUnderLoad(t, c)
+	want := recorded(t, "testdata/v0.1").Data
+	for _, n := range c.Nodes {
+		require.Empty(t, client.Diff(want, untilEndOf(want, harness.ReadAll(t, n)), 10), n.Name)
 	}
-	// This data directory has the lowest log format level, which the cluster must raise.
-	t.Run("v0.1 data", func(t *testing.T) {
-		t.Parallel()
-		c := harness.Prepare(t, local.ClusterOptions{Flags: []string{retention}})
-		unpack(t, "testdata/v0.1", c.Nodes[0].Dir)
-		harness.Start(t, c)
-		awaitMembers(t, c)
-		upgradeUnderLoad(t, c)
-	})
 }
 
 func upgradeUnderLoad(t *testing.T, c *local.Cluster) {
@@ -85,8 +84,7 @@ func upgradeUnderLoad(t *testing.T, c *local.Cluster) {
 	}
 }
 
-// snapshot requests an XOR-encoded snapshot from n. Earlier versions do not know this option, but
-// it must work in a mixed-version cluster.
+// snapshot requests an XOR-encoded snapshot from n, which must work in a mixed-version cluster.
 func snapshot(t *testing.T, n *local.Server) {
 	t.Helper()
 	cl := n.Client()

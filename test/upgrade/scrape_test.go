@@ -18,7 +18,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -33,10 +32,7 @@ const (
 // TestScrapesInRollingUpgrade checks that every target is scraped and stored once per interval while
 // a cluster has nodes of both versions, whichever version leads, and after a rollout in that state.
 func TestScrapesInRollingUpgrade(t *testing.T) {
-	fromReleases(t, testScrapesInRollingUpgrade, framework.LastRelease)
-}
-
-func testScrapesInRollingUpgrade(t *testing.T, previous string) {
+	previous := lastRelease(t)
 	m := &mixedCluster{t: t, config: filepath.Join(t.TempDir(), "prometheus.yml")}
 	m.targets = fake.StaticTargets("queue 1\n")
 	t.Cleanup(m.targets.Close)

@@ -61,9 +61,7 @@ func openSite(t *testing.T, release string) *site {
 	s := newSite(t)
 	unpack(t, release, s.dir)
 	s.bucket = filepath.Join(s.dir, "bucket")
-	text, err := os.ReadFile(release + ".json")
-	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(text, &s.siteRecord))
+	readJSON(t, release, &s.siteRecord)
 	return s
 }
 

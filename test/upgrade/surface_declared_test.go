@@ -171,18 +171,16 @@ func attributeNames(files []*ast.File) (names []string) {
 // declaresAttribute reports whether the first argument of call names a node attribute or a status
 // field.
 func declaresAttribute(call *ast.CallExpr) bool {
-	switch fun := call.Fun.(type) {
-	case *ast.SelectorExpr:
-		return (fun.Sel.Name == "Tell" || fun.Sel.Name == "Show") && len(call.Args) == 2
-	case *ast.IndexExpr:
-		generic, ok := fun.X.(*ast.SelectorExpr)
-		if !ok {
-			return false
-		}
-		pkg, ok := generic.X.(*ast.Ident)
-		return ok && pkg.Name == "attribute" && (generic.Sel.Name == "NewKey" || generic.Sel.Name == "NewField")
+	index, ok := call.Fun.(*ast.IndexExpr)
+	if !ok {
+		return false
 	}
-	return false
+	generic, ok := index.X.(*ast.SelectorExpr)
+	if !ok {
+		return false
+	}
+	pkg, ok := generic.X.(*ast.Ident)
+	return ok && pkg.Name == "attribute" && (generic.Sel.Name == "NewKey" || generic.Sel.Name == "NewField")
 }
 
 // jsonNames returns the names in the JSON tags of a struct type.

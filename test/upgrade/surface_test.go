@@ -26,6 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v2"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -58,6 +59,20 @@ var testFlags = []string{
 var changedDefaults = map[string]string{
 	"query.consistency":                "linearizable",
 	"web.enable-remote-write-receiver": "false",
+}
+
+// withdrawn lists the released names that were removed on purpose, as TestSurface would report them.
+// Each needs a line in the changelog.
+var withdrawn = []string{
+	"JSON of schema of /cluster: .data.nodes[].island.episodes array",
+	"JSON of schema of /cluster: .data.nodes[].island.episodes[] object",
+	"JSON of schema of /cluster: .data.nodes[].island.episodes[].after string",
+	"JSON of schema of /cluster: .data.nodes[].island.episodes[].since string",
+	"JSON of type of attribute island: episodes",
+	"metric deucalion_remote_storage_relayed_requests_total",
+	"metric deucalion_remote_storage_rewinds_total",
+	"metric deucalion_scrape_coverage_check_failures_total",
+	"metric deucalion_scrape_probes_total",
 }
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
@@ -224,34 +239,22 @@ func apiOf(t *testing.T, c *client.Client) map[string][]string {
 	return out
 }
 
-// TestSurface checks that this version still offers the surface of every release.
+// TestSurface checks that this version still offers the surface of the last release.
 func TestSurface(t *testing.T) {
 	collect := startSurfaceNode(t)
-	files, err := filepath.Glob("testdata/*/surface.json")
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	ctx, cancel := context.WithTimeout(t.Context(), deadline)
-	defer cancel()
-	for _, file := range files {
-		b, err := os.ReadFile(file)
-		require.NoError(t, err)
-		var want surface
-		require.NoError(t, json.Unmarshal(b, &want), file)
-		require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20, file)
-		// Some metrics and fields appear only after the first scrape, rule evaluation or
-		// notification.
-		err = local.Poll(ctx, func(context.Context) error {
-			if missing := want.missingFrom(collect()); len(missing) > 0 {
-				return fmt.Errorf("released in %s, but removed or changed:\n%s", file, strings.Join(missing, "\n"))
-			}
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
+	var want surface
+	readJSON(t, filepath.Join("testdata", recordings[framework.LastRelease], "surface"), &want)
+	require.Greater(t, min(len(want.Flags), len(want.Metrics), len(want.API)), 20)
+	// Some metrics and fields appear only after the first scrape, rule evaluation or notification.
+	harness.Await(t, deadline, "the released surface", func(context.Context) error {
+		missing := slices.DeleteFunc(want.missingFrom(collect()), func(name string) bool { return slices.Contains(withdrawn, name) })
+		if len(missing) > 0 {
+			return fmt.Errorf("released, but removed or changed:\n%s", strings.Join(missing, "\n"))
 		}
-	}
-	// Record last, because the checks above have waited for those metrics and fields to appear.
-	if release := os.Getenv(recordEnv); release != "" && !t.Failed() {
+		return nil
+	})
+	// Record last, because the check above has waited for those metrics and fields to appear.
+	if release := os.Getenv(recordEnv); release != "" {
 		collect().record(t, release)
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -57,11 +56,8 @@ func (x *termCounter) check(when string) {
 // heartbeats keep the followers from starting an election and the leader from stepping down, so the
 // timeouts of the two versions must fit together.
 func TestIdleRollingUpgrade(t *testing.T) {
-	fromReleases(t, testIdleRollingUpgrade, framework.LastRelease)
-}
-
-func testIdleRollingUpgrade(t *testing.T, previous string) {
-	// idleTime is several election timeouts of an earlier release, and spans the interval at which a
+	previous := lastRelease(t)
+	// idleTime is several election timeouts of the last release, and spans the interval at which a
 	// leader commits a heartbeat entry.
 	const idleTime = 6 * time.Second
 	c := startRelease(t, previous)

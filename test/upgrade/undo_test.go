@@ -24,7 +24,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -36,10 +35,7 @@ import (
 // that it can. It then goes back node by node, and finally forward again, over the files of both.
 // Once a new level is confirmed, the release must refuse the data.
 func TestUndoUpgrade(t *testing.T) {
-	fromReleases(t, testUndoUpgrade, framework.LastRelease, framework.OlderFormat)
-}
-
-func testUndoUpgrade(t *testing.T, previous string) {
+	previous := lastRelease(t)
 	c := startScraping(t, previous, "--storage.freeze-samples=1000", "--raft.snapshot-entries=100",
 		"--raft.trailing-log-bytes=1B", "--raft.log-segment-bytes=128KB")
 	level := releaseLevel(t, c)
@@ -60,7 +56,7 @@ func testUndoUpgrade(t *testing.T, previous string) {
 		awaitIncrease(t, n, "deucalion_storage_merges_total")
 		awaitIncrease(t, n, "deucalion_raft_snapshot_index")
 	}
-	useAdminAPI(t, c, previous, level)
+	useAdminAPI(t, c, previous)
 	during := survive(t, c)
 	start(t, c.Nodes[0], c.Nodes[1])
 	awaitIncrease(t, c.Nodes[2], "deucalion_raft_snapshot_index")
@@ -122,29 +118,28 @@ func requireNoWayBack(t *testing.T, n *local.Server, previous string) {
 // TestUndoUpgradeDuringOutage goes back while an island has samples that are not merged. Its disk is
 // low, so it has kept them in memory until its shutdown.
 func TestUndoUpgradeDuringOutage(t *testing.T) {
-	fromReleases(t, func(t *testing.T, previous string) {
-		c := startScraping(t, previous)
-		level := releaseLevel(t, c)
-		for _, n := range c.Nodes {
-			harness.Upgrade(t, n)
-		}
-		awaitUndoable(t, c, level)
-		island := c.Nodes[2]
-		for _, n := range c.Nodes {
-			require.NoError(t, n.Stop())
-		}
-		withEnoughSpace := island.Flags()
-		island.AddFlags(lowDiskFlag(t, island))
-		require.NoError(t, island.Start())
-		during := awaitIslandScrapes(t, island)
-		require.NoError(t, island.Stop())
-		island.SetFlags(withEnoughSpace...)
-		for _, n := range c.Nodes {
-			n.SetBinary(previous)
-		}
-		start(t, c.Nodes...)
-		awaitMerged(t, c, during)
-	}, framework.LastRelease, framework.OlderFormat)
+	previous := lastRelease(t)
+	c := startScraping(t, previous)
+	level := releaseLevel(t, c)
+	for _, n := range c.Nodes {
+		harness.Upgrade(t, n)
+	}
+	awaitUndoable(t, c, level)
+	island := c.Nodes[2]
+	for _, n := range c.Nodes {
+		require.NoError(t, n.Stop())
+	}
+	withEnoughSpace := island.Flags()
+	island.AddFlags(lowDiskFlag(t, island))
+	require.NoError(t, island.Start())
+	during := awaitIslandScrapes(t, island)
+	require.NoError(t, island.Stop())
+	island.SetFlags(withEnoughSpace...)
+	for _, n := range c.Nodes {
+		n.SetBinary(previous)
+	}
+	start(t, c.Nodes...)
+	awaitMerged(t, c, during)
 }
 
 const defaultUndoWindow = 7 * 24 * time.Hour
@@ -229,7 +224,7 @@ func awaitIncrease(t *testing.T, n *local.Server, metric string) {
 }
 
 // useAdminAPI deletes a series, and takes a user snapshot and a backup.
-func useAdminAPI(t *testing.T, c *local.Cluster, previous string, level uint32) {
+func useAdminAPI(t *testing.T, c *local.Cluster, previous string) {
 	cl := harness.Clients(t, c.Nodes)[0]
 	row := prompb.TimeSeries{Labels: client.Labels("__name__", "deleted"), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}}}
 	require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{row}))
@@ -237,8 +232,7 @@ func useAdminAPI(t *testing.T, c *local.Cluster, previous string, level uint32) 
 	resp, err := cl.Post(t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
-	warning := resp.Header.Get("X-Deucalion-Warning")
-	require.Equal(t, level < entry.LevelErasure, strings.Contains(warning, "run deucalion confirm-upgrade"), warning)
+	require.NotContains(t, resp.Header.Get("X-Deucalion-Warning"), "run deucalion confirm-upgrade")
 	_, err = cl.Snapshot(t.Context())
 	require.NoError(t, err)
 

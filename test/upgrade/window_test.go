@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -20,17 +19,16 @@ import (
 // The default window of release 0.8.0 is 0. Nodes with the same file must still agree at every step
 // of an upgrade and of its undo.
 func TestUpgradeWithDefaultWindow(t *testing.T) {
-	fromReleases(t, func(t *testing.T, previous string) {
-		c := startRelease(t, previous)
-		for i, want := range []time.Duration{0, 0, time.Hour} {
-			restartWith(t, c.Nodes[i], os.Getenv("DEUCALION_BIN"))
-			awaitWindow(t, c, want)
-		}
-		for _, n := range c.Nodes {
-			restartWith(t, n, previous)
-			awaitWindow(t, c, 0)
-		}
-	}, framework.LastRelease)
+	previous := lastRelease(t)
+	c := startRelease(t, previous)
+	for i, want := range []time.Duration{0, 0, time.Hour} {
+		restartWith(t, c.Nodes[i], os.Getenv("DEUCALION_BIN"))
+		awaitWindow(t, c, want)
+	}
+	for _, n := range c.Nodes {
+		restartWith(t, n, previous)
+		awaitWindow(t, c, 0)
+	}
 }
 
 // awaitWindow waits until every node has the given window, and knows that it is in effect.

@@ -19,9 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-// TestContainerUpgrade follows docs/how-to/docker-compose.md from 0.6.0, the last release whose
-// volumes have no owner: it moves them to a project with the current files and another name, and then
-// replaces the image of one node at a time. Finally, it returns to the Compose file of 0.6.0.
+// TestContainerUpgrade follows docs/how-to/docker-compose.md from the last release: it updates the
+// files, and replaces the image of one node at a time. Finally, it returns to the release's files.
 func TestContainerUpgrade(t *testing.T) {
 	requireEngine(t)
 	previous := previousTree(t)
@@ -30,19 +29,7 @@ func TestContainerUpgrade(t *testing.T) {
 	w := startWorkload(t, c)
 	w.requireVersion(t, previous)
 
-	w.writers.Pause()
-	c.compose(t, "down")
-	// The volume prefix remains the old project's name, as its default does.
-	c.name += "-renamed"
 	c.copyFiles(t, current)
-	c.compose(t, "up", "--detach")
-	c.awaitLeader(t)
-	w.writers.Resume()
-	w.requireSamples(t)
-	// Alertmanager forgets its alerts when it restarts.
-	clear(w.firing)
-	w.requireService(t, "renamed")
-
 	c.image += "-upgraded"
 	c.compose(t, "build")
 	for _, node := range nodes {
@@ -52,12 +39,7 @@ func TestContainerUpgrade(t *testing.T) {
 	w.requireVersion(t, current)
 	w.finish(t)
 
-	// The upgraded nodes have recorded their project, although the key service has not run again.
-	second := secondProject(t, c.project)
-	second.requireRefused(t, c.project)
-	second.compose(t, "down")
-
-	// The previous Compose file ignores the record, and finds the same data.
+	// The previous Compose file finds the same data.
 	c.compose(t, "down")
 	c.copyFiles(t, previous)
 	c.compose(t, "up", "--detach")
@@ -71,7 +53,7 @@ func TestContainerUpgrade(t *testing.T) {
 // imageBinary is the path of the server in a tree.
 const imageBinary = "bin/image/root/bin/deucalion"
 
-// previousTree returns a directory with the files of 0.6.0. Its image root is this
+// previousTree returns a directory with the files of the last release. Its image root is this
 // tree's with the release's binary, which saves another build of the server.
 func previousTree(t *testing.T) string {
 	t.Helper()
@@ -79,9 +61,9 @@ func previousTree(t *testing.T) string {
 	require.NoError(t, err)
 	tree := filepath.Join(t.TempDir(), "previous")
 	for _, command := range [][]string{
-		{"test/tools/scripts/checkout.sh", framework.Release06, tree},
+		{"test/tools/scripts/checkout.sh", framework.LastRelease, tree},
 		{"cp", "-a", filepath.Join(current, "bin"), tree},
-		{"cp", harness.Build(t, framework.Release(framework.Release06)), filepath.Join(tree, imageBinary)},
+		{"cp", harness.Build(t, framework.Release(framework.LastRelease)), filepath.Join(tree, imageBinary)},
 	} {
 		_, err := output(t.Context(), root, nil, command[0], command[1:]...)
 		require.NoError(t, err)

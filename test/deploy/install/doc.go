@@ -6,13 +6,13 @@
 //
 // One cluster goes through a push, changes of flags and users, a change while a machine is off, an
 // outdated cluster directory, a crash, reboots, a rebuild, a replaced machine, a scheduled backup
-// and an upgrade (testGuides). Others are upgraded from 0.6.0 and 0.7.0. The Ansible playbook must
+// and an upgrade (testGuides). Others are upgraded from the last release. The Ansible playbook must
 // roll out a valid file, and stop at an invalid one.
 //
 // "make test-deploy RUN=install" provides a Docker engine and these variables:
 //
 //   - DEUCALION_PACKAGE: the path of the Debian package.
 //   - DEUCALION_PACKAGE_VERSION: the version that its binary must report.
-//   - DEUCALION_RELEASED_PACKAGE: the path of the Debian package of 0.6.0.
+//   - DEUCALION_RELEASED_PACKAGE: the path of the Debian package of the last release.
 //   - DEUCALION_DEBIAN_TREE: the path of a tar file with the root file system of the machines.
 package install

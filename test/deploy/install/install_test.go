@@ -36,13 +36,13 @@ func TestPackage(t *testing.T) {
 		t.Parallel()
 		testGuides(t, image)
 	})
-	t.Run("upgrade from 0.6.0", func(t *testing.T) {
+	t.Run("upgrade without init", func(t *testing.T) {
+		t.Parallel()
+		testUpgradeWithoutInit(t, image)
+	})
+	t.Run("upgrade from the last release", func(t *testing.T) {
 		t.Parallel()
 		testUpgradeFromRelease(t, image)
-	})
-	t.Run("upgrade from 0.7.0", func(t *testing.T) {
-		t.Parallel()
-		testDirectoryOfRelease(t, image)
 	})
 	t.Run("ansible", func(t *testing.T) {
 		t.Parallel()

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework"
 )
 
 // releasedFile returns a file of the release with the given commit.
@@ -22,11 +24,16 @@ func releasedFile(t *testing.T, commit, path string) string {
 	return string(text)
 }
 
-// testUpgradeFromRelease installs 0.6.0 by its own guide, upgrades it, goes back, and upgrades it
-// for good. No write may fail or get lost.
-func testUpgradeFromRelease(t *testing.T, image string) {
+// releasedVersion returns the version that the binary of the last release reports.
+func releasedVersion(t *testing.T) string {
+	return strings.TrimSpace(releasedFile(t, framework.LastRelease, "VERSION"))
+}
+
+// testUpgradeWithoutInit upgrades a cluster of the last release whose files are not from "deucalion
+// init", goes back, and upgrades it for good. No write may fail or get lost.
+func testUpgradeWithoutInit(t *testing.T, image string) {
 	s := newSite(t, image)
-	s.installRelease(t)
+	s.installWithoutInit(t)
 	const page = "upgrade.md"
 	withoutInit := blocks(t, page, "Without `deucalion init`")
 	s.profile = withoutInit[0] + "NODES='node1 node2 node3'\n"
@@ -55,7 +62,7 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	written := s.timestamps(t, s.nodes[0], "upgrade")
 
 	s.restartUnnoticed(t, "downgrade", install("deucalion-old.deb"))
-	s.requireVersion(t, "0.6.0-dev")
+	s.requireVersion(t, releasedVersion(t))
 	for _, n := range s.nodes {
 		require.Equal(t, written, s.timestamps(t, n, "upgrade"), n.name)
 	}
@@ -66,41 +73,40 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	require.NotContains(t, s.run(t, "deucalion peers"), "confirm-upgrade")
 }
 
-// testDirectoryOfRelease installs 0.7.0 by its own guide, and upgrades it. The commands of both
-// manuals must then work with its directory.
-func testDirectoryOfRelease(t *testing.T, image string) {
+// testUpgradeFromRelease installs the last release by its own guide, upgrades it, and goes back. It
+// then upgrades with the commands for a full stop.
+func testUpgradeFromRelease(t *testing.T, image string) {
 	s := newSite(t, image)
-	guide := releasedFile(t, "8f17147d", "docs/how-to/"+installGuide)
-	s.workstation.upload(t, os.Getenv("DEUCALION_LAST_PACKAGE"), "clone/dist/deucalion_1_all.deb")
+	guide := releasedFile(t, framework.LastRelease, "docs/how-to/"+installGuide)
+	s.workstation.upload(t, os.Getenv("DEUCALION_RELEASED_PACKAGE"), "clone/dist/deucalion_1_all.deb")
 	script := "cd clone\nmake() { :; }\n"
-	for _, heading := range []string{
-		"Build the package", "Create the cluster's files", "Start the nodes", "Load balancer", "Push the configuration", "The cluster directory",
-	} {
+	for _, heading := range []string{"Build the package", "Create the cluster's files", "Start the nodes", "Push the configuration"} {
 		script += strings.Join(blocksIn(t, guide, heading), "")
 	}
 	s.workstation.must(t, script)
-	olderCopyLoop := blocksIn(t, guide, "Change flags, users or certificates")[0]
-	s.run(t, "cp -a . ~/older-copy", "deucalion keygen >operator/grafana.password", olderCopyLoop, "cp deucalion.deb deucalion-old.deb")
+	s.run(t, "cp deucalion.deb deucalion-old.deb")
 	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion-new.deb")
+	const page = "upgrade.md"
+	version := os.Getenv("DEUCALION_PACKAGE_VERSION")
 
-	upgrade := blocks(t, "upgrade.md", "Rolling upgrade")[0]
-	onWorkstation, _, _ := strings.Cut(upgrade, "&&")
-	s.fails(t, onWorkstation+"\ncd ~/older-copy\n"+applyCommand(t), "its files have no generation")
-	s.restartUnnoticed(t, "upgrade", upgrade)
-	s.requireVersion(t, os.Getenv("DEUCALION_PACKAGE_VERSION"))
-	require.Contains(t, s.run(t, "deucalion config push operator/config"), "removed monitor.password")
+	s.restartUnnoticed(t, "upgrade", blocks(t, page, "Rolling upgrade")[0])
+	s.requireVersion(t, version)
+	written := s.timestamps(t, s.nodes[0], "upgrade")
 
-	s.run(t, "deucalion keygen >operator/monitor.password", olderCopyLoop, "deucalion peers --wait-for-agreement")
-	changed := strings.TrimSpace(s.run(t, "date +%s"))
-	s.awaitValue(t, balancerURL, "sum(up and timestamp(up) > "+changed+")", 3)
+	s.restartUnnoticed(t, "downgrade", blocks(t, page, "Downgrading")...)
+	s.requireVersion(t, releasedVersion(t))
 
-	s.restartUnnoticed(t, "downgrade", blocks(t, "upgrade.md", "Downgrading")...)
-	s.requireVersion(t, "0.7.0-dev")
+	s.run(t, blocks(t, page, "With the package")...)
+	s.awaitHealthy(t)
+	s.requireVersion(t, version)
+	for _, n := range s.nodes {
+		require.Equal(t, written, s.timestamps(t, n, "upgrade"), n.name)
+	}
 }
 
-// installRelease runs the installation guide of 0.6.0, which keeps the flags in
-// /etc/default/deucalion.
-func (s *site) installRelease(t *testing.T) {
+// installWithoutInit installs the last release with the guide of 0.6.0, which keeps the flags in
+// /etc/default/deucalion. Clusters that were installed in that way still have this layout.
+func (s *site) installWithoutInit(t *testing.T) {
 	t.Helper()
 	guide := releasedFile(t, "42de8e7b", "docs/how-to/"+installGuide)
 	s.profile, s.credentials = blocksIn(t, guide, "Name the machines")[0], "."

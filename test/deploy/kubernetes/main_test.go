@@ -51,10 +51,7 @@ func importImages() (err error) {
 		return err
 	}
 	version = strings.TrimSpace(string(text))
-	images := map[string]framework.Program{version: framework.Server}
-	for _, commit := range []string{framework.LastRelease, framework.Release06} {
-		images["released-"+commit] = framework.Release(commit)
-	}
+	images := map[string]framework.Program{version: framework.Server, releasedTag: framework.Release(framework.LastRelease)}
 	for tag, p := range images {
 		bin, err := p.WithKubernetes().Build(context.Background())
 		if err != nil {

@@ -89,21 +89,24 @@ func (s *site) breakPod(i int) {
 	s.awaitOutput("kubectl get "+pod+" -o jsonpath={..restartCount},{..ready}", "^[1-9].*false")
 }
 
-// installReleasedChart installs the chart of one release with the binary of a release. It returns
-// the command that upgrades both.
-func (s *site) installReleasedChart(chart, binary string, flags ...string) (upgrade string) {
+// releasedTag is the tag of the image with the last release.
+const releasedTag = "released"
+
+// installReleasedChart installs the chart and the binary of the last release. It returns the command
+// that upgrades both.
+func (s *site) installReleasedChart(flags ...string) (upgrade string) {
 	s.t.Helper()
 	s.write("prometheus.yml", fmt.Sprintf("rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}", s.alertAddress))
-	s.run(`git -C "$ROOT" archive ` + chart + ` deploy/helm | tar -x
+	s.run(`git -C "$ROOT" archive ` + framework.LastRelease + ` deploy/helm | tar -x
 		grep -v alertmanagers base.yaml >old.yaml
-		helm install deucalion deploy/helm --values old.yaml --set image.tag=released-` + binary + ` --set-file config=prometheus.yml ` + strings.Join(flags, " "))
+		helm install deucalion deploy/helm --values old.yaml --set image.tag=` + releasedTag + ` --set-file config=prometheus.yml ` + strings.Join(flags, " "))
 	s.awaitRollout()
 	return `helm upgrade deucalion "$CHART" --reuse-values --set image.tag=`
 }
 
 func TestUpgradeFromReleasedChart(t *testing.T) {
 	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.LastRelease, framework.LastRelease)
+	upgrade := s.installReleasedChart()
 	s.withoutOutage(func() {
 		require.NotContains(t, s.run(upgrade), "WARNING")
 		s.awaitRollout()
@@ -113,60 +116,24 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 
 const readKey = `kubectl get secret deucalion -o jsonpath='{.data.cluster\.key}' | base64 -d`
 
-// The chart of 0.6.0 copied the key into each upgraded release. Without server-side apply, as in
-// Helm 3, the next upgrade removes that copy from the Secret.
+// The key is no part of a release, so neither an upgrade nor a rollback may change it. This test
+// turns off server-side apply, as in Helm 3.
 func TestRollbackKeepsRotatedKey(t *testing.T) {
 	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.Release06, framework.Release06, "--server-side=false")
-	const manifest = "helm get manifest deucalion"
+	upgrade := s.installReleasedChart("--server-side=false")
 	first := s.run(readKey)
-	s.run("helm upgrade deucalion deploy/helm --reuse-values")
-	require.Contains(t, s.run(manifest), "cluster.key:")
 	s.withoutOutage(func() {
 		s.run(upgrade)
 		s.awaitRollout()
 	})
 	require.Equal(t, first, s.run(readKey))
-	require.NotContains(t, s.run(manifest), "cluster.key:")
+	require.NotContains(t, s.run("helm get manifest deucalion"), "cluster.key:")
 
 	both := first + "\n" + strings.TrimSpace(wire.NewKey())
 	s.write("cluster.key", both)
 	s.run(s.block("kubernetes.md", "Store the keys."))
 	s.run(upgrade)
-	s.run("helm rollback deucalion 3")
+	s.run("helm rollback deucalion 2")
 	require.Equal(t, both, s.run(readKey))
 	s.awaitCluster(3)
-}
-
-// The new pods start with empty volumes just after Helm has removed the key from the Secret.
-func TestUpgradeWithScaleUpKeepsKey(t *testing.T) {
-	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.Release06, framework.Release06, "--server-side=false", "--set replicas=1")
-	s.store("before")
-	first := s.run(readKey)
-	s.run("helm upgrade deucalion deploy/helm --reuse-values")
-	s.run(upgrade + ",replicas=3")
-	s.awaitRollout()
-	s.awaitCluster(3)
-	require.Equal(t, first, s.run(readKey))
-}
-
-func TestUpgradeFromChartWithoutInstanceLabel(t *testing.T) {
-	const release05 = "92089f36"
-	s := newSite(t)
-	upgrade := s.installReleasedChart(release05, framework.Release06)
-	const selector = "kubectl get service deucalion -o jsonpath={.spec.selector}"
-	const policySelector = "kubectl get networkpolicy deucalion -o jsonpath={.spec.podSelector}"
-	s.withoutOutage(func() {
-		s.requireRefusal(upgrade+",replicas=1", "without a quorum")
-		require.NotContains(t, s.run(upgrade), "WARNING")
-		s.awaitRollout()
-		require.NotContains(t, s.run(selector), "instance")
-		require.NotContains(t, s.run(policySelector), "instance")
-		s.run(upgrade)
-		require.Contains(t, s.run(selector), "instance")
-		require.Contains(t, s.run(policySelector), "instance")
-		s.awaitCluster(3)
-	})
-	require.NotContains(t, s.run("helm get manifest deucalion"), "ClusterRole")
 }

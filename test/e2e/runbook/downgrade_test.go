@@ -21,7 +21,7 @@ import (
 func TestRevertUpgrade(t *testing.T) {
 	s := newSite(t)
 	recoveryRow(t, "An upgrade must be reverted").says("until the log format level has [risen]", "After the level has risen", "backup from before the upgrade")
-	current, previous := s.bin, harness.Build(t, framework.Release(framework.OlderFormat))
+	current, previous := s.bin, harness.Build(t, framework.Release(framework.LastRelease))
 	install := func(bin string, n *node) {
 		s.stop(n)
 		n.SetBinary(bin)

@@ -10,10 +10,10 @@
 # VERSION/elections.tar.gz and VERSION/elections.json are the same for a node that was stopped at
 # every step of several HA elections. VERSION/bucket.tar.gz and VERSION/bucket.json hold a bucket
 # with uploaded blocks and a backup. VERSION/outage.tar.gz and VERSION/outage.json hold three nodes,
-# one of which was killed in island mode. VERSION/config.*, VERSION/inheritance.* and
-# VERSION/migration.* each hold a node: with a pushed configuration, with a retention that it has
-# inherited from lost nodes, and with a partly migrated block. VERSION/init.* hold a directory of
-# "deucalion init".
+# one of which was killed in island mode, and VERSION/outage-samples.json has their samples after the
+# merge. VERSION/config.*, VERSION/inheritance.* and VERSION/migration.* each hold a node: with a
+# pushed configuration, with a retention that it has inherited from lost nodes, and with a partly
+# migrated block. VERSION/init.* hold a directory of "deucalion init".
 #
 # Run it once on the commit of each release, and for each new log format level. It never overwrites
 # an existing recording.
@@ -32,7 +32,7 @@ out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 DEUCALION_FIXTURE=$out go test -tags disable_grpc_modules,remove_all_sd,e2e,record -timeout 10m -count 1 -run '^TestMake(Fixture|Elections|Bucket|Episodes|Config|Inheritance|Migration|Init)$' ./test/upgrade
 mkdir -p "$target"
-cp "$out"/{elections,bucket,outage,config,inheritance,migration,init}.* "$target"
+cp "$out"/{elections,bucket,outage,config,inheritance,migration,init}.* "$out/outage-samples.json" "$target"
 # Log segments are preallocated and nearly empty, so store them as sparse files.
 tar --create --sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner -C "$out/data" . |
   gzip -9 -n >"$target.tar.gz"

@@ -3,14 +3,14 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # package.sh --build: builds the Debian package twice, and fails unless the builds are identical.
-# It also builds the packages of 0.6.0 and 0.7.0, from which the test upgrades.
+# It also builds the package of the last release, from which the test upgrades.
 # package.sh COMMAND...: runs test/deploy/install with these packages and a Docker engine.
 set -euo pipefail
 scripts=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$scripts/../../.." && pwd)
 out=$root/bin/test/package
 platform=linux/$(dpkg --print-architecture)
-release06=42de8e7b release07=8f17147d
+last_release=2cfaef28 # LastRelease in test/framework/programs.go
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/package
 
 # The machines cannot reach a mirror, so the tree includes the packages that the guides install.
@@ -31,7 +31,7 @@ build_released() {
 }
 
 if [ "$1" = --build ]; then
-  for commit in $release06 $release07; do [ -e "$cache/$commit.deb" ] || (build_released "$commit"); done
+  [ -e "$cache/$last_release.deb" ] || (build_released "$last_release")
   rm -rf "$out"
   for build in 1 2; do
     make -C "$root" release PLATFORMS="$platform" RELEASE_FLAGS="--kinds=deb --out='$out/$build'"
@@ -41,5 +41,5 @@ fi
 
 package=("$out"/1/*.deb)
 exec "$scripts/docker.sh" env DEUCALION_PACKAGE="${package[0]}" DEUCALION_DEBIAN_TREE="$tree" \
-  DEUCALION_RELEASED_PACKAGE="$cache/$release06.deb" DEUCALION_LAST_PACKAGE="$cache/$release07.deb" \
+  DEUCALION_RELEASED_PACKAGE="$cache/$last_release.deb" \
   DEUCALION_PACKAGE_VERSION="$(tr -d '[:space:]' <"$root/VERSION")" "$@"
