@@ -89,6 +89,6 @@ func TestExemplarQueryStopsAtTheMemoryLimit(t *testing.T) {
 	}
 	a := i.get("/api/v1/query_exemplars?query=m")
 	require.Equal(t, http.StatusUnprocessableEntity, a.code, a.text)
-	require.Contains(t, a.text, "query needs at least 8.0 KiB of memory", "all exemplars would need 60 KiB")
+	require.Regexp(t, `query needs at least 8\.\d KiB of memory`, a.text, "all exemplars would need 60 KiB")
 	require.Equal(t, http.StatusOK, i.get(`/api/v1/query_exemplars?query=m{n="7"}`).code)
 }

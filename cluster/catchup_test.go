@@ -105,7 +105,7 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshots.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
 		require.ErrorContains(t, n.Ready(), "fetching a snapshot from node "+l.leader.ID())
-		require.ErrorContains(t, n.Ready(), "MiB done")
+		require.Regexp(t, `\d+ KiB of \d+ KiB done`, n.Ready().Error())
 		n.crash()
 		first := n.fetched()
 		n.start()
