@@ -166,9 +166,6 @@ service:
   loadBalancerIP: ""
   loadBalancerSourceRanges: []
   sessionAffinity: ""
-  # Makes the Services select pods by instance and component as well as by name. With `helm template`,
-  # turn it off while pods of an older chart lack these labels. `helm upgrade` looks at the pods instead.
-  selectByInstance: true
 
 networkPolicy:
   # Creates a NetworkPolicy that admits everyone to the HTTP port, and only the nodes to the cluster

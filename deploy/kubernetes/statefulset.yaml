@@ -69,8 +69,7 @@ spec:
         # from the endpoints. The sleep action needs Kubernetes 1.30; the image has no shell to run
         # sleep.
         lifecycle: {preStop: {sleep: {seconds: 5}}}
-        # A starting node passes /-/healthy for as long as it makes progress. The hour is for versions
-        # up to 0.7.0, which listen only after they have loaded their data.
+        # A starting node passes /-/healthy for as long as it makes progress.
         startupProbe:
           httpGet: {path: /-/healthy, port: http}
           periodSeconds: 5

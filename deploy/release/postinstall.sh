@@ -12,10 +12,6 @@ fi
 # The file is not part of the package, so that no upgrade asks about the operator's version.
 args=/etc/deucalion/deucalion.args
 [ -e "$args" ] || [ -L "$args" ] || install -m 644 /usr/share/deucalion/deucalion.args "$args"
-# A downgrade has left this file. See the script that runs after removal.
+# A downgrade from 0.7.0 or 0.8.0 may have left this file, which would override the unit's command.
 rm -f /usr/lib/systemd/system/deucalion.service.d/00-argument-file.conf
-if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
-  # The service starts the timer, but it may have been running since before the timer was installed.
-  if systemctl is-active --quiet deucalion; then systemctl start deucalion-backup.timer || true; fi
-fi
+if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi

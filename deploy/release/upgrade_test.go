@@ -75,13 +75,14 @@ func (r dpkgRoot) checkAbsent(name string) {
 	}
 }
 
-func TestDefaultsFileSurvivesUpgradeAndDowngrade(t *testing.T) {
+func TestDefaultsFileSurvivesUpgrade(t *testing.T) {
 	r := newDpkgRoot(t)
 	r.dpkg("--install", r.released)
 	const flags = "DEUCALION_FLAGS=--node.id=mine\n"
 	write(t, r.dir, defaultsFile, flags)
-	for _, next := range []string{r.current, r.current, r.released, r.current} {
-		r.dpkg("--install", next)
+	write(t, r.dir, dropInFile, "[Service]\n")
+	for range 2 {
+		r.dpkg("--install", r.current)
 		checkContains(t, read(t, r.dir, defaultsFile), flags)
 		checkContains(t, read(t, r.dir, unitFile), "$DEUCALION_FLAGS")
 		checkContains(t, read(t, r.dir, argsFile), "deucalion init")
@@ -91,15 +92,12 @@ func TestDefaultsFileSurvivesUpgradeAndDowngrade(t *testing.T) {
 	r.checkAbsent(argsFile)
 }
 
-func TestArgumentFileSurvivesDowngradeAndPurge(t *testing.T) {
+func TestArgumentFileSurvivesUpgradeAndPurge(t *testing.T) {
 	r := newDpkgRoot(t)
 	const flags = "--node.id=mine\n"
 	write(t, r.dir, argsFile, flags)
 	r.dpkg("--install", r.current)
-	r.dpkg("--install", r.released)
-	checkContains(t, read(t, r.dir, dropInFile), "@"+filepath.Join(r.dir, argsFile)+" $DEUCALION_FLAGS", "=${DEUCALION_DATA} ")
 	r.dpkg("--install", r.current)
-	r.checkAbsent(dropInFile)
 	r.dpkg("--purge", "deucalion")
 	checkContains(t, read(t, r.dir, argsFile), flags)
 }

@@ -80,56 +80,6 @@ overwrite on every object, although not in a pod template.
 {{- set $labels "deucalion/service" (include "deucalion.fullname" .) | toJson -}}
 {{- end }}
 
-{{/*
-The labels by which the Services select. The pods of 0.5.0 and earlier have only the name, so more
-labels would leave the Services without endpoints during the upgrade.
-*/}}
-{{- define "deucalion.selectorLabels" -}}
-{{- $labels := include "deucalion.nodeLabels" . | fromJson -}}
-{{- if include "deucalion.mayHaveOldPods" . -}}
-  {{- $labels = pick $labels "app.kubernetes.io/name" -}}
-{{- end -}}
-{{- toJson $labels -}}
-{{- end }}
-
-{{/* The names that the nodes' pods can have, even after "kubectl scale", as a JSON array. */}}
-{{- define "deucalion.podNames" -}}
-{{- $names := list -}}
-{{- range max 7 (int .Values.replicas) | int | until -}}
-  {{- $names = append $names (printf "%s-%d" (include "deucalion.fullname" $) .) -}}
-{{- end -}}
-{{- toJson $names -}}
-{{- end }}
-
-{{/*
-The matchExpressions for exactly the nodes, whichever version of the chart has created them. A
-NetworkPolicy cannot use them, because Cilium ignores this label.
-*/}}
-{{- define "deucalion.byPodName" -}}
-[{key: statefulset.kubernetes.io/pod-name, operator: In, values: {{ include "deucalion.podNames" . }}}]
-{{- end }}
-
-{{/* Not empty if a pod of 0.5.0 or earlier exists. An update replaces the lowest pods last. */}}
-{{- define "deucalion.oldPods" -}}
-{{- range slice (include "deucalion.podNames" . | fromJsonArray) 0 3 -}}
-  {{- with lookup "v1" "Pod" $.Release.Namespace . -}}
-    {{- if ne (dig "labels" "app.kubernetes.io/component" "" .metadata) "deucalion" }}true{{ end -}}
-  {{- end -}}
-{{- end -}}
-{{- end }}
-
-{{/*
-Like deucalion.oldPods, but "helm template" cannot look for such pods. It assumes them if the values
-say so, except with a name other than the release's, which those charts could not set.
-*/}}
-{{- define "deucalion.mayHaveOldPods" -}}
-{{- if include "deucalion.connected" . -}}
-  {{- include "deucalion.oldPods" . -}}
-{{- else if and (not .Values.service.selectByInstance) (eq (include "deucalion.name" .) .Release.Name) -}}
-  true
-{{- end -}}
-{{- end }}
-
 {{/* Empty under "helm template". Otherwise, even a list without items has fields. */}}
 {{- define "deucalion.connected" -}}
 {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end -}}

@@ -87,7 +87,7 @@ env:
 - {name: DEUCALION_RESTART, value: exit} # only a new container gets the startup probe's patience
 {{- end }}
 {{- if .Values.backup.enabled }}
-{{- /* Unlike --backup.interval, which overrides it, the variable does not stop an older image. */}}
+{{- /* This is a variable, so that --backup.interval in extraArgs can override it. */}}
 - {name: DEUCALION_BACKUP_INTERVAL, value: {{ include "deucalion.backupInterval" .Values.backup.schedule | quote }} }
 {{- end }}
 {{- range .Values.env }}

@@ -84,9 +84,9 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
   {{- if and $votersMustLeave (ne $old.spec.template.spec.serviceAccountName (include "deucalion.serviceAccountName" $root)) -}}
     {{- fail "the surplus nodes need their service account to leave the cluster; change replicas first, and the account when those pods are gone" -}}
   {{- end -}}
-  {{- $oldNodes := or (include "deucalion.oldPods" $root) (regexMatch `:v?0\.[1-5]\.` (first $old.spec.template.spec.containers).image) -}}
-  {{- if and $oldNodes $votersMustLeave (eq $replicas 1) -}}
-    {{- fail (printf "with replicas=1, pods of 0.5.0 and earlier would stop at once and leave the last one without a quorum; upgrade them first, or run \"kubectl scale statefulset/%s --replicas=1\" and wait until the other pods are gone" $name) -}}
+  {{- $oldImage := regexMatch `:v?0\.[1-7]\.[^/]*$` (first $old.spec.template.spec.containers).image -}}
+  {{- if and $oldImage (gt $replicas 0) (gt (dig "status" "replicas" 0 $old | int) 1) -}}
+    {{- fail "an upgrade from 0.7.0 or earlier needs a full stop: take a backup, upgrade with replicas=0, wait until all pods are gone, and upgrade again with the previous number of replicas" -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

@@ -2,8 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 
 {{- include "deucalion.addDefaults" . }}
-{{- $hasCommand := not (regexMatch `^v?0\.[1-4]\.` (toString .Values.image.tag)) }}
-{{- if and .Values.configCheck.enabled $hasCommand (gt (int .Values.replicas) 0) }}
+{{- if and .Values.configCheck.enabled (gt (int .Values.replicas) 0) }}
 {{- $name := include "deucalion.jobName" (list . "check") }}
 {{- /* A rollback is checked too, because the previous revision may be one that failed the check. */}}
 {{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}

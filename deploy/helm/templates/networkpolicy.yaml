@@ -10,12 +10,8 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "deucalion.metadata" (list .) }}
 spec:
-  {{- /*
-  The policy closes the other ports of every pod that it selects, so it selects by name alone only
-  while old pods are known to exist, as their own chart did.
-  */}}
   podSelector:
-    matchLabels: {{ empty (include "deucalion.oldPods" .) | ternary $nodes (include "deucalion.selectorLabels" .) }}
+    matchLabels: {{ $nodes }}
   policyTypes: [Ingress]
   ingress:
   - ports:
@@ -29,12 +25,6 @@ spec:
   - from:
     - podSelector:
         matchLabels: {{ $nodes }}
-    {{- if include "deucalion.mayHaveOldPods" . }}
-    # The pods of 0.5.0 and earlier.
-    - podSelector:
-        matchLabels: {{ include "deucalion.selectorLabels" . }}
-        matchExpressions: [{key: app.kubernetes.io/component, operator: DoesNotExist}]
-    {{- end }}
     ports:
     - {port: cluster}
   {{- range .Values.networkPolicy.extraIngress }}

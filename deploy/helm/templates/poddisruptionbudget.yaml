@@ -9,5 +9,4 @@ kind: PodDisruptionBudget
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{ include "deucalion.selectorLabels" . }}
-    matchExpressions: {{ include "deucalion.byPodName" . }}
+    matchLabels: {{ include "deucalion.nodeLabels" . }}

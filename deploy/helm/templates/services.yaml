@@ -4,7 +4,7 @@
 {{- include "deucalion.addDefaults" . }}
 {{- $service := .Values.service }}
 {{- $labels := merge (include "deucalion.nodeLabels" . | fromJson) (include "deucalion.serviceLabels" . | fromJson) $service.labels }}
-{{- $selector := include "deucalion.selectorLabels" . }}
+{{- $selector := include "deucalion.nodeLabels" . }}
 # The Service for clients. It routes to ready nodes only. While no node has a quorum, the remaining
 # nodes count as ready.
 apiVersion: v1

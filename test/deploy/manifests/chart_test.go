@@ -81,17 +81,13 @@ func render(t *testing.T, release string, values map[string]any) objects {
 	return releaseObjects(t, files)
 }
 
-// addReleaseFields adds the fields that only the chart has. The Kustomize files cannot select pods by
-// their names, because an overlay may change those.
+// addReleaseFields adds the fields that only the chart has.
 func addReleaseFields(t *testing.T, o objects) {
 	t.Helper()
 	set := func(key, path string, value any) { addAt(t, o[key], strings.Split(path, " "), value) }
 	for key := range o {
 		set(key, "metadata namespace", "monitoring")
 	}
-	names := []any{"deucalion-0", "deucalion-1", "deucalion-2", "deucalion-3", "deucalion-4", "deucalion-5", "deucalion-6"}
-	byName := []any{map[string]any{"key": appsv1.StatefulSetPodNameLabel, "operator": "In", "values": names}}
-	set("PodDisruptionBudget deucalion", "spec selector matchExpressions", byName)
 	nodes := field(o["StatefulSet deucalion"], "spec template metadata labels").(map[string]any)
 	set("Service deucalion", "spec selector", nodes)
 	set("Service deucalion-nodes", "spec selector", nodes)

@@ -174,7 +174,7 @@ func selects(t *testing.T, selector any, set labels.Set) bool {
 
 // The pods have no label with their own name here, because Cilium ignores it.
 func TestNetworkPolicySelectsOnlyTheNodes(t *testing.T) {
-	all := renderWithHooks(t, "prometheus", withBackup+"\nservice: {selectByInstance: false}")
+	all := renderWithHooks(t, "prometheus", withBackup)
 	policy, templates := all["NetworkPolicy prometheus"], podTemplates(all)
 	other := renderWithHooks(t, "other", "nameOverride: prometheus")["StatefulSet other-prometheus"]
 	operator := labels.Set{
@@ -185,7 +185,6 @@ func TestNetworkPolicySelectsOnlyTheNodes(t *testing.T) {
 		selected, peer bool
 	}{
 		"node":            {labelsAt(t, templates["StatefulSet prometheus"], "metadata labels"), true, true},
-		"node of 0.5.0":   {labels.Set{"app.kubernetes.io/name": "prometheus"}, false, true},
 		"backup":          {labelsAt(t, templates["CronJob prometheus-backup"], "metadata labels"), false, false},
 		"another release": {labelsAt(t, other, "spec template metadata labels"), false, false},
 		"the Operator's":  {operator, false, false},
