@@ -147,7 +147,6 @@ func Open(o Options, from string) (*FSM, error) {
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
 	so.Memory = o.Memory
 	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
-	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStartTimestamps }
 	so.Replaying = f.isReplaying
 	if f.store, err = storage.Open(so); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)

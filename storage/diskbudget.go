@@ -4,11 +4,7 @@
 package storage
 
 import (
-	"context"
-	"path/filepath"
-
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // DiskBudget returns the budget of the disk that holds the store.
@@ -26,9 +22,4 @@ func (s *storeState) withSpace(kind diskbudget.Kind, bytes int64, dir string, wr
 	defer space.Release()
 	space.Track(dir)
 	return write()
-}
-
-// reencode is Reencode without start timestamps, within the disk budget.
-func (s *storeState) reencode(ctx context.Context, kind diskbudget.Kind, dir string) error {
-	return s.withSpace(kind, durable.Size(dir), filepath.Dir(dir), func() error { return Reencode(ctx, dir, false) })
 }

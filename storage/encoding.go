@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math"
 	"os"
+	"path/filepath"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -24,22 +25,14 @@ import (
 )
 
 // SetFloatEncoding sets the float encoding for blocks written from now on, either chunkenc.EncXOR
-// or chunkenc.EncXOR2. XOR2 takes effect only once all nodes can read it (see Options.Newer).
+// or chunkenc.EncXOR2.
 func (s *storeState) SetFloatEncoding(e chunkenc.Encoding) { s.floatEncoding.Store(uint32(e)) }
 
 func (s *storeState) effectiveFloatEncoding() chunkenc.Encoding {
-	if chunkenc.Encoding(s.floatEncoding.Load()) == chunkenc.EncXOR2 && s.opts.Newer() {
+	if chunkenc.Encoding(s.floatEncoding.Load()) == chunkenc.EncXOR2 {
 		return chunkenc.EncXOR2
 	}
 	return chunkenc.EncXOR
-}
-
-// errNewerEncoding means that a block has chunks that some nodes of the cluster cannot read yet.
-var errNewerEncoding = errors.New("block has chunks in an encoding that some nodes cannot read yet")
-
-// readable reports whether all nodes can read chunks with encoding e.
-func (s *storeState) readable(e chunkenc.Encoding) bool {
-	return view.IsCompatibleEncoding(e) || s.opts.Newer()
 }
 
 // makeCompatible rewrites the block in dir in place if it has chunks that some versions of
@@ -61,12 +54,12 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 	if err != nil || compatible {
 		return err
 	}
-	return s.reencode(ctx, diskbudget.Snapshot, dir)
+	return s.withSpace(diskbudget.Snapshot, durable.Size(dir), filepath.Dir(dir), func() error { return reencode(ctx, dir) })
 }
 
-// Reencode rewrites the block in dir in place, using the oldest chunk encoding that can hold each
-// sample. Start timestamps are kept only if starts is true.
-func Reencode(ctx context.Context, dir string, starts bool) error {
+// reencode rewrites the block in dir in place, without start timestamps, using the oldest chunk
+// encoding that can hold each sample.
+func reencode(ctx context.Context, dir string) error {
 	tmpDir := dir + "-older"
 	err := withBlock(dir, func(b *tsdb.Block) (err error) {
 		q, err := blockread.NewQuerier(b, math.MinInt64, math.MaxInt64)
@@ -78,11 +71,7 @@ func Reencode(ctx context.Context, dir string, starts bool) error {
 		m := b.Meta()
 		m.Stats = tsdb.BlockStats{}
 		_, err = blocks.Write(ctx, tmpDir, m, func() storage.SeriesSet {
-			set := q.Select(ctx, true, nil, all)
-			if starts {
-				return set
-			}
-			return view.WithoutStartTimestamps(set)
+			return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
 		})
 		return err
 	})

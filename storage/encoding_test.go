@@ -77,24 +77,21 @@ func TestImportNewerEncodings(t *testing.T) {
 	histograms := writeStartTimestampBlock(t, samples)
 	require.Equal(t, map[chunkenc.Encoding]bool{chunkenc.EncHistogramST: true, chunkenc.EncFloatHistogramST: true}, encodings(histograms))
 
-	// All combinations of trusted, source block, and cluster support for the encodings.
-	for i := range 8 {
-		trusted, known := i%2 == 1, i >= 4
+	// All combinations of trusted and source block.
+	for i := range 4 {
+		trusted := i%2 == 1
 		src, dst := filepath.Join(t.TempDir(), "src"), t.TempDir()
 		want := 3 * samples
 		require.NoError(t, os.CopyFS(src, os.DirFS(found[0])))
-		if i%4 > 1 {
+		if i > 1 {
 			require.NoError(t, os.RemoveAll(src))
 			require.NoError(t, os.CopyFS(src, os.DirFS(histograms)))
 			want = 2 * samples
 		}
-		x := openStore(t, Options{Manual: true, Newer: func() bool { return known }})
+		x := openStore(t, Options{Manual: true})
 		p, err := x.PrepareImport(t.Context(), src, dst, math.MaxInt64, trusted)
 		require.NoError(t, err)
 		require.EqualValues(t, want, p.Samples)
-		for e := range encodings(filepath.Join(dst, p.ULID.String())) {
-			require.True(t, known || view.IsCompatibleEncoding(e), e)
-		}
 		require.NoError(t, withBlock(filepath.Join(dst, p.ULID.String()), func(b *tsdb.Block) error {
 			return eachSeries(b, func(x blockSeries) error {
 				c, err := x.open(x.chunks[0])
@@ -110,7 +107,7 @@ func TestImportNewerEncodings(t *testing.T) {
 		}))
 		names, err := os.ReadDir(dst)
 		require.NoError(t, err)
-		require.Len(t, names, 1, "the first attempt must leave no files behind")
+		require.Len(t, names, 1)
 	}
 	require.NoError(t, db.Close())
 }

@@ -35,7 +35,7 @@ type Prepared struct {
 }
 
 // PrepareImport validates the foreign block in the directory src and writes its samples to a new
-// block in the directory dst. It reads the whole block and may modify src. It returns an ErrImport
+// block in the directory dst. It reads the whole block. It returns an ErrImport
 // for a checksum mismatch, for series or samples that are out of order, for data that an append
 // would have rejected, and for samples newer than maxTime (in milliseconds).
 //
@@ -45,16 +45,6 @@ type Prepared struct {
 // Set trusted for a block that was written by a server on this machine. Its samples are not
 // decoded, and its files are hard-linked if they need no changes.
 func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
-	p, err := s.prepareImport(ctx, src, dst, maxTime, trusted)
-	if errors.Is(err, errNewerEncoding) {
-		if err = s.reencode(ctx, diskbudget.Import, src); err == nil {
-			p, err = s.prepareImport(ctx, src, dst, maxTime, false)
-		}
-	}
-	return p, err
-}
-
-func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
 	m, err := blocks.ReadMeta(src)
 	if err != nil {
 		return Prepared{}, fmt.Errorf("%w: %w", ErrImport, err)
@@ -95,7 +85,7 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 		return Prepared{}, fmt.Errorf("%w: %s %w", ErrImport, m.ULID, ErrNoSamples)
 	}
 	dir := written.Dir(dst)
-	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}
+	c := blockChecker{ctx: ctx, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}
 	if err := withBlock(dir, c.checkBlock); err != nil {
 		err = errors.Join(err, os.RemoveAll(dir))
 		if ctx.Err() != nil {
@@ -113,7 +103,7 @@ var errHasTombstones = errors.New("block has tombstones")
 
 // linkTrusted validates the chunk metadata of a trusted block and hard-links it into dst.
 func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
-	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
+	c := blockChecker{ctx: ctx, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
 	err = withBlock(src, func(b *tsdb.Block) error {
 		// Not every writer of tombstones counts them in meta.json.
 		tombs, err := blocks.ReadTombstones(src)
@@ -163,7 +153,6 @@ func finalizeMeta(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, e
 // blockChecker validates every sample of a block, or only every chunk if trusted is set.
 type blockChecker struct {
 	ctx               context.Context
-	readable          func(chunkenc.Encoding) bool
 	maxTime           int64 // Highest allowed timestamp.
 	trusted           bool
 	last              labels.Labels
@@ -200,11 +189,8 @@ func (c *blockChecker) checkSamples(x blockSeries) error {
 		if err != nil {
 			return err
 		}
-		switch e := chk.Encoding(); {
-		case !chunkenc.IsValidEncoding(e):
-			return fmt.Errorf("unsupported chunk encoding %s", e)
-		case !c.readable(e):
-			return errNewerEncoding
+		if !chunkenc.IsValidEncoding(chk.Encoding()) {
+			return fmt.Errorf("unsupported chunk encoding %s", chk.Encoding())
 		}
 		if c.trusted {
 			if m.MinTime <= last || m.MaxTime > c.maxTime {

@@ -54,10 +54,6 @@ type Options struct {
 	// encountered it exits.
 	OnWriteError func(error)
 
-	// Newer reports whether blocks may use features that older binaries cannot read: XOR2 chunks
-	// and start timestamps. The default always returns true.
-	Newer func() bool
-
 	// Replaying reports whether the caller is replaying its log after a start. The store then leaves
 	// new series unindexed until a query needs them. The default always returns false.
 	Replaying func() bool
@@ -86,9 +82,6 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnDamage == nil {
 		o.OnDamage = func(error) {}
-	}
-	if o.Newer == nil {
-		o.Newer = func() bool { return true }
 	}
 	if o.Replaying == nil {
 		o.Replaying = func() bool { return false }

@@ -159,10 +159,8 @@ type ReadOptions struct {
 	MaxBytes int64
 }
 
-// Read reads a memtable file of the given size in bytes and returns its Table.
-func Read(r io.Reader, size int64) (*Table, error) { return ReadWithOptions(r, size, ReadOptions{}) }
-
-// ReadWithOptions is like Read. It returns the last Table, which is not passed to o.Spill.
+// ReadWithOptions reads a memtable file of the given size in bytes. It returns the last Table, which
+// is not passed to o.Spill.
 func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	t := New()
 	head := make([]byte, sectionHeaderSize)

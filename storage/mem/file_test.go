@@ -73,7 +73,7 @@ func TestFileMatchesMark(t *testing.T) {
 			require.NoError(t, m.Write(t.Context(), &file))
 			m.Release()
 			var refs []storage.SeriesRef
-			back, err := Read(&file, int64(file.Len()))
+			back, err := ReadWithOptions(&file, int64(file.Len()), ReadOptions{})
 			require.NoError(t, err)
 			back.Share(func(ref storage.SeriesRef, ls labels.Labels) labels.Labels {
 				refs = append(refs, ref)
@@ -97,7 +97,7 @@ func FuzzRead(f *testing.F) {
 	require.NoError(f, w.Mark().Write(f.Context(), &file))
 	f.Add(file.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if back, err := Read(bytes.NewReader(b), int64(len(b))); err == nil {
+		if back, err := ReadWithOptions(bytes.NewReader(b), int64(len(b)), ReadOptions{}); err == nil {
 			back.Partitions()
 		}
 	})

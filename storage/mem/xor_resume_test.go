@@ -42,7 +42,7 @@ func TestLoadedChunkContinues(t *testing.T) {
 		var file bytes.Buffer
 		require.NoError(t, mark.Write(t.Context(), &file))
 
-		loaded, err := Read(&file, int64(file.Len()))
+		loaded, err := ReadWithOptions(&file, int64(file.Len()), ReadOptions{})
 		require.NoError(t, err)
 		_, known := loaded.FloatAt(1, samples[saved-1].T)
 		require.False(t, known)

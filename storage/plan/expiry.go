@@ -4,9 +4,7 @@
 package plan
 
 import (
-	"math"
 	"slices"
-	"time"
 
 	"github.com/oklog/ulid/v2"
 )
@@ -21,12 +19,6 @@ const (
 	// maxSplits limits the blocks that one split creates, because each needs file descriptors.
 	maxSplits = 32
 )
-
-// NextExpiring is like Next for a store with the retention cutoff global, and a retention policy
-// whose rules have the given cutoffs.
-func NextExpiring(blocks []Block, now int64, maxSpan time.Duration, global int64, cutoffs []int64) []ulid.ULID {
-	return planExpiring(blocks, now, maxSpan.Milliseconds(), math.MaxInt64, global, cutoffs)
-}
 
 func planExpiring(blocks []Block, now, maxSpan, maxBytes, global int64, cutoffs []int64) []ulid.ULID {
 	if len(cutoffs) == 0 {

@@ -63,17 +63,14 @@ func MaxSpan(most time.Duration, now, cutoff int64) time.Duration {
 	return time.Duration(min(most.Milliseconds(), tenth)) * time.Millisecond
 }
 
-// Next returns the blocks to compact next, or nil. now is the highest timestamp of any block.
+// NextWithin returns the blocks to compact next into at most maxBytes, or nil. It also compacts
+// blocks that fit in no window, if that hardly widens them. The blocks must be sorted by MinTime. now
+// is the highest timestamp of any block, global is the retention cutoff, and cutoffs are those of the
+// rules of the retention policy.
 //
 // Prometheus's planner is not used because it compacts every overlap immediately, even among the
 // newest blocks. Each out-of-order sample would then cause a rewrite of the block that it falls
 // into.
-func Next(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
-	return planWindows(blocks, now, maxSpan.Milliseconds(), math.MaxInt64)
-}
-
-// NextWithin is like NextExpiring, but limits the output to maxBytes. It also compacts blocks that
-// fit in no window, if that hardly widens them. The blocks must be sorted by MinTime.
 func NextWithin(blocks []Block, now int64, maxSpan time.Duration, maxBytes, global int64, cutoffs []int64) []ulid.ULID {
 	if p := planExpiring(blocks, now, maxSpan.Milliseconds(), maxBytes, global, cutoffs); len(p) > 0 {
 		return p

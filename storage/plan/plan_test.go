@@ -76,7 +76,7 @@ func TestPlan(t *testing.T) {
 			for _, i := range x.want {
 				want = append(want, numbered(x.spans)[i].ID)
 			}
-			require.ElementsMatch(t, want, Next(numbered(x.spans), int64(x.now*float64(hour)), x.max))
+			require.ElementsMatch(t, want, planUnlimited(numbered(x.spans), int64(x.now*float64(hour)), x.max))
 		})
 	}
 }
@@ -124,7 +124,7 @@ func TestPlanTerminates(t *testing.T) {
 			for _, s := range spans {
 				now = max(now, s.MaxTime)
 			}
-			chosen := Next(spans, now, maxSpan)
+			chosen := planUnlimited(spans, now, maxSpan)
 			if len(chosen) == 0 {
 				break
 			}
@@ -156,7 +156,7 @@ func TestPlanWriteAmplification(t *testing.T) {
 		s.ID = ulid.ULID{14: byte(next >> 8), 15: byte(next)}
 		spans, flushed = append(spans, s), flushed+mib
 		for {
-			chosen := Next(spans, s.MaxTime, 31*24*time.Hour)
+			chosen := planUnlimited(spans, s.MaxTime, 31*24*time.Hour)
 			if len(chosen) == 0 {
 				break
 			}
@@ -179,11 +179,16 @@ func TestMaxSpan(t *testing.T) {
 
 func TestManyInputs(t *testing.T) {
 	all := numbered(slices.Repeat([]Block{block(0, 1, mib)}, 1000))
-	require.Len(t, Next(all, 100*hour, 2*time.Hour), maxInputs)
+	require.Len(t, planUnlimited(all, 100*hour, 2*time.Hour), maxInputs)
 }
 
 func TestBlocksThatFitInNoWindow(t *testing.T) {
 	all := numbered([]Block{block(0, 1000, mib), block(1, 500, mib), block(2, 1001, mib), block(500, 1000, mib)})
 	require.Equal(t, []ulid.ULID{all[0].ID, all[2].ID}, NextWithin(all, 2000*hour, 18*time.Hour, 10*mib, math.MinInt64, nil))
 	require.Len(t, SplitTimes(block(0, 100_000, mib), []int64{hour}), maxSplits)
+}
+
+// planUnlimited plans without a limit on the size, and without a retention policy.
+func planUnlimited(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
+	return planWindows(blocks, now, maxSpan.Milliseconds(), math.MaxInt64)
 }
