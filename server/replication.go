@@ -65,7 +65,6 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,
-		HasBucket:       cfg.LongTerm.ConfigFile != "",
 		RetentionPolicy: func() expiry.Policy { return s.reloader.config().policy.policy },
 		ZeroSamples:     cfg.Features.has("created-timestamp-zero-ingestion"),
 		StartTimestamps: cfg.Features.has("st-storage"),

@@ -49,7 +49,7 @@ func (mg *Migrator) acceptArrivals(d Directory) {
 	for _, name := range mg.arrived {
 		// A block that is put back gets the same treatment as a new one, instead of being ignored.
 		if s := mg.watcher.sources[name]; s != nil && s.added {
-			mg.state.forget(name)
+			delete(mg.state.Sources, name)
 		}
 		delete(mg.failed, name)
 		delete(mg.skipped, name)
@@ -64,7 +64,7 @@ func (mg *Migrator) acceptArrivals(d Directory) {
 func (mg *Migrator) forgetRemoved() (changed bool) {
 	for name, r := range mg.state.Sources {
 		if r.Added && mg.watcher.sources[name] == nil {
-			mg.state.forget(name)
+			delete(mg.state.Sources, name)
 			changed = true
 		}
 	}

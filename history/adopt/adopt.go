@@ -43,7 +43,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -62,27 +61,15 @@ const (
 
 var progressAttr = attribute.NewKey[Progress](Attribute)
 
-// Options configures an Migrator. All fields except Head and Appendable are required.
+// Options configures an Migrator. All fields except Head are required.
 type Options struct {
-	Dir     string // The node's data directory.
-	Cluster *cluster.Node
-	FSM     *fsm.FSM
-	Imports *imports.Importer
-	Head    *Head // The result of ReplayEarly.
-	// Appendable, if it is not nil, commits the migration state instead of Cluster.
-	//
-	// Deprecated: Leave it nil.
-	Appendable kv.Writer
+	Dir        string // The node's data directory.
+	Cluster    *cluster.Node
+	FSM        *fsm.FSM
+	Imports    *imports.Importer
+	Head       *Head // The result of ReplayEarly.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-}
-
-// writer returns the writer for the replicated key-value store.
-func (o Options) writer() kv.Writer {
-	if o.Appendable != nil {
-		return o.Appendable
-	}
-	return o.Cluster
 }
 
 // Progress is the state of a running migration, as a node publishes it.

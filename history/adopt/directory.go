@@ -84,9 +84,6 @@ func (d Directory) remaining(dir string) Directory {
 // Blocks returns the directories of the blocks in dir, oldest first. See also Scan.
 func Blocks(dir string) (dirs []string) { return Scan(dir).Blocks }
 
-// HasHead reports whether dir has a readable write-ahead log. See also Scan.
-func HasHead(dir string) bool { return Scan(dir).HasHead() }
-
 // isBlock reports whether dir is a block. It returns an error if dir holds an incomplete block.
 func isBlock(dir string) (bool, error) {
 	if info, err := stat(dir); err != nil || !info.IsDir() {

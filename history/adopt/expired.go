@@ -6,8 +6,6 @@ package adopt
 import (
 	"math"
 	"time"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // expiredRange describes the samples of a source that are older than the retention.
@@ -23,8 +21,7 @@ func (mg *Migrator) retentionLimit() (limit int64, bucket bool) {
 	r, settings := mg.opts.Imports.Retention(), mg.opts.FSM.Settings()
 	// A bucket that only a minority of the nodes has does not receive the samples that expire
 	// later.
-	ownFlagCounts := settings.MinVersion < entry.LevelOwnership
-	if settings.Bucket || ownFlagCounts && r.Uploads {
+	if settings.Bucket {
 		return min(r.Expected, mg.bucketHorizon()), true
 	}
 	return r.Expected, false

@@ -16,8 +16,8 @@ import (
 const (
 	// replayPoll is how often the cutoff is read while the node replays its log.
 	replayPoll = 5 * time.Millisecond
-	// timesWait limits the wait for the replicated retention times, because a cluster has none while
-	// it includes earlier releases.
+	// timesWait limits the wait for the replicated retention times, which a new leader may not
+	// have recorded yet.
 	timesWait = 3 * time.Second
 )
 
@@ -114,15 +114,7 @@ func (mg *Migrator) resume(peaks []cutoffObservation) {
 	mg.load()
 	_, mg.state.loweredAt = mg.opts.FSM.CutoffBeforeLowering()
 	r := mg.opts.Imports.Retention()
-	served := r.Agreed
-	if mg.hasBucket(r) {
-		served = min(served, mg.bucketHorizon())
-	}
-	// Releases up to 0.5.0 saved the start of the served samples, which is later than the horizon. That
-	// difference must not look like a raised retention.
-	if mg.state.Horizon <= served {
-		mg.state.Horizon = min(mg.state.Horizon, mg.horizon())
-	}
+	mg.upgradeHorizon(r)
 	if mg.hasBucket(r) || mg.opts.FSM.RetentionState().BucketRemoved() {
 		return
 	}

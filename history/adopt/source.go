@@ -86,8 +86,6 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	if name == walName {
 		mg.state.Head = head
 		_ = forgetReplay(mg.opts.Dir) // At worst, the next start replays the log for nothing.
-	} else if !slices.Contains(mg.state.Blocks, name) {
-		mg.state.Blocks = append(mg.state.Blocks, name)
 	}
 	return imported, errors.Join(s.corruption, problem)
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -19,10 +18,10 @@ var migrations = kv.BindJSONMap[state](kv.Migrations)
 // state records how much of one node's directory the cluster has imported. Times are Unix
 // milliseconds.
 type state struct {
-	// Blocks names the imported blocks, and Head is the headFingerprint of the imported write-ahead
-	// log. Earlier releases read and write only these two fields.
+	// Blocks names the imported blocks in the state of an earlier release; see upgrade.
 	Blocks []string `json:"blocks,omitempty"`
-	Head   string   `json:"head,omitempty"`
+	// Head is the headFingerprint of the imported write-ahead log.
+	Head string `json:"head,omitempty"`
 
 	// Sources has a record for each block, by its name, and one for walName.
 	Sources map[string]*record `json:"sources,omitempty"`
@@ -84,12 +83,6 @@ func (s *state) observeHead(d Directory) {
 	}
 }
 
-// forget removes the record of a block.
-func (s *state) forget(name string) {
-	delete(s.Sources, name)
-	s.Blocks = slices.DeleteFunc(s.Blocks, func(block string) bool { return block == name })
-}
-
 // expire records that the retention may have dropped all samples before t.
 func (s *state) expire(t int64) {
 	for _, r := range s.Sources {
@@ -128,23 +121,6 @@ const (
 	horizonStep = 10 * time.Minute
 )
 
-// upgrade adds an unverified record for each source that an earlier release has imported. Those
-// releases recorded neither the samples that they skipped nor the cutoff.
-func (s *state) upgrade() {
-	if s.Sources == nil {
-		s.Sources = map[string]*record{}
-	}
-	names := slices.Clone(s.Blocks)
-	if s.Head != "" {
-		names = append(names, walName)
-	}
-	for _, name := range names {
-		if s.Sources[name] == nil {
-			s.Sources[name] = &record{MinTime: math.MinInt64, MaxTime: math.MaxInt64, From: math.MinInt64}
-		}
-	}
-}
-
 // recordOf returns a copy of the record of a source, or its initial record if it has none yet.
 func (mg *Migrator) recordOf(name string) record {
 	if r := mg.state.Sources[name]; r != nil {
@@ -177,7 +153,7 @@ func (mg *Migrator) save(ctx context.Context) {
 		mg.state.Index, _ = mg.opts.FSM.Applied()
 		var changes kv.Changes
 		migrations.Set(&changes, mg.opts.Cluster.ID(), mg.state)
-		if err := mg.opts.writer().Put(ctx, kv.Unfenced, changes); err != nil {
+		if err := mg.opts.Cluster.Put(ctx, kv.Unfenced, changes); err != nil {
 			return fmt.Errorf("record the progress of the migration: %w", err)
 		}
 		mg.savedHorizon, mg.unsaved = mg.state.Horizon, false

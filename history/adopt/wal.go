@@ -48,12 +48,6 @@ type Head struct {
 	Corruption error
 }
 
-// ReadHead is ReplayHead for callers that do not need to know whether the log was corrupt.
-func ReadHead(dir, work string) (blocks []string, err error) {
-	head, err := ReplayHead(context.Background(), dir, work)
-	return head.Blocks, err
-}
-
 // ReplayHead converts the write-ahead log of a stopped Prometheus in dir into blocks. It writes
 // them below work, which it empties first and which the caller must remove. It does not modify dir,
 // and needs about as much time and memory as Prometheus needed to start. Errors that a retry cannot

@@ -43,7 +43,8 @@ func TestReadHeadEncodings(t *testing.T) {
 		}
 		require.NoError(t, db.Close())
 
-		made, err := ReadHead(dir, filepath.Join(dir, "work"))
+		head, err := ReplayHead(t.Context(), dir, filepath.Join(dir, "work"))
+		made := head.Blocks
 		require.NoError(t, err)
 		samples := 0
 		for _, block := range made {

@@ -71,7 +71,7 @@ type importedBlock struct {
 
 // countsOverSize reports whether the target's size limit can drop restored samples.
 func (c *exclusionCounter) countsOverSize() bool {
-	return c.target.sizeLimit && !c.target.hasBucket() && c.target.state.Retention != nil
+	return c.target.sizeLimit && !c.target.hasBucket()
 }
 
 // addRestored records samples that the target already had, because later imports may displace them.
@@ -198,8 +198,8 @@ func (c *exclusionCounter) sourceKeptLonger(oldest int64) bool {
 	switch {
 	case b == nil:
 		return true
-	case b.longestRetention() != 0:
-		return b.longestRetention() > c.target.localRetention
+	case b.Retention.Longest != 0:
+		return b.Retention.Longest > c.target.localRetention
 	}
 	// The first block starts up to one partition before the cutoff, which itself lags.
 	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*plan.Partition

@@ -24,11 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
-const (
-	restoreMetadataPath = "api/v1/admin/tsdb/restore_metadata"
-	// remoteWritePath takes its place on nodes up to 0.6.0.
-	remoteWritePath = "api/v1/write"
-)
+const restoreMetadataPath = "api/v1/admin/tsdb/restore_metadata"
 
 // writeLimit is the size of one request with exemplars or metadata. It is far below the server's
 // limit for the body, because a node with little memory rejects smaller requests too.
@@ -170,23 +166,8 @@ func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error
 		return err
 	}
 	body := snappy.Encode(nil, raw)
-	err = t.node.Do(ctx, func() error { return t.post(ctx, restoreMetadataPath, body) })
-	if isNotFound(err) {
-		err = t.node.Do(ctx, func() error { return t.post(ctx, remoteWritePath, body) })
-	}
-	if isNotFound(err) {
-		return fmt.Errorf("the samples are restored, but this older node needs the remote-write receiver for exemplars and metadata; "+
-			"upgrade it, or start it without --no-web.enable-remote-write-receiver, and restore again: %w", err)
-	}
-	return err
-}
-
-func (t *restoreTarget) post(ctx context.Context, path string, body []byte) error {
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-	return apiresponse.Discard(client.Do(ctx, t.node.url, http.MethodPost, path, header, bytes.NewReader(body)))
-}
-
-func isNotFound(err error) bool {
-	status, ok := errors.AsType[*client.StatusError](err)
-	return ok && status.Code == http.StatusNotFound
+	return t.node.Do(ctx, func() error {
+		return apiresponse.Discard(client.Do(ctx, t.node.url, http.MethodPost, restoreMetadataPath, header, bytes.NewReader(body)))
+	})
 }

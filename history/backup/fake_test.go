@@ -6,6 +6,7 @@ package backup
 import (
 	"archive/tar"
 	"cmp"
+	"context"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -19,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -103,6 +105,16 @@ func (c *fakeCluster) set(partition int, metric string) {
 	c.partitions[partition] = fakePartition{metric, 10, c.Index}
 }
 
+// history returns c.History with defaults for the fields that a server always sends. Without an undo
+// window, replacing a partition puts no hold on the previous backup.
+func (c *fakeCluster) history() client.History {
+	h := c.History
+	retention := *cmp.Or(h.Retention, &client.Retention{Cutoff: math.MinInt64, Bucket: h.LongTerm != nil})
+	retention.UndoWindow = cmp.Or(retention.UndoWindow, new(time.Duration))
+	h.Retention, h.LastDelete = &retention, new(uint64)
+	return h
+}
+
 func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.intercept != nil && c.intercept(w, r) {
 		return
@@ -111,7 +123,7 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch filepath.Base(r.URL.Path) {
 	case "partitions":
 		since, _ := strconv.ParseUint(r.FormValue("since"), 10, 64)
-		h := c.History
+		h := c.history()
 		listed := c.partitions
 		if r.FormValue("partitions") == "false" {
 			listed = nil
@@ -255,6 +267,10 @@ func (c *fakeCluster) restored() string {
 	return strings.Join(names, " ")
 }
 
+func takeBackup(ctx context.Context, to objstore.Bucket, node *url.URL, logger *slog.Logger) (*Backup, error) {
+	return NewRepository(to, "", logger).Take(ctx, node)
+}
+
 func (c *fakeCluster) backUp(b objstore.Bucket) *Backup {
 	c.t.Helper()
 	made, err := NewRepository(b, "", quiet).Take(c.t.Context(), c.url)
@@ -335,8 +351,17 @@ func blockObject(b *Backup, i int, file string) string {
 func manifestObject(b *Backup) string { return folder + "/" + b.Name() + manifestSuffix }
 
 func verifyBackup(t *testing.T, in objstore.Bucket, b *Backup) error {
-	_, err := Verify(t.Context(), in, b.Name(), noProgress)
-	return err
+	return verifyNamed(t, in, b.Name())
+}
+
+// verifyNamed verifies a backup as it is stored. An empty name selects the newest.
+func verifyNamed(t *testing.T, in objstore.Bucket, name string) error {
+	r := NewRepository(in, "", quiet)
+	found, err := r.Select(t.Context(), Selector{Name: name})
+	if err != nil {
+		return err
+	}
+	return r.Verify(t.Context(), found[0], noProgress)
 }
 
 // topLevel returns the number of entries in backup/: manifests, blocks, leases and garbage lists.

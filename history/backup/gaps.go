@@ -131,7 +131,7 @@ func (g *gapFinder) findGaps(ctx context.Context) (holders []catalog.Block) {
 			needed = appendParts(needed, x, o)
 		}
 	}
-	if b := g.source.backup; g.opts.IgnoreLaterDeletes && b.LongTerm == nil && b.Retention == nil {
+	if g.opts.IgnoreLaterDeletes && g.source.backup.unknown.catalog {
 		g.findUnlistedGaps()
 	}
 	return holders

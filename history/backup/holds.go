@@ -79,8 +79,6 @@ func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, 
 		return "--self-contained was left out", nil
 	case deletedSince(old, b):
 		return "samples were deleted", nil
-	case b.Retention == nil:
-		return "", nil
 	}
 	switch err := t.compareWith(ctx, old); {
 	case errors.Is(err, errLost):
@@ -100,8 +98,7 @@ func deletedSince(old, b *Backup) bool {
 
 // sizeLowered reports whether b has a lower size limit than old, and no bucket for the excess.
 func sizeLowered(old, b *Backup) bool {
-	oldIsKnown := old.Retention != nil && old.Retention.UndoWindow != nil
-	if !oldIsKnown || b.Retention == nil || b.Retention.Bucket {
+	if old.unknown.sizeLimit || b.Retention.Bucket {
 		return false
 	}
 	return cmp.Or(b.Retention.SizeBytes, math.MaxInt64) < cmp.Or(old.Retention.SizeBytes, math.MaxInt64)
@@ -110,9 +107,9 @@ func sizeLowered(old, b *Backup) bool {
 // retentionShortened reports whether the settings of b may expire a sample earlier than those of old.
 func retentionShortened(old, b *Backup) bool {
 	now := b.Time.UnixMilli()
-	if old.longestRetention() == 0 || b.longestRetention() == 0 {
+	if old.Retention.Longest == 0 || b.Retention.Longest == 0 {
 		// The retention times are unknown, so a new undo window is the only sign of their change.
-		newUndoWindow := b.undoUntil() > old.undoUntil()
+		newUndoWindow := b.Retention.UndoUntil > old.Retention.UndoUntil
 		return newUndoWindow || !old.RetentionPolicy.At(now).Covers(b.RetentionPolicy.At(now))
 	}
 	return !old.allRules().At(now).Covers(b.allRules().At(now))
@@ -123,34 +120,12 @@ func (b *Backup) allRules() expiry.Policy {
 	if b.RetentionPolicy.HasDefault() {
 		return b.RetentionPolicy
 	}
-	return append(slices.Clip(b.RetentionPolicy), expiry.Rule{Retention: b.longestRetention()})
+	return append(slices.Clip(b.RetentionPolicy), expiry.Rule{Retention: b.Retention.Longest})
 }
 
 // holdEnd returns when the undo window for a change between two backups has certainly ended. That
 // change may have shortened the window too.
 func holdEnd(old, b *Backup) time.Time {
-	window := max(old.undoWindow(), b.undoWindow())
-	return time.UnixMilli(max(b.Time.Add(window).UnixMilli(), b.undoUntil())).UTC()
-}
-
-// longestRetention returns how far back the cluster's queries reached, or 0 if that is unknown.
-func (b *Backup) longestRetention() time.Duration {
-	if b.Retention == nil {
-		return 0
-	}
-	return b.Retention.Longest
-}
-
-func (b *Backup) undoUntil() int64 {
-	if b.Retention == nil {
-		return 0
-	}
-	return b.Retention.UndoUntil
-}
-
-func (b *Backup) undoWindow() time.Duration {
-	if b.Retention == nil || b.Retention.UndoWindow == nil {
-		return expiry.DefaultUndoWindow
-	}
-	return *b.Retention.UndoWindow
+	window := max(*old.Retention.UndoWindow, *b.Retention.UndoWindow)
+	return time.UnixMilli(max(b.Time.Add(window).UnixMilli(), b.Retention.UndoUntil)).UTC()
 }

@@ -33,7 +33,6 @@ func TestPruneKeepsTheLastCompleteBackup(t *testing.T) {
 		"shorter time":            {func(c *fakeCluster) { c.Retention.Longest /= 2 }, true},
 		"shorter time and window": {func(c *fakeCluster) { c.Retention.Longest /= 2; *c.Retention.UndoWindow = 0 }, true},
 		"policy":                  {func(c *fakeCluster) { c.RetentionPolicy = expiry.Policy{rule} }, true},
-		"policy on an old node":   {func(c *fakeCluster) { c.RetentionPolicy, c.Retention = expiry.Policy{rule}, nil }, true},
 		"lower size":              {func(c *fakeCluster) { c.Retention.SizeBytes, c.Retention.Cutoff = 500, 10 }, true},
 		"higher size":             {func(c *fakeCluster) { c.Retention.SizeBytes *= 2 }, false},
 		"delete and growth":       {func(c *fakeCluster) { c.set(0, "other"); c.partitions[0].samples++ }, true},

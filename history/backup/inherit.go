@@ -19,12 +19,7 @@ import (
 // passOnDeletes hands the deletes in the backup to a cluster that replaces the source. That cluster
 // serves the source's blocks itself, so leaving deleted samples out of the imports is not enough.
 func (t *restoreTarget) passOnDeletes(ctx context.Context, b *Backup) {
-	err := t.sendDeletes(ctx, b)
-	switch {
-	case isNotFound(err):
-		t.logger.Warn("The target cluster runs an older release, and may serve samples from the bucket that were deleted " +
-			"just before the backup; repeat those deletes")
-	case err != nil:
+	if err := t.sendDeletes(ctx, b); err != nil {
 		t.report.unconfirmed = append(t.report.unconfirmed,
 			fmt.Errorf("the target cluster may serve samples from the bucket that were deleted before the backup: %w; restore again", err))
 	}

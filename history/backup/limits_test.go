@@ -94,7 +94,7 @@ func TestRestoreAsksForFewDigestsAtOnce(t *testing.T) {
 func TestBackupStaysWithOneCluster(t *testing.T) {
 	c := newCluster(t, "a", "eu", "m0", "m1")
 	c.beforeExport = func(int) { c.ClusterID = "b" }
-	_, err := Take(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
 	require.ErrorContains(t, err, "cluster b responded instead of cluster a")
 }
 
@@ -187,7 +187,7 @@ func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
 			var log strings.Builder
 			warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 
-			made, err := Take(t.Context(), b, cluster.url, warnings)
+			made, err := takeBackup(t.Context(), b, cluster.url, warnings)
 			require.NoError(t, err)
 			require.Len(t, made.Blocks, 1)
 			require.NoError(t, verifyBackup(t, b, made))
@@ -216,37 +216,31 @@ func TestRestoreSplitsExemplarsMetadataRulesAndDeletes(t *testing.T) {
 	}
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
 
-	// An older node lacks the route for exemplars and metadata.
-	for _, writePath := range []string{restoreMetadataPath, remoteWritePath} {
-		var exemplars, metadata, deletes int
-		target := newCluster(t, "new", "eu")
-		target.Retention = &client.Retention{Bucket: true}
-		target.intercept = func(w http.ResponseWriter, r *http.Request) bool {
-			assert.Less(t, r.ContentLength, int64(maxBody), r.URL.Path)
-			switch strings.TrimPrefix(r.URL.Path, "/") {
-			case writePath:
-				body, _ := io.ReadAll(r.Body)
-				raw, _ := snappy.Decode(nil, body)
-				var request prompb.WriteRequest
-				assert.NoError(t, request.Unmarshal(raw))
-				assert.Less(t, len(raw), maxBody)
-				metadata += len(request.Metadata)
-				for _, s := range request.Timeseries {
-					assert.Less(t, len(s.Exemplars), many)
-					exemplars += len(s.Exemplars)
-				}
-				return true
-			case restoreMetadataPath, remoteWritePath:
-				http.NotFound(w, r)
-				return true
-			case "api/v1/admin/bucket/inherit":
-				var masks []json.RawMessage
-				assert.NoError(t, json.Unmarshal([]byte(r.FormValue("deletes")), &masks))
-				deletes += len(masks)
+	var exemplars, metadata, deletes int
+	target := newCluster(t, "new", "eu")
+	target.Retention = &client.Retention{Bucket: true}
+	target.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+		assert.Less(t, r.ContentLength, int64(maxBody), r.URL.Path)
+		switch strings.TrimPrefix(r.URL.Path, "/") {
+		case restoreMetadataPath:
+			body, _ := io.ReadAll(r.Body)
+			raw, _ := snappy.Decode(nil, body)
+			var request prompb.WriteRequest
+			assert.NoError(t, request.Unmarshal(raw))
+			assert.Less(t, len(raw), maxBody)
+			metadata += len(request.Metadata)
+			for _, s := range request.Timeseries {
+				assert.Less(t, len(s.Exemplars), many)
+				exemplars += len(s.Exemplars)
 			}
-			return false
+			return true
+		case "api/v1/admin/bucket/inherit":
+			var masks []json.RawMessage
+			assert.NoError(t, json.Unmarshal([]byte(r.FormValue("deletes")), &masks))
+			deletes += len(masks)
 		}
-		require.NoError(t, target.restore(b, Restore{}))
-		require.Equal(t, []int{many, many, many, many}, []int{exemplars, metadata, deletes, len(target.RuleGroups)})
+		return false
 	}
+	require.NoError(t, target.restore(b, Restore{}))
+	require.Equal(t, []int{many, many, many, many}, []int{exemplars, metadata, deletes, len(target.RuleGroups)})
 }

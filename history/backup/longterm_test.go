@@ -250,7 +250,8 @@ func TestRestoreSkipsBlocksThatTheTargetServes(t *testing.T) {
 	s.upload(2, samples{"m": {350}}, nil)
 	target := newCluster(t, "new", "eu")
 	target.LongTerm = &client.LongTerm{Blocks: catalog.Encode([]catalog.Block{served})}
-	target.retention = time.Since(time.UnixMilli(250 * minute)).Truncate(time.Second).String()
+	age := time.Since(time.UnixMilli(250 * minute)).Truncate(time.Second)
+	target.retention, target.Retention = age.String(), &client.Retention{Bucket: true, BucketRetention: age}
 	var p Plan
 	require.NoError(t, target.restore(s.bucket, Restore{Planned: func(got Plan) { p = got }}))
 	require.Equal(t, []int{1, 1, 1}, []int{p.Served, p.Expired, p.BucketBlocks})

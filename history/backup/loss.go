@@ -79,7 +79,7 @@ func (t *backupRun) compareRanges(ctx context.Context, old []Block, ranges catal
 }
 
 // expectedRanges returns the time ranges that have neither expired nor been left to long-term
-// storage. b.Retention must be set.
+// storage.
 func (b *Backup) expectedRanges() (catalog.Ranges, error) {
 	local := b.Retention.Cutoff
 	if !b.hadBucket() {

@@ -61,11 +61,11 @@ type Backup struct {
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
 	// RetentionPolicy has the cutoffs after the last export. The blocks may lack older samples.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
-	// RuleGroups are the groups of the rules API. Older releases ignore them.
+	// RuleGroups are the groups of the rules API.
 	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
-	// Config is the pushed configuration with its secrets, or nil. Older releases ignore it.
+	// Config is the pushed configuration with its secrets, or nil.
 	Config *bundle.Stored `json:"config,omitempty"`
-	// Retention is the cluster's retention after the last export. Older manifests have none.
+	// Retention is the cluster's retention after the last export.
 	Retention *client.Retention `json:"retention,omitempty"`
 	// Holds name the earlier backups that pruning must keep for now.
 	Holds []Hold `json:"holds,omitempty"`
@@ -74,14 +74,15 @@ type Backup struct {
 	// Copied has a fingerprint of the long-term storage that went into a block, by its MinTime.
 	Copied map[int64]string `json:"copied,omitempty"`
 
-	name  string
-	facts map[ulid.ULID]blockFacts
+	name    string
+	facts   map[ulid.ULID]blockFacts
+	unknown unknownFields
 }
 
 // manifest is the stored form of a Backup.
 type manifest struct {
 	Backup
-	Facts map[ulid.ULID]blockFacts `json:"block_facts,omitempty"` // Releases up to 0.7.0 ignore them.
+	Facts map[ulid.ULID]blockFacts `json:"block_facts,omitempty"`
 }
 
 // blockFacts let a backup and a restore check a block without reading it. Each is zero if unknown.
@@ -169,7 +170,7 @@ func (b *Backup) overlapping(x Block) []Block {
 // hadBucket reports whether the cluster queried the blocks in LongTerm. The catalog outlives a
 // bucket that is removed from the configuration.
 func (b *Backup) hadBucket() bool {
-	return b.LongTerm != nil && (b.Retention == nil || b.Retention.Bucket)
+	return b.LongTerm != nil && b.Retention.Bucket
 }
 
 // follows reports whether b is a backup of the same cluster as old, in the same or a later state.
@@ -245,6 +246,7 @@ func parseManifest(text []byte) (*Backup, error) {
 		return nil, errors.New("checksum mismatch")
 	}
 	m.facts = m.Facts
+	m.migrate()
 	return &m.Backup, nil
 }
 

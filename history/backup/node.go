@@ -42,11 +42,19 @@ func get[T any](ctx context.Context, n *node, path string, params url.Values) (d
 	return data, err
 }
 
+func (n *node) readHistory(ctx context.Context, params url.Values) (h *client.History, err error) {
+	err = n.Do(ctx, func() error {
+		h, err = client.ReadHistory(ctx, n.url, params)
+		return err
+	})
+	return h, err
+}
+
 // readState returns the state of the cluster without its partitions, and with only the long-term
-// storage that overlaps p. Its cost thus does not grow with the history. Nodes up to 0.6.0 return all.
+// storage that overlaps p. Its cost thus does not grow with the history.
 func (n *node) readState(ctx context.Context, p client.Partition) (*client.History, error) {
 	params := url.Values{"partitions": {"false"}, "start": {client.Seconds(p.Start)}, "end": {client.Seconds(p.End)}}
-	return get[client.History](ctx, n, partitionsPath, params)
+	return n.readHistory(ctx, params)
 }
 
 var errWrongCluster = errors.New("all addresses in --url must lead to one cluster")

@@ -21,7 +21,7 @@ import (
 
 // garbageSuffix marks a list of the blocks of a removed or abandoned backup. Only blocks on such a
 // list, or in an expired lease, are ever removed. A block that is merely not in any manifest is
-// kept, because it may belong to a lost manifest or to a running backup of an older release.
+// kept, because it may belong to a lost manifest.
 const garbageSuffix = ".garbage"
 
 // Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same

@@ -72,7 +72,7 @@ func TestPruneRemovesOnlyDiscardedBlocks(t *testing.T) {
 	first := c.backUp(b)
 	foreign := []string{
 		first.Blocks[0].ULID.String() + "/index", "backup.json", "backups/x", "backup/notes.json",
-		// An older release may be uploading this block.
+		// This block may belong to a lost manifest.
 		"backup/" + ulid.MustNew(1, nil).String() + "/index",
 	}
 	for _, object := range foreign {

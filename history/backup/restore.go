@@ -295,9 +295,6 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 		}
 		return true
 	})
-	if r.report.plan.Expired > 0 && r.target.state.Retention == nil && r.target.state.LongTerm != nil {
-		r.opts.Logger.Warn("The target cluster runs an older release; upgrade it to restore samples older than its local retention into its bucket")
-	}
 	for _, p := range parts {
 		if p.longTerm {
 			r.report.plan.BucketBlocks++

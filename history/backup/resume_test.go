@@ -215,7 +215,7 @@ func TestFailingTimeRangeDoesNotBlockTheBackupOfOthers(t *testing.T) {
 	}
 	for _, metric := range []string{"m1", "m2", "m3"} {
 		c.set(3, metric)
-		_, err := Take(t.Context(), b, c.url, quiet)
+		_, err := takeBackup(t.Context(), b, c.url, quiet)
 		require.ErrorContains(t, err, "bad disk")
 	}
 	require.Equal(t, 2+3, c.exports)

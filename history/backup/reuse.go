@@ -62,7 +62,7 @@ func (t *backupRun) chooseBases(checkpoints []*Backup) (bases []*baseBackup) {
 func (b *Backup) canBuildOn(base *Backup) bool {
 	// A cluster has no terms until its second election. If it knew its longest retention, it was recent
 	// enough to record the term with which a rollback would have begun.
-	isFromFirstTerm := len(b.Terms) > 0 && b.Terms[0].Index > base.Index && base.longestRetention() != 0
+	isFromFirstTerm := len(b.Terms) > 0 && b.Terms[0].Index > base.Index && base.Retention.Longest != 0
 	isProven := len(base.Terms) > 0 || len(b.Terms) == 0 || isFromFirstTerm
 	return b.ClusterID == base.ClusterID && b.follows(base) && isProven
 }
@@ -90,7 +90,7 @@ func (t *backupRun) changedSince(ctx context.Context, base *Backup) (map[int64]b
 		return changed, nil
 	}
 	// The range leaves out the description of long-term storage, but no partitions.
-	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{
+	h, err := t.node.readHistory(ctx, url.Values{
 		"since": {strconv.FormatUint(base.Index, 10)}, "start": {"0"}, "end": {"0"},
 	})
 	if err != nil {

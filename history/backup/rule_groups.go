@@ -25,11 +25,11 @@ func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error 
 			return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: some})
 		})
 		if err != nil {
-			return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
+			return fmt.Errorf("restore rule groups (they need the feature flags of the old cluster; "+
 				"--skip-rule-groups leaves them out): %w", err)
 		}
 	}
-	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}, "partitions": {"false"}})
+	h, err := t.node.readHistory(ctx, url.Values{"rule_groups": {"true"}, "partitions": {"false"}})
 	if err != nil {
 		return fmt.Errorf("read back the rule groups: %w", err)
 	}

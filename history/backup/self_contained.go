@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -29,8 +28,7 @@ const (
 // TakeSelfContained is like Take, but also copies long-term storage.
 //
 // The node exports the bucket's blocks as it serves them, with deletes applied and HA pairs
-// deduplicated. The copies are therefore ordinary blocks of the backup, which every release can
-// verify, prune and restore.
+// deduplicated. The copies are therefore ordinary blocks of the backup.
 func (r *Repository) TakeSelfContained(ctx context.Context, node *url.URL) (*Backup, error) {
 	return r.take(ctx, node, &Backup{SelfContained: true, Copied: map[int64]string{}})
 }
@@ -41,9 +39,6 @@ func (t *backupRun) withLongTerm(local []client.Partition) ([]client.Partition, 
 	b := t.backup
 	if !b.hadBucket() {
 		return local, nil
-	}
-	if b.Retention == nil || b.Retention.UndoWindow == nil {
-		return nil, errors.New("the node runs an older release; upgrade it to make a self-contained backup")
 	}
 	c, err := catalogOf(b.LongTerm)
 	if err != nil {
@@ -109,7 +104,7 @@ func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
 	if !copied {
 		return nil
 	}
-	if h.Retention == nil || !h.Retention.Bucket {
+	if !h.Retention.Bucket {
 		return fmt.Errorf("the cluster stopped using its bucket during the backup; %w", errClusterChanged)
 	}
 	c, err := catalogOf(h.LongTerm)

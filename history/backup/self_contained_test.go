@@ -39,8 +39,6 @@ func TestSelfContained(t *testing.T) {
 	}
 	serve(0, samples{"a": {1}})
 	serve(24, samples{"b": {2881}})
-	_, err := repo.TakeSelfContained(t.Context(), s.url)
-	require.ErrorContains(t, err, "older release")
 	s.Retention = &client.Retention{Bucket: true, UndoWindow: new(time.Duration)}
 
 	// An interrupted run leaves its first block behind, but no backup.
@@ -52,7 +50,7 @@ func TestSelfContained(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	}
-	_, err = repo.TakeSelfContained(ctx, s.url)
+	_, err := repo.TakeSelfContained(ctx, s.url)
 	require.ErrorIs(t, err, context.Canceled)
 	_, err = repo.Select(t.Context(), Selector{})
 	require.ErrorIs(t, err, errNoBackup)

@@ -43,8 +43,7 @@ func (f *servedFilter) belongsOnNodes(p blockRange) bool {
 // hides no more of it than the restore would. Blocks are immutable, so this needs no comparison.
 func (f *servedFilter) queriesBlock(x catalog.Block) bool {
 	i := slices.IndexFunc(f.target.bucketBlocks, func(b catalog.Block) bool { return b.ULID == x.ULID })
-	bucketRemoved := f.target.state.Retention != nil && !f.target.hasBucket() // The catalog outlives the bucket.
-	if i < 0 || bucketRemoved {
+	if i < 0 || !f.target.hasBucket() { // The catalog outlives the bucket.
 		return false
 	}
 	served := f.target.bucketBlocks[i]

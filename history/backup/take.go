@@ -26,8 +26,6 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-const partitionsPath = "api/v1/admin/tsdb/partitions"
-
 // Take backs up the cluster that node belongs to, and continues the work of an interrupted backup.
 //
 // It verifies each block that it stores. Of the blocks that the repository already has, it checks the
@@ -135,7 +133,7 @@ func (t *backupRun) plan(ctx context.Context) ([]client.Partition, error) {
 // readCluster reads the cluster's partitions. It also records the cluster's identity, log position,
 // rule groups and pushed configuration in the backup.
 func (t *backupRun) readCluster(ctx context.Context) error {
-	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}, "config": {"true"}})
+	h, err := t.node.readHistory(ctx, url.Values{"rule_groups": {"true"}, "config": {"true"}})
 	if err != nil {
 		return err
 	}
@@ -223,7 +221,7 @@ func (t *backupRun) export(ctx context.Context, p client.Partition) (err error) 
 	dir := filepath.Join(work.Path, "block")
 	fetch := client.Fetch
 	if t.backup.SelfContained {
-		fetch = client.FetchComplete
+		fetch = client.FetchServed
 	}
 	found, err := t.node.download(ctx, dir, func() (bool, error) { return fetch(ctx, t.node.url, p, t.backup.Index, dir) })
 	if err == nil {

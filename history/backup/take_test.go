@@ -63,7 +63,7 @@ func TestBackupFailsIfABlockIsRemovedDuringBackup(t *testing.T) {
 	first := c.backUp(b)
 	c.set(1, "m1")
 	c.beforeExport = func(int) { _ = b.Delete(t.Context(), blockObject(first, 0, "index")) }
-	_, err := Take(t.Context(), b, c.url, quiet)
+	_, err := takeBackup(t.Context(), b, c.url, quiet)
 	require.ErrorIs(t, err, bucket.ErrCorrupt)
 	l, err := NewRepository(b, "", quiet).List(t.Context())
 	require.NoError(t, err)
@@ -102,13 +102,13 @@ func TestConcurrentBackupsOfOneCluster(t *testing.T) {
 func TestBackupFailsIfTheStorageCorruptsUploads(t *testing.T) {
 	for _, suffix := range []string{"/index", "/000001", manifestSuffix} {
 		b := objstore.NewInMemBucket()
-		_, err := Take(t.Context(), hookBucket{b, func(object string) {
+		_, err := takeBackup(t.Context(), hookBucket{b, func(object string) {
 			if strings.HasSuffix(object, suffix) && !strings.HasSuffix(object, "/meta.json") {
 				edit(t, b, object, flipBit)
 			}
 		}}, newCluster(t, "a", "eu", "m0").url, quiet)
 		require.Error(t, err, suffix)
-		_, err = Verify(t.Context(), b, "", noProgress)
+		err = verifyNamed(t, b, "")
 		require.ErrorIs(t, err, errNoBackup)
 	}
 }
@@ -136,12 +136,12 @@ func TestBackupAfterTheFirstTerm(t *testing.T) {
 	}
 }
 
-// Earlier releases wrote plain timestamps as names, and neither terms nor checksums.
+// Earlier releases wrote plain timestamps as names, and no terms, retention or checksums.
 func TestBackupOfEarlierRelease(t *testing.T) {
 	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0", "m1")
 	old := c.backUp(b)
 	require.NoError(t, b.Delete(t.Context(), manifestObject(old)))
-	old.name, old.Terms, old.Time = "", nil, ulid.Time(1e12)
+	old.name, old.Terms, old.Retention, old.Time = "", nil, nil, ulid.Time(1e12)
 	text, err := json.Marshal(old)
 	require.NoError(t, err)
 	put(t, b, "backup/20010909T014640Z.json", string(text))
@@ -186,6 +186,6 @@ func TestPolicyChangesDuringBackup(t *testing.T) {
 	require.Equal(t, 2, c.exports, "a block that was exported under a reverted policy must not be reused")
 
 	c.RetentionPolicy, c.beforeExport = mistake, func(int) { c.RetentionPolicy = nil }
-	_, err := Take(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
 	require.ErrorContains(t, err, "policy changed")
 }

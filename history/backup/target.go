@@ -68,7 +68,7 @@ func (t *restoreTarget) readRetention(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.sizeLimit = strings.HasSuffix(info.Retention, "B") || t.state.Retention != nil && t.state.Retention.SizeBytes > 0
+	t.sizeLimit = strings.HasSuffix(info.Retention, "B") || t.state.Retention.SizeBytes > 0
 	for _, n := range status.Nodes {
 		for _, d := range n.Differences {
 			if d.Setting == "storage.tsdb.retention.time" {
@@ -107,7 +107,7 @@ func (t *restoreTarget) longestRetention() time.Duration {
 
 // readState reads the state of the target cluster at the start of a restore.
 func (t *restoreTarget) readState(ctx context.Context) (err error) {
-	t.state, err = get[client.History](ctx, t.node, partitionsPath, url.Values{"partitions": {"false"}})
+	t.state, err = t.node.readHistory(ctx, url.Values{"partitions": {"false"}})
 	return err
 }
 
@@ -138,12 +138,12 @@ func (t *restoreTarget) decodeCatalog() (err error) {
 	return err
 }
 
-func (t *restoreTarget) hasBucket() bool { return t.state.Retention != nil && t.state.Retention.Bucket }
+func (t *restoreTarget) hasBucket() bool { return t.state.Retention.Bucket }
 
 // localCutoff returns the timestamp before which the target's nodes drop samples at this moment.
 func (t *restoreTarget) localCutoff() int64 {
 	// Without a size limit, a higher replicated cutoff is about to be lowered, and excludes nothing.
-	if t.sizeLimit && t.state.Retention != nil {
+	if t.sizeLimit {
 		return max(cutoffFor(t.localRetention), t.state.Retention.Cutoff)
 	}
 	return cutoffFor(t.localRetention)

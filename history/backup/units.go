@@ -22,7 +22,7 @@ import (
 const (
 	// stallLimit ends a command that makes no progress, so that the next scheduled one can run. It is
 	// also the longest outage that a restore waits for. It is longer than progress.StallTimeout,
-	// because nodes up to 0.7.0 report no progress during an export or an import.
+	// because a proxy may buffer the reports of an export or an import.
 	stallLimit = time.Hour
 	// outagePause is the time between two probes during an outage.
 	outagePause = 5 * time.Second

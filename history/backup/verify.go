@@ -124,10 +124,8 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 	x := newRestorer(&Restore{LongTerm: longTerm, IgnoreLaterDeletes: true, TempDir: r.tempDir, Logger: r.logger}, r)
 	x.source.backup, x.source.labels = b, labels.FromMap(b.Labels)
 	// The target is an imaginary cluster with the retention of the source.
-	x.target.state = &client.History{RetentionPolicy: b.RetentionPolicy}
-	if b.Retention != nil {
-		x.target.localRetention = b.Retention.BucketRetention
-	}
+	x.target.state = &client.History{RetentionPolicy: b.RetentionPolicy, Retention: &client.Retention{}}
+	x.target.localRetention = b.Retention.BucketRetention
 	contents, err := x.source.readContents(ctx, x.source.longTerm.from)
 	if err == nil {
 		err = x.source.readLongTerm(ctx, contents)

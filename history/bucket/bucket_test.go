@@ -71,12 +71,12 @@ func (b failingUploads) Upload(ctx context.Context, name string, r io.Reader, o 
 func TestUpload(t *testing.T) {
 	mem := objstore.NewInMemBucket()
 	dir := blockDir(t, "some")
-	name, err := Name(dir, 7)
+	name, err := NameContext(t.Context(), dir, 7)
 	require.NoError(t, err)
-	same, err := Name(blockDir(t, "some"), 7)
+	same, err := NameContext(t.Context(), blockDir(t, "some"), 7)
 	require.NoError(t, err)
 	require.Equal(t, name, same, "blocks with the same samples should get the same ULID")
-	other, err := Name(blockDir(t, "more"), 7)
+	other, err := NameContext(t.Context(), blockDir(t, "more"), 7)
 	require.NoError(t, err)
 	require.NotEqual(t, name, other)
 
@@ -107,7 +107,7 @@ func TestUpload(t *testing.T) {
 
 	copied := filepath.Join(t.TempDir(), "copy")
 	require.NoError(t, Download(t.Context(), mem, name, copied))
-	same, err = Name(copied, 7)
+	same, err = NameContext(t.Context(), copied, 7)
 	require.NoError(t, err)
 	require.Equal(t, name, same)
 
@@ -140,7 +140,7 @@ func TestUploadRemovesNoFile(t *testing.T) {
 		return err
 	}
 	require.Error(t, upload(failingUploads{mem, "meta.json"}))
-	name, err := Name(dir, 7)
+	name, err := NameContext(t.Context(), dir, 7)
 	require.NoError(t, err)
 	require.NoError(t, mem.Upload(t.Context(), name.String()+"/left", strings.NewReader("x")))
 	require.NoError(t, upload(deleteGuard{mem, t}))

@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"path"
-	"strings"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
@@ -40,27 +39,6 @@ const Emptied = "all its samples are deleted"
 
 // Valid reports whether the mark could be parsed and has a known version.
 func (m *DeletionMark) Valid() bool { return m.Version == 1 && m.DeletionTime > 0 }
-
-// Unproven reports whether a cluster below log level 9 set the mark. Those clusters also marked
-// blocks whose samples were stored nowhere else.
-func (m *DeletionMark) Unproven() bool {
-	_, replaced := m.Replacement()
-	return m.Proof == nil && (replaced || m.UnprovenExpiry() ||
-		m.Details == Emptied || m.Details == "other blocks have its samples" || m.Details == "its mark could not be read")
-}
-
-// UnprovenExpiry reports whether the mark is Unproven and names the retention as its reason.
-func (m *DeletionMark) UnprovenExpiry() bool {
-	return m.Proof == nil && m.Details == "it is older than the object storage shall keep"
-}
-
-// Replacement returns the block that an Unproven mark names as the successor.
-func (m *DeletionMark) Replacement() (id ulid.ULID, ok bool) {
-	name, before := strings.CutPrefix(m.Details, "block ")
-	name, after := strings.CutSuffix(name, " has its samples")
-	id, err := ulid.ParseStrict(name)
-	return id, before && after && err == nil
-}
 
 // ReadMark returns the deletion mark of a block, or nil if there is none. A mark that cannot be
 // parsed is returned as one that is not Valid.

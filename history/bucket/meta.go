@@ -4,14 +4,11 @@
 package bucket
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
-	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
@@ -53,7 +50,7 @@ type Origin struct {
 	// Imported has the meaning of catalog.Block.Imported.
 	Imported bool `json:"imported,omitempty"`
 
-	// Version is OriginVersion, or 0 for blocks written before log level 9. The fields below are
+	// Version is OriginVersion, or 0 for blocks that 0.2.0 or earlier wrote. The fields below are
 	// not set in those blocks.
 	Version int `json:"version,omitempty"`
 	// Time is when the samples were read, in Unix milliseconds.
@@ -109,15 +106,6 @@ func (m *Meta) Precedence() catalog.Lineage {
 	return catalog.Lineage{FirstWritten: o.Lineage.FirstWritten, FirstULID: o.Lineage.FirstULID}
 }
 
-// Sources returns the blocks whose samples went into this one. Before log level 9 a cluster also
-// named blocks that it had replaced without reading them, so such a block vouches only for itself.
-func (m *Meta) Sources() []ulid.ULID {
-	if o := m.Origin(); o != nil && o.Version == 0 {
-		return []ulid.ULID{m.ULID}
-	}
-	return m.Compaction.Sources
-}
-
 // SegmentFile returns the path of the nth chunk segment of a block, counting from 1.
 func SegmentFile(n int) string { return fmt.Sprintf("chunks/%06d", n) }
 
@@ -132,29 +120,6 @@ type File struct {
 type Hash struct {
 	Func  string `json:"hashFunc"`
 	Value string `json:"value"` // hexadecimal
-}
-
-// WithoutCompacted drops each block that has been compacted into another one. Like Thanos, it
-// compares source lists: a compacted block lists the sources of all its inputs.
-//
-// Two blocks with equal sources are both kept. An earlier version could upload two states of one
-// range after a rollback of the cluster, and each may contain samples that the other lacks.
-func WithoutCompacted(all []*Meta) (out []*Meta) {
-	slices.SortFunc(all, func(a, b *Meta) int {
-		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))
-	})
-	// For each source, the number of sources of the largest block that contains it.
-	in := map[ulid.ULID]int{}
-	for _, m := range all {
-		n := len(m.Sources())
-		if n == 0 || slices.ContainsFunc(m.Sources(), func(source ulid.ULID) bool { return in[source] <= n }) {
-			out = append(out, m)
-		}
-		for _, source := range m.Sources() {
-			in[source] = max(in[source], n)
-		}
-	}
-	return out
 }
 
 // Bytes returns the total size of the block's files, excluding meta.json.

@@ -45,11 +45,8 @@ const (
 	downloadConcurrency = 4
 )
 
-// Name derives a ULID from the content of the block in dir, so that uploading the same samples
-// again is idempotent. at is the time part of the ULID, in Unix milliseconds.
-func Name(dir string, at int64) (ulid.ULID, error) { return NameContext(context.Background(), dir, at) }
-
-// NameContext is like Name, and reports its progress to ctx.
+// NameContext derives a ULID from the content of the block in dir, so that uploading the same
+// samples again is idempotent. at is the time part of the ULID, in Unix milliseconds.
 func NameContext(ctx context.Context, dir string, at int64) (id ulid.ULID, err error) {
 	files, err := dataFiles(dir)
 	if err != nil {

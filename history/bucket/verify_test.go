@@ -78,12 +78,12 @@ func TestDeleteStopsAtFirstError(t *testing.T) {
 	require.Contains(t, mem.Objects(), m.ULID.String()+"/deletion-mark.json")
 }
 
-func TestWithoutCopiesDistrustsUnreadSources(t *testing.T) {
+func TestSourcesOfAnOldBlockAreDistrusted(t *testing.T) {
 	sidecar, replacement := &Meta{}, &Meta{}
 	sidecar.SetID(ulid.ULID{1})
 	replacement.SetID(ulid.ULID{2}, sidecar)
 	replacement.Thanos.Source, replacement.Thanos.Extensions.Origin = source, &Origin{}
-	require.Len(t, WithoutCompacted([]*Meta{sidecar, replacement}), 2)
+	require.Equal(t, []ulid.ULID{replacement.ULID}, replacement.Sources())
 	replacement.Origin().Version = OriginVersion
-	require.Equal(t, []*Meta{replacement}, WithoutCompacted([]*Meta{sidecar, replacement}))
+	require.Contains(t, replacement.Sources(), sidecar.ULID)
 }

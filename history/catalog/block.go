@@ -23,9 +23,6 @@ type Block struct {
 	// Sizes holds the size in bytes of the index, followed by the size of each chunk segment.
 	Sizes []int64
 
-	// The remaining fields are only stored once the cluster has reached the log format level
-	// entry.LevelOwnership.
-
 	Owner Owner
 	// Scope identifies the external labels under which the block was written or adopted.
 	Scope Scope
@@ -65,7 +62,7 @@ type Owner byte
 
 // Values of Owner.
 const (
-	Unclassified Owner = 0 // Listed before entry.LevelOwnership, and not examined since.
+	Unclassified Owner = 0 // Listed by 0.2.0 or earlier, and not examined since.
 	Own          Owner = 1 // Written by this cluster.
 	Adopted      Owner = 2 // Transferred to this cluster by an operator.
 	Foreign      Owner = 3 // Written by another program or cluster, and read-only.
@@ -122,11 +119,6 @@ func ScopeOf(external labels.Labels) Scope { return Scope(labels.StableHash(exte
 func (b Block) Writable(scope Scope) bool {
 	return (b.Owner == Own || b.Owner == Adopted) && b.Scope == scope
 }
-
-// Mirrored reports whether queries treat the block as a copy of local samples. Besides Mirror
-// blocks, this includes Unclassified ones, because all blocks were treated that way before
-// entry.LevelOwnership.
-func (b Block) Mirrored() bool { return b.Mirror || b.Owner == Unclassified }
 
 // Readable reports whether the latest check found the samples of the block intact.
 func (b Block) Readable() bool { return b.Health == Healthy || b.Health == NoMeta }

@@ -134,7 +134,7 @@ func (c Catalog) Find(id ulid.ULID) (Block, bool) {
 // OldestNotUploaded returns the oldest time before the upload position whose local samples are not
 // recorded as uploaded, or math.MaxInt64 if there is none.
 func (c Catalog) OldestNotUploaded() int64 {
-	if c.Upgraded && !c.Listed {
+	if c.AwaitsUpgrade() {
 		return c.Cutoff
 	}
 	needed := int64(math.MaxInt64)

@@ -28,9 +28,16 @@ func TestEncode(t *testing.T) {
 	have, err := Decode(b)
 	require.NoError(t, err)
 	require.Equal(t, list, have)
+	// 0.2.0 wrote only the first section. The second has 16 bytes for each of these blocks.
+	firstSection := len(b) - 16*len(list)
 	for i := range b {
-		_, err := Decode(b[:i:i])
-		require.Error(t, err)
+		have, err := Decode(b[:i:i])
+		if i != firstSection {
+			require.Error(t, err)
+			continue
+		}
+		require.NoError(t, err)
+		require.Equal(t, list, have)
 	}
 	none, err := Decode(nil)
 	require.NoError(t, err)

@@ -18,15 +18,14 @@ const (
 	flagMirror = 1 << iota
 	flagMasked
 	flagNoCompact
-	flagRuleStamp // This and the next flag are only set from entry.LevelRetentionRules on.
+	flagRuleStamp
 	flagRuleMatch
-	flagPrecedence // This and the next flag are only set from entry.LevelLineage on.
+	flagPrecedence
 	flagPart
 )
 
-// Encode returns the stored form of a block list. The fields that entry.LevelOwnership introduced
-// follow in a second section. That section is omitted if all blocks are Unclassified, so that older
-// nodes can read the list.
+// Encode returns the stored form of a block list. The fields from Block.Owner on follow in a second
+// section, which 0.2.0 did not write.
 func Encode(list []Block) []byte {
 	list = slices.SortedFunc(slices.Values(list), compareBlocks)
 	b := binary.AppendUvarint(nil, uint64(len(list)))
@@ -37,9 +36,6 @@ func Encode(list []Block) []byte {
 		for _, size := range x.Sizes {
 			b = binary.AppendUvarint(b, uint64(size))
 		}
-	}
-	if !slices.ContainsFunc(list, func(x Block) bool { return x.Owner != Unclassified }) {
-		return b
 	}
 	for _, x := range list {
 		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact) |

@@ -11,7 +11,7 @@ import (
 )
 
 // Lineage relates a block to the blocks that it was made from. It is also in the block's meta.json,
-// so it outlives the catalog. The catalog stores it from entry.LevelLineage on.
+// so it outlives the catalog.
 type Lineage struct {
 	// FirstWritten and FirstULID take the place of Block.Written and Block.ULID in
 	// ComparePrecedence, unless they are zero. They give a rewritten block the precedence of its
@@ -45,10 +45,7 @@ func (b Block) Rank() (rank uint64) {
 
 // Precedence returns the lineage with which a block of the same Rank takes the place of b.
 func (b Block) Precedence() Lineage {
-	written := cmp.Or(b.Lineage.FirstWritten, b.Written)
-	if written == 0 && b.Rank()&rankOwn != 0 {
-		written = int64(b.Index) // Before entry.LevelOwnership, the catalog had no write times.
-	}
+	written := cmp.Or(b.Lineage.FirstWritten, b.Written, b.impliedWritten())
 	return Lineage{FirstWritten: written, FirstULID: cmp.Or(b.Lineage.FirstULID, b.ULID)}
 }
 

@@ -4,23 +4,19 @@
 package catalog
 
 import (
-	"time"
-
 	"github.com/oklog/ulid/v2"
 )
 
-// State is the part of the catalog that does not belong to a single block or delete. It exists once
-// the cluster has reached entry.LevelOwnership.
+// State is the part of the catalog that does not belong to a single block or delete.
 type State struct {
 	// Clusters are the IDs that this cluster has had, oldest first. A forced recovery adds one.
 	Clusters []string `json:"clusters,omitempty"`
-	// Created is when the cluster first used the bucket at entry.LevelOwnership or later, in Unix
-	// milliseconds.
+	// Created is when the cluster first used the bucket with 0.3.0 or later, in Unix milliseconds.
 	Created int64 `json:"created,omitempty"`
 	// Listed reports that the bucket has been listed at least once.
 	Listed bool `json:"listed,omitempty"`
-	// Upgraded reports that the cluster already used the bucket before entry.LevelOwnership. Its
-	// upload position cannot be trusted until Listed is set.
+	// Upgraded reports that the cluster already used the bucket with 0.2.0 or earlier. Its upload
+	// position cannot be trusted until Listed is set.
 	Upgraded bool `json:"upgraded,omitempty"`
 	// AllDeletesKnown reports that, at its upgrade, the cluster still had a record of every delete
 	// that it had ever applied.
@@ -40,10 +36,6 @@ type State struct {
 	ClonedScope Scope `json:"cloned_scope,omitempty,string"`
 	// InheritedFor is the scope for which Catalog.InheritedMasks were loaded.
 	InheritedFor Scope `json:"inherited_for,omitempty,string"`
-	// Deprecated: The undo window of the retention has replaced DefaultRetention.
-	DefaultRetention time.Duration `json:"default_retention_ns,omitzero"`
-	// Deprecated: The undo window of the retention has replaced DefaultSince.
-	DefaultSince int64 `json:"default_since,omitempty"`
 	// Gaps are blocks that may belong to the cluster's long-term storage but cannot be queried.
 	Gaps []Gap `json:"gaps,omitempty"`
 	// Redundant are blocks that have a deletion mark without a proof, and whose samples were all

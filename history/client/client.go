@@ -97,12 +97,7 @@ func (p Progress) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// SendBlocks imports the blocks in dirs into the cluster, and reports the uploaded bytes to sent.
-func SendBlocks(ctx context.Context, base *url.URL, dirs []string, sent Progress) (*imports.Report, error) {
-	return Import(ctx, base, dirs, imports.DedupAuto, sent)
-}
-
-// Import is like SendBlocks, with a choice of deduplication.
+// Import imports the blocks in dirs into the cluster, and reports the uploaded bytes to sent.
 func Import(ctx context.Context, base *url.URL, dirs []string, dedup imports.Dedup, sent Progress) (*imports.Report, error) {
 	return importBlocks(ctx, base, url.Values{}, dirs, dedup, sent)
 }
@@ -169,12 +164,11 @@ type History struct {
 	Labels    map[string]string `json:"external_labels"`
 	// Terms identify the log that Index refers to. A disk rollback or clone reuses indexes.
 	Terms snapshot.Terms `json:"terms,omitempty"`
-	// LastDelete is an upper bound for the log index of the latest delete. It is nil if the server runs
-	// an older release.
+	// LastDelete is an upper bound for the log index of the latest delete.
 	LastDelete *uint64 `json:"last_delete,omitempty"`
 	// Partitions are the two-hour ranges that may contain samples, in time order.
 	Partitions []Partition `json:"partitions"`
-	// LongTerm is nil if the cluster has never used a bucket, or runs an older release.
+	// LongTerm is nil if the cluster has never used a bucket.
 	LongTerm *LongTerm `json:"long_term,omitempty"`
 	// ReplicaLabels are the configured labels that distinguish the servers of an HA pair.
 	ReplicaLabels []string `json:"replica_labels,omitempty"`
@@ -184,8 +178,25 @@ type History struct {
 	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
 	// Config is the pushed configuration with its secrets, if there is one and the request has asked.
 	Config *bundle.Stored `json:"config,omitempty"`
-	// Retention is nil if the server runs an older release.
+	// Retention is how far back the cluster keeps samples.
 	Retention *Retention `json:"retention,omitempty"`
+}
+
+// ErrOldRelease means that a node runs a release to which the commands no longer talk.
+var ErrOldRelease = errors.New("the cluster runs 0.7.0 or earlier, so use the deucalion command of that release. " +
+	"An upgrade needs a full stop: take a backup with that command, install the new version, stop all nodes, and then start them")
+
+// ReadHistory returns the description of a cluster, in which LastDelete, Retention and its UndoWindow
+// are set. Releases up to 0.7.0 omit some of them, and get ErrOldRelease.
+func ReadHistory(ctx context.Context, base *url.URL, params url.Values) (*History, error) {
+	h, err := Get[History](ctx, base, "api/v1/admin/tsdb/partitions", params)
+	if err != nil {
+		return nil, err
+	}
+	if h.LastDelete == nil || h.Retention == nil || h.Retention.UndoWindow == nil {
+		return nil, ErrOldRelease
+	}
+	return h, nil
 }
 
 // Retention describes how far back a cluster keeps imported samples.
@@ -196,11 +207,11 @@ type Retention struct {
 	Bucket bool `json:"bucket"`
 	// BucketRetention is the age at which blocks expire there, or 0 if they never do.
 	BucketRetention time.Duration `json:"bucket_retention_ns"`
-	// Longest is how far back queries reach, or 0 until all nodes support the undo window.
+	// Longest is how far back queries reach, or 0 if the cluster has not recorded that yet.
 	Longest time.Duration `json:"longest_ns,omitempty"`
 	// SizeBytes is the size limit of the nodes, or 0 if there is none.
 	SizeBytes int64 `json:"size_bytes,omitempty"`
-	// UndoWindow is the length of the undo window. It is nil if the server runs an older release.
+	// UndoWindow is the length of the undo window.
 	UndoWindow *time.Duration `json:"undo_window_ns,omitempty"`
 	// UndoUntil is the end of the last undo window that may hide samples, in Unix milliseconds, or 0.
 	UndoUntil int64 `json:"undo_until,omitempty"`
@@ -223,12 +234,6 @@ func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir st
 // FetchServed is like Fetch, but includes long-term storage if Retention.Bucket is set.
 func FetchServed(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
 	return fetch(ctx, base, url.Values{"long_term": {"true"}}, p, index, dir)
-}
-
-// FetchComplete is like FetchServed, but fails if a node of 0.6.0 or earlier would leave out
-// the cluster's bucket. Later versions always include it.
-func FetchComplete(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
-	return fetch(ctx, base, url.Values{"long_term": {"true"}, "complete": {"true"}}, p, index, dir)
 }
 
 func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, index uint64, dir string) (some bool, err error) {

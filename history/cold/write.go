@@ -32,31 +32,6 @@ func (s *Store) Inputs(c catalog.Catalog, inputs []catalog.Block) storage.Querya
 	})
 }
 
-// Compact writes the samples of the input blocks, minus the deletes and expired samples of c, as a
-// block into a new directory, which the caller removes. It reads nothing but the inputs. It returns
-// m with the statistics of the block; if there are no samples there is no block.
-//
-// Deprecated: It ignores the disk budget. Use Inputs.
-func (s *Store) Compact(ctx context.Context, c catalog.Catalog, inputs []catalog.Block, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	q, err := s.Inputs(c, inputs).Querier(m.MinTime, m.MaxTime-1)
-	if err != nil {
-		return "", m, err
-	}
-	return s.write(ctx, q, m)
-}
-
-// WriteBlock is like Store.Compact, but writes the samples that a query returns for [m.MinTime,
-// m.MaxTime).
-//
-// Deprecated: The result may include samples of other writers. Use Store.Inputs.
-func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	q, err := s.Querier(m.MinTime, m.MaxTime-1)
-	if err != nil {
-		return "", m, err
-	}
-	return s.Store.write(ctx, q, m)
-}
-
 // write writes all series of q as a block into a new directory, and closes q.
 func (s *Store) write(ctx context.Context, q storage.Querier, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	if dir, err = s.TempDir(); err == nil {

@@ -74,7 +74,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*VerifyResult, error)
 		return nil, fmt.Errorf("block %s: %w", id, err)
 	}
 	if b, listed := c.Find(id); listed && (b.Health == catalog.Healthy) != (v.Fault == "") {
-		err = put(ctx, a.opts.writer(), requestVerification(id))
+		err = put(ctx, a.opts.Cluster, requestVerification(id))
 	}
 	return &v, err
 }
@@ -102,7 +102,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	info := s.describe(id)
 	// The leader must notice the loss first, because it then repairs the block if it can.
-	if err := put(ctx, a.opts.writer(), requestVerification(id)); err != nil {
+	if err := put(ctx, a.opts.Cluster, requestVerification(id)); err != nil {
 		return nil, err
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c catalog.Catalog) bool {
@@ -117,7 +117,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	b.Owner = catalog.Foreign // The leader drops a foreign block that is gone.
 	changes := requestVerification(id)
 	catalog.AddBlocks(&changes, ulid.Make(), b)
-	if err := put(ctx, a.opts.writer(), changes); err != nil {
+	if err := put(ctx, a.opts.Cluster, changes); err != nil {
 		return nil, err
 	}
 	return &info, a.await(ctx, "the leader has not removed the block yet", func(c catalog.Catalog) bool {

@@ -50,7 +50,7 @@ type AdoptPlan struct {
 	// Deletes describe the inherited deletes that are confirmed or discarded.
 	Deletes  []string `json:"deletes,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
-	// DeletionDelay is the time after which the adoption deletes blocks. Older releases omit it.
+	// DeletionDelay is the time after which the adoption deletes blocks.
 	DeletionDelay time.Duration `json:"deletion_delay_ns,omitzero"`
 }
 
@@ -108,7 +108,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	}
 	var changes kv.Changes
 	if len(blocks) > 0 {
-		catalog.AddBlocks(&changes, ulid.Make(), storable(a.opts.FSM, blocks...)...)
+		catalog.AddBlocks(&changes, ulid.Make(), blocks...)
 	}
 	if len(plan.Deletes) > 0 {
 		catalog.SetReview(&changes, review)
@@ -119,7 +119,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if r.DryRun || changes.Empty() {
 		return plan, nil
 	}
-	if err := put(ctx, a.opts.writer(), changes); err != nil {
+	if err := put(ctx, a.opts.Cluster, changes); err != nil {
 		return nil, err
 	}
 	a.opts.Logger.Info("Adopted blocks in object storage",

@@ -41,7 +41,7 @@ func (l *leader) initialize(term context.Context) error {
 			return nil
 		}
 		e.state.Created = time.Now().UnixMilli()
-		e.state.Upgraded = kv.HistoryBlocks.Exists(l.opts.FSM) || e.until != 0
+		e.state.Upgraded = e.hasUnownedCatalog(l.opts.FSM)
 		if !kv.HistoryKept.Exists(l.opts.FSM) {
 			kv.HistoryKept.Set(&e.changes, e.base.Cutoff)
 		}

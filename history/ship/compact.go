@@ -54,9 +54,6 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 	tableBytes := func(b catalog.Block) int64 { return l.tableBytes(term, b) }
 	p := planner{c, l.scope, UploadPosition(l.opts.FSM), l.disk().MaxBlockBytes(), tableBytes}
 	all := p.spans()
-	if !storesLineage(l.opts.FSM) {
-		all = slices.DeleteFunc(all, p.needsLineage)
-	}
 	if len(all) == 0 {
 		l.rest(compactTask)
 	}
@@ -71,9 +68,7 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 			waiting = waiting || key == l.postponed
 			continue
 		}
-		if storesLineage(l.opts.FSM) {
-			x = p.shrink(x, l.disk().Available())
-		}
+		x = p.shrink(x, l.disk().Available())
 		switch err := l.rewrite(term, x); {
 		case err == nil:
 			return true, nil

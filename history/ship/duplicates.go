@@ -20,8 +20,9 @@ import (
 // record has its deletes.
 func replacesUnmarked(m *bucket.Meta) bool { return m.Origin() == nil }
 
-// withoutDuplicates is bucket.WithoutCompacted for unmarked blocks, subject to replacesUnmarked. It
-// reuses the slice.
+// withoutDuplicates drops each unmarked block that has been compacted into another one, subject to
+// replacesUnmarked. Like Thanos, it compares source lists. Two blocks with equal sources are both
+// kept, because each may have samples that the other lacks. It reuses the slice.
 func withoutDuplicates(all []*bucket.Meta) []*bucket.Meta {
 	slices.SortFunc(all, func(a, b *bucket.Meta) int {
 		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))

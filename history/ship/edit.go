@@ -92,7 +92,7 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if l.uncertain {
 		var barrier kv.Changes
 		kv.UploadBarrier.Delete(&barrier)
-		if err := put(term, l.opts.writer(), barrier); err != nil {
+		if err := put(term, l.writer, barrier); err != nil {
 			return err
 		}
 		l.uncertain = false
@@ -110,14 +110,14 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if err := change(e); err != nil {
 		return err
 	}
-	catalog.SetBlocks(&e.changes, c, storable(l.opts.FSM, e.blocks...))
+	catalog.SetBlocks(&e.changes, c, e.blocks)
 	catalog.SetState(&e.changes, e.state)
 	kv.UploadPosition.Set(&e.changes, e.until)
 	e.changes.DropUnchanged(l.opts.FSM)
 	if e.changes.Empty() {
 		return nil
 	}
-	err = put(term, l.opts.writer(), e.changes)
+	err = put(term, l.writer, e.changes)
 	l.uncertain = err != nil
 	return err
 }

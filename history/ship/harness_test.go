@@ -103,8 +103,8 @@ func newHarness(t testing.TB) *harness {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, store.Close()) })
 	external := func() labels.Labels { return labels.FromStrings("cluster", "eu") }
-	s := &shipper{catalog: catalog.NewReader(f), errs: map[string]error{}, opts: Options{
-		FSM: f, Appendable: h, Labels: external, FileLabels: external, Samples: &cold.Samples{Store: store}, Logger: logger, Registerer: registry,
+	s := &shipper{writer: h, catalog: catalog.NewReader(f), errs: map[string]error{}, opts: Options{
+		FSM: f, Labels: external, FileLabels: external, Samples: &cold.Samples{Store: store}, Logger: logger, Registerer: registry,
 	}}
 	s.metrics = newMetrics(s)
 	h.elect(s)

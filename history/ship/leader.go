@@ -13,7 +13,6 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -126,9 +125,7 @@ func (l *leader) logFailure(t task, err error) {
 
 // prepare returns the catalog for the next task. ready is false while no task may run.
 func (l *leader) prepare(term context.Context) (c catalog.Catalog, ready bool, err error) {
-	// Below this log format level, older nodes could not read the catalog, and would delete blocks
-	// without a proof.
-	if l.opts.FSM.Settings().MinVersion < entry.LevelOwnership || !l.majorityHasBucket() {
+	if !l.majorityHasBucket() {
 		return c, false, nil
 	}
 	if l.labels = l.opts.Labels(); l.labels.IsEmpty() {

@@ -8,31 +8,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
-
-// storesLineage reports whether all nodes can decode a catalog with lineages.
-func storesLineage(f *fsm.FSM) bool { return f.Settings().MinVersion >= entry.LevelLineage }
-
-// storable returns the blocks in a form that all nodes can decode. After a rolling upgrade, the next
-// listing restores their precedence from meta.json.
-func storable(f *fsm.FSM, blocks ...catalog.Block) []catalog.Block {
-	if storesLineage(f) {
-		return blocks
-	}
-	return withoutLineage(blocks)
-}
-
-func withoutLineage(blocks []catalog.Block) []catalog.Block {
-	blocks = slices.Clone(blocks)
-	for i := range blocks {
-		blocks[i].Lineage = catalog.Lineage{}
-	}
-	return blocks
-}
 
 // lineageOfNew returns the lineage that places a block with new samples after the blocks that it
 // overlaps, even if their writer's clock was ahead of this node's.

@@ -5,6 +5,7 @@ package ship
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
 
@@ -68,7 +69,7 @@ func (m *precedenceModel) check() {
 	m.requireSamples(want, m.get(), 0)
 	m.requireSamples(want, m.get(), m.rng.Int64N(compactionWindow))
 	m.requireSamples(want, m.recovered(Source{Labels: m.labels}), 0)
-	listed, err := Describe(m.fsm)
+	listed, err := DescribeRange(catalog.NewReader(m.fsm), math.MinInt64, math.MaxInt64)
 	require.NoError(m, err)
 	m.requireSamples(want, m.recovered(Source{Labels: m.labels, Backup: new(originOf(m.fsm)), LongTerm: listed}), 0)
 	m.checkRanges(listed)
@@ -118,9 +119,13 @@ func (m *precedenceModel) run() {
 			})
 		case n < 9:
 			m.setDisk(minScratchBytes+int64(8<<10)<<m.rng.IntN(4), 1<<20)
-		default: // As at the end of a rolling upgrade.
+		default: // As in a catalog from the upgrade to 0.5.0.
 			m.settle()
-			m.edit(func(e *edit) { e.blocks = withoutLineage(e.blocks) })
+			m.edit(func(e *edit) {
+				for i := range e.blocks {
+					e.blocks[i].Lineage = catalog.Lineage{}
+				}
+			})
 			m.list()
 		}
 		m.step()

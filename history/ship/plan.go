@@ -211,14 +211,6 @@ func (p planner) neighbors(x span) (out []catalog.Block) {
 	return out
 }
 
-// needsLineage reports whether the output of a span would lose its precedence without a lineage.
-func (p planner) needsLineage(x span) bool {
-	first := x.blocks[0]
-	return slices.ContainsFunc(p.neighbors(x), func(b catalog.Block) bool {
-		return b.Rank() == first.Rank() && catalog.ComparePrecedence(first, b) < 0
-	})
-}
-
 // shrink returns a merge of fewer blocks if that makes x fit into the available disk space.
 func (p planner) shrink(x span, available int64) span {
 	for smaller := x; ; {

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -20,25 +19,16 @@ func UploadPosition(f *fsm.FSM) int64 {
 	return until
 }
 
-// OldestNotUploaded returns the oldest time whose local samples are not recorded as uploaded, or
-// math.MaxInt64 if the cluster has no bucket. configured reports whether this node has a bucket. It
-// only matters before entry.LevelOwnership, from which on the majority's setting is replicated.
-func OldestNotUploaded(f *fsm.FSM, configured bool) int64 {
-	return OldestNotUploadedFunc(f, configured)()
-}
-
-// OldestNotUploadedFunc is OldestNotUploaded for repeated calls. It decodes the catalog only after a
-// change.
-func OldestNotUploadedFunc(f *fsm.FSM, configured bool) func() int64 {
+// OldestNotUploaded returns a function that returns the oldest time whose local samples are not
+// recorded as uploaded, or math.MaxInt64 if the cluster has no bucket. The function decodes the
+// catalog only after a change.
+func OldestNotUploaded(f *fsm.FSM) func() int64 {
 	reader := catalog.NewReader(f)
-	return func() int64 { return oldestNotUploaded(f, reader, configured) }
+	return func() int64 { return oldestNotUploaded(f, reader) }
 }
 
-func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader, configured bool) int64 {
-	s := f.Settings()
-	ownFlagCounts := s.MinVersion < entry.LevelOwnership
-	hasBucket := s.Bucket || ownFlagCounts && configured
-	if !hasBucket {
+func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader) int64 {
+	if !f.Settings().Bucket {
 		return math.MaxInt64
 	}
 	c, err := reader.Get()

@@ -24,14 +24,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 )
 
-// Describe returns the part of the catalog that a backup records, or nil if the cluster has never
-// used a bucket.
-func Describe(f *fsm.FSM) (*client.LongTerm, error) {
-	return DescribeRange(catalog.NewReader(f), math.MinInt64, math.MaxInt64)
-}
-
-// DescribeRange is like Describe, but has only the blocks that overlap [mint, maxt], and the deletes
-// that may affect those blocks or that range.
+// DescribeRange returns the part of the catalog that a backup records, or nil if the cluster has
+// never used a bucket. It has the blocks that overlap [mint, maxt], and the deletes that may affect
+// those blocks or that range.
 func DescribeRange(r *catalog.Reader, mint, maxt int64) (*client.LongTerm, error) {
 	c, err := r.Get()
 	if err != nil || c.First == math.MaxInt64 {
@@ -49,8 +44,7 @@ func DescribeRange(r *catalog.Reader, mint, maxt int64) (*client.LongTerm, error
 	relevant := func(masks []catalog.Mask) []catalog.Mask {
 		return slices.DeleteFunc(slices.Clone(masks), func(m catalog.Mask) bool { return !isRelevant(m.Change) })
 	}
-	// Earlier releases must be able to decode the blocks. A restore finds lineages in meta.json.
-	listed := catalog.Encode(withoutLineage(inRange))
+	listed := catalog.Encode(inRange)
 	out := &client.LongTerm{Kept: c.Kept, Blocks: listed, Deletes: relevant(c.Masks), Inherited: relevant(c.InheritedMasks)}
 	for _, x := range c.Changes {
 		if len(x.Selectors) > 0 && isRelevant(x) {

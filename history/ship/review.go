@@ -106,9 +106,7 @@ func (r *review) refresh(b *catalog.Block) {
 		return
 	}
 	b.NoCompact, b.Sizes = o.noCompact, o.sizes
-	if o.meta != nil && b.Lineage == (catalog.Lineage{}) {
-		b.Lineage = o.meta.Precedence() // See storable.
-	}
+	restoreLineage(b, o.meta)
 	health := o.health()
 	// Only a checksum verification can clear the Corrupt state.
 	if b.Health == catalog.Corrupt || b.Health == health {

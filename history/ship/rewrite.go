@@ -46,8 +46,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	w.catalog.Expiry = w.catalog.Expiry.Removable()
 	store, disk := l.opts.Samples.Store, l.disk()
 	b := builder{dir: store.Dir, samples: store.Inputs(w.catalog, x.blocks), reserve: disk.Reserve, maxBytes: diskbudget.Unlimited}
-	maySplit := len(x.blocks) == 1 && storesLineage(l.opts.FSM)
-	if maySplit {
+	if len(x.blocks) == 1 {
 		if !x.size().Fits(diskbudget.Unlimited) {
 			b.maxTableBytes = l.tableBytes(term, x.blocks[0])
 		}

@@ -38,41 +38,27 @@ const (
 // ErrNoLabels is returned for a cluster without external labels.
 var ErrNoLabels = errors.New("external_labels in the configuration file must name this cluster, so that its blocks can be distinguished from others in object storage")
 
-// Options configures Start and NewAdmin. All fields except Appendable and Retention are required.
+// Options configures Start and NewAdmin. All fields are required.
 type Options struct {
 	Open    func() (objstore.Bucket, error) // Opens the bucket; see bucket.Open.
 	Cluster *cluster.Node
 	FSM     *fsm.FSM
-	// Appendable, if it is not nil, commits changes to the catalog instead of Cluster.
-	//
-	// Deprecated: Leave it nil.
-	Appendable kv.Writer
-	Labels     func() labels.Labels // Returns the external labels in effect.
+	Labels  func() labels.Labels // Returns the external labels in effect.
 	// FileLabels returns the external labels of this node's configuration file.
 	FileLabels func() labels.Labels
 	// Incomplete returns an error while old samples are still arriving, for example from a
 	// migration. Uploads wait until it returns nil.
 	Incomplete func(term context.Context) error
 	// Samples supplies the Store through which blocks are read.
-	Samples *cold.Samples
-	// Retention, if positive, is this node's vote on the age at which blocks expire. It overrides
-	// BucketRetention in cluster.Config.Settings.
-	Retention  time.Duration
+	Samples    *cold.Samples
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-}
-
-// writer returns the writer for the replicated key-value store.
-func (o Options) writer() kv.Writer {
-	if o.Appendable != nil {
-		return o.Appendable
-	}
-	return o.Cluster
 }
 
 // shipper holds the state that every node keeps, across leadership terms.
 type shipper struct {
 	opts    Options
+	writer  kv.Writer // Commits changes to the catalog.
 	catalog *catalog.Reader
 	metrics *metrics
 	access  accessState
@@ -90,13 +76,12 @@ type shipper struct {
 // Start starts the background tasks, which run until the node stops. It returns an error if the
 // configuration is invalid, but not if the bucket is unreachable.
 func Start(o Options) error {
-	s := &shipper{opts: o, catalog: catalog.NewReader(o.FSM), errs: map[string]error{}}
+	s := &shipper{opts: o, writer: o.Cluster, catalog: catalog.NewReader(o.FSM), errs: map[string]error{}}
 	s.metrics = newMetrics(s)
 	var unreachable net.Error
 	if _, err := s.open(); err != nil && !errors.As(err, &unreachable) {
 		return err
 	}
-	o.Cluster.SetBucketRetention(o.Retention)
 	statusField.Publish(o.Cluster, s.status)
 	recordCheckAttr.Publish(o.Cluster, s.lastRecordCheck)
 	o.Cluster.AddHealthCheck(health.BucketAccess, s.checkAccess)

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/util/timefmt"
@@ -188,9 +187,6 @@ func (s *shipper) status() Status {
 	st.Local, st.Examined = localRanges(s.opts.FSM), s.observing.Load().Status().Done
 	if s.lastRecordCheck() == (recordCheck{Token: c.RecordToken}) && c.Record != "" {
 		st.Warnings = append(st.Warnings, wrongBucketMessage)
-	}
-	if s.opts.FSM.Settings().MinVersion < entry.LevelOwnership {
-		st.Warnings = append(st.Warnings, "upgraded nodes upload nothing until all nodes are upgraded")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

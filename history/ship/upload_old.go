@@ -17,7 +17,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
@@ -124,11 +123,8 @@ func (bf *Backfiller) put(ctx context.Context, reader *catalog.Reader, out built
 	if err != nil {
 		return err
 	}
-	if bf.FSM.Settings().MinVersion < entry.LevelOwnership {
-		block.Owner = catalog.Unclassified // Older nodes must be able to decode the block list.
-	}
 	var changes kv.Changes
-	catalog.AddBlocks(&changes, block.ULID, storable(bf.FSM, *block)...)
+	catalog.AddBlocks(&changes, block.ULID, *block)
 	kv.HistoryUploading.Delete(&changes, block.ULID.String())
 	return put(ctx, bf.Appendable, changes)
 }

@@ -33,7 +33,7 @@ func TestRepairFitsOnTheDisk(t *testing.T) {
 
 func TestRetentionWaitsForAWholeRepair(t *testing.T) {
 	h := newHarness(t)
-	oldest := OldestNotUploadedFunc(h.fsm, true)
+	oldest := OldestNotUploaded(h.fsm)
 	h.write(generate("m", 1, window, hour, 1))
 	h.upload(window)
 	require.Equal(t, UploadPosition(h.fsm), oldest())

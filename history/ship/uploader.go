@@ -38,7 +38,7 @@ type uploader struct {
 	scope  catalog.Scope
 }
 
-func (l *leader) uploader() uploader { return uploader{l.store, l.opts.writer(), l.scope} }
+func (l *leader) uploader() uploader { return uploader{l.store, l.writer, l.scope} }
 
 // upload assigns a ULID to the block in dir, uploads and verifies the block, and returns its
 // catalog entry. It first commits the intent to upload, because a partial upload may only be

@@ -70,7 +70,7 @@ func (d Dir) Switch(version uint64, b Bundle, load func() error) error {
 }
 
 // Override is like Switch, for files that this node runs in place of a version. The mark is part of
-// the link, so it changes atomically with the files, and earlier releases ignore it.
+// the link, so it changes atomically with the files.
 func (d Dir) Override(version uint64, b Bundle, load func() error) error {
 	return d.switchTo(fmt.Sprintf("%d%s", version, overrideMark), b, load)
 }

@@ -4,7 +4,6 @@
 package blockpos
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,10 +43,4 @@ func Foreign(dir string) (found []string) {
 		}
 	}
 	return found
-}
-
-// inSnapshot recognizes the blocks of earlier releases, which did not always record a position.
-func inSnapshot(dir, block string) bool {
-	names, _ := fs.Glob(os.DirFS(dir), "snapshots-raft/*/data/blocks/"+block) // Only fails for a malformed pattern.
-	return len(names) > 0
 }

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package peerjson exchanges JSON with the HTTP endpoints of other nodes. Older releases call those
-// endpoints, so they keep their paths and formats. A new call uses wire.CallJSON instead.
+// Package peerjson exchanges JSON with the HTTP endpoints of other nodes. The previous release calls
+// those endpoints, so they keep their paths and formats. A new call uses wire.CallJSON instead.
 package peerjson
 
 import (

@@ -108,9 +108,6 @@ func (r reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Writer returns a writer that ticks whenever w has accepted data.
-func Writer(ctx context.Context, w io.Writer) io.Writer { return writer{w, From(ctx)} }
-
 type writer struct {
 	io.Writer
 	tracker *Tracker

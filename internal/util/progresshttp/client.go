@@ -20,7 +20,7 @@ const (
 	// silenceTimeout is how long a server that has begun to report may send nothing.
 	silenceTimeout = time.Minute
 	// firstResponseTimeout is how long a server may neither read the request nor respond. It is long
-	// because a node of 0.7.0 or earlier sends no reports.
+	// because a proxy may buffer the reports until the response is complete.
 	firstResponseTimeout = time.Hour
 	maxLineBytes         = 64 << 10
 )

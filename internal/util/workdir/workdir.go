@@ -28,9 +28,8 @@ const (
 )
 
 var (
-	lockedName = regexp.MustCompile(`^` + prefix + `\d+$`)
-	// unlockedName matches journals, and the directories of releases up to 0.7.0.
-	unlockedName = regexp.MustCompile(`^(` + journalPrefix + `[0-9a-f]{32}|deucalion-(backup|restore|verify|import)-\d+)$`)
+	lockedName  = regexp.MustCompile(`^` + prefix + `\d+$`)
+	journalName = regexp.MustCompile(`^` + journalPrefix + `[0-9a-f]{32}$`)
 )
 
 // Dir is a temporary directory.
@@ -72,7 +71,7 @@ func Sweep(parent string) error {
 	entries, err := os.ReadDir(parent)
 	for _, e := range entries {
 		isLocked := e.IsDir() && lockedName.MatchString(e.Name())
-		if !isLocked && !unlockedName.MatchString(e.Name()) {
+		if !isLocked && !journalName.MatchString(e.Name()) && !unlockedName.MatchString(e.Name()) {
 			continue
 		}
 		info, statErr := e.Info()

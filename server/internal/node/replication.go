@@ -40,9 +40,6 @@ type ReplicationOptions struct {
 	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
 	// limit.
 	MaxSeries int64
-	// HasBucket is true if this node is configured with long-term storage. Retention then keeps
-	// samples until they have been uploaded.
-	HasBucket bool
 	// RetentionPolicy returns the policy whose hash is in Cluster.Retention. It may be nil.
 	RetentionPolicy func() expiry.Policy
 	// ZeroSamples enables the ingestion of a zero sample at the start timestamp of a series.
@@ -114,7 +111,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		}
 		return own.Time, own.Size
 	}
-	notUploaded := ship.OldestNotUploadedFunc(f, o.HasBucket)
+	notUploaded := ship.OldestNotUploaded(f)
 	c.SetOldestNotUploaded(notUploaded)
 	retention.RegisterWithPolicy(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
 	memoryField.Publish(c, env.Memory.Report)

@@ -76,7 +76,7 @@ func (s *historyLoad) waitForUploads() {
 			_ = m.use(func(p *process) error {
 				oldest, err := p.fsm.StartTime()
 				if newest := p.fsm.MaxTime(); newest >= oldest {
-					late = max(late, time.Duration(newest-max(oldest, ship.OldestNotUploaded(p.fsm, p.bucket != nil)))*time.Millisecond)
+					late = max(late, time.Duration(newest-max(oldest, ship.OldestNotUploaded(p.fsm)()))*time.Millisecond)
 				}
 				return err
 			})

@@ -188,8 +188,12 @@ func (c command) backUp() error {
 }
 
 func (c command) verifyBackup() error {
-	_, err := backup.Verify(c.ctx, c.open(c.repository), "", noProgress)
-	return err
+	repo := c.backups()
+	newest, err := repo.Select(c.ctx, backup.Selector{})
+	if err != nil {
+		return err
+	}
+	return repo.Verify(c.ctx, newest[0], noProgress)
 }
 
 func (c command) restore() error {

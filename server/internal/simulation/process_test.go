@@ -158,7 +158,7 @@ func (p *process) options() nodeOptions {
 	o := nodeOptions{
 		storage: storage.Options{FreezeSamples: 2000},
 		replication: node.ReplicationOptions{
-			Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.bucket != nil,
+			Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute,
 			IslandAfter: islandAfter, IslandChanged: func(string) {}, RetentionPolicy: p.retentionPolicy,
 		},
 		longTerm: node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels},

@@ -6,6 +6,7 @@
 package history_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
@@ -143,7 +145,7 @@ func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 			return fmt.Errorf("the bucket has %d blocks", len(own))
 		}
 		have, imported, dir := client.Data{}, client.Data{}, t.TempDir()
-		for _, m := range bucket.WithoutCompacted(all) {
+		for _, m := range withoutCompacted(all) {
 			at := filepath.Join(dir, m.ULID.String())
 			if err := bucket.Download(ctx, b, m.ULID, at); err != nil {
 				return err
@@ -200,5 +202,25 @@ func readBlock(ctx context.Context, dir string, external labels.Labels, to clien
 
 func labelPairs(ls labels.Labels) (out []string) {
 	ls.Range(func(l labels.Label) { out = append(out, l.Name, l.Value) })
+	return out
+}
+
+// withoutCompacted drops each block that has been compacted into another one. Like Thanos, it
+// compares source lists: a compacted block lists the sources of all its inputs.
+func withoutCompacted(all []*bucket.Meta) (out []*bucket.Meta) {
+	slices.SortFunc(all, func(a, b *bucket.Meta) int {
+		return cmp.Or(len(b.Sources())-len(a.Sources()), a.ULID.Compare(b.ULID))
+	})
+	// For each source, the number of sources of the largest block that contains it.
+	in := map[ulid.ULID]int{}
+	for _, m := range all {
+		n := len(m.Sources())
+		if n == 0 || slices.ContainsFunc(m.Sources(), func(source ulid.ULID) bool { return in[source] <= n }) {
+			out = append(out, m)
+		}
+		for _, source := range m.Sources() {
+			in[source] = max(in[source], n)
+		}
+	}
 	return out
 }

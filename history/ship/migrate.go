@@ -17,10 +17,23 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// Before entry.LevelOwnership, a cluster treated every block with its labels as its own. It skipped
-// the upload of ranges for which such a block existed, and marked blocks for deletion without
-// having read them. This file upgrades the catalog of such a cluster and reviews its deletion
-// marks, which are called unproven because they carry no proof.
+// Up to 0.2.0, a cluster treated every block with its labels as its own. It skipped the upload of
+// ranges for which such a block existed, and marked blocks for deletion without having read them.
+// This file upgrades the catalog of such a cluster and reviews its deletion marks, which are called
+// unproven because they carry no proof. The stored catalog alone decides whether that is due.
+
+// hasUnownedCatalog reports whether a catalog that has no state yet dates from 0.2.0 or earlier.
+func (e *edit) hasUnownedCatalog(f *fsm.FSM) bool {
+	return kv.HistoryBlocks.Exists(f) || e.until != 0
+}
+
+// restoreLineage gives a catalog entry the precedence in its meta.json. Entries lack it if they were
+// written while the cluster still had a node of 0.4.0 or earlier.
+func restoreLineage(b *catalog.Block, m *bucket.Meta) {
+	if m != nil && b.Lineage == (catalog.Lineage{}) {
+		b.Lineage = m.Precedence()
+	}
+}
 
 // upgradeCatalog classifies the blocks that an earlier version listed. At the first listing, it
 // also turns the deletes that the earlier version completed into masks, and schedules the upload of
@@ -66,7 +79,7 @@ func (l *leader) upgradeCatalog(r *review) error {
 			catalog.SetMask(&r.changes, l.maskOf(blocks, x))
 		}
 	}
-	if r.state.Upgraded && !r.state.Listed {
+	if r.state.AwaitsUpgrade() {
 		r.markSkipped(l.opts.FSM.Storage().Partitions(0))
 	}
 	return nil
