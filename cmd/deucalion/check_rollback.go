@@ -12,8 +12,7 @@ import (
 )
 
 // Helm renders no template for a rollback, so the chart cannot refuse one by itself. Its hook passes
-// both revisions to "deucalion check config" instead. They are environment variables because older
-// images would reject a flag.
+// both revisions to "deucalion check config" instead, in these environment variables.
 const (
 	installedRevisionEnv = "DEUCALION_HELM_INSTALLED"
 	targetRevisionEnv    = "DEUCALION_HELM_TARGET"

@@ -30,7 +30,6 @@ func keygenCommand(stdout, _ io.Writer) cli.Job {
 			return fmt.Errorf("the directory of %s does not exist", *file)
 		}
 		if errors.Is(err, os.ErrExist) {
-			// A power failure could leave an empty file with version 0.4.0 and earlier.
 			if info, err := os.Stat(*file); err == nil && (info.IsDir() || info.Size() == 0) {
 				return fmt.Errorf("%s exists but holds no key; remove it or choose another name", *file)
 			}

@@ -9,8 +9,8 @@ import (
 	"os"
 )
 
-// restartVariable tells the server how to restart on request. It is not a flag, because the systemd
-// unit that sets it must also start earlier releases.
+// restartVariable tells the server how to restart on request. It describes the supervisor, so
+// the systemd unit or the pod sets it.
 const restartVariable = "DEUCALION_RESTART"
 
 var errRestartRequested = errors.New("a restart was requested")

@@ -120,13 +120,8 @@ func (r *run) inspectAll(ctx context.Context) {
 	c := change{machine: d.Balancer, program: cmp.Or(d.BalancerProgram, clusterdir.HAProxy)}
 	var err error
 	c.have, err = inspect(ctx, r.Run, c.machine, c.program, hosts...)
-	// The directories of 0.7.0 do not say which program the operator has chosen.
-	if err == nil && d.BalancerProgram == "" && c.have.checksums["listen.pem"] == "" {
-		var nginx installation
-		nginx, err = inspect(ctx, r.Run, c.machine, clusterdir.Nginx, hosts...)
-		if nginx.checksums["conf.d/deucalion.conf"] != "" {
-			c.program, c.have = clusterdir.Nginx, nginx
-		}
+	if err == nil && d.BalancerProgram == "" {
+		c, err = r.detectBalancer(ctx, c, hosts)
 	}
 	r.add(c, err)
 }

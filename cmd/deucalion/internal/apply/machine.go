@@ -8,7 +8,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 )
@@ -87,8 +86,8 @@ func (i installation) generations() (all []nodefiles.Generation) {
 			all = append(all, m.Generation)
 		}
 	}
-	if len(all) == 0 && i.isConfiguredNode() {
-		all = append(all, clusterdir.ImpliedGeneration(i.checksums))
+	if len(all) == 0 {
+		return i.impliedGenerations()
 	}
 	return all
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// generationsFile lists the generations that the directory has had, the current one last. It is not
-// part of the record, because 0.7.0 would drop it from there.
+// generationsFile lists the generations that the directory has had, the current one last.
 const generationsFile = operatorDir + "/generations"
 
 // The programs that can serve as the load balancer. The first two have a folder in the balancer's
@@ -38,16 +37,6 @@ type Folder struct {
 type File struct {
 	Content []byte
 	Mode    fs.FileMode
-}
-
-// ImpliedGeneration stands in for the generation of a node's files that 0.7.0 has written, given
-// their checksums. So an outdated copy of such a directory can be told from the current one, too.
-func ImpliedGeneration(checksums map[string]string) nodefiles.Generation {
-	var sums string
-	for _, name := range []string{argsFile, webFile, path.Base(rolesFile), clusterKeyFile, nodefiles.CAFile} {
-		sums += checksums[name] + "\n"
-	}
-	return nodefiles.Generation("0-" + checksum([]byte(sums)))
 }
 
 // folders returns the names of the folders that go to the machines of r.

@@ -16,8 +16,6 @@ const (
 	configDir  = operatorDir + "/config/"
 	mainConfig = configDir + "prometheus.yml"
 	alertsFile = configDir + "rules/deucalion-alerts.yml"
-	// allAlertsFile is where 0.7.0 put the alerts. Users often have a file of that name too.
-	allAlertsFile = configDir + "rules/alerts.yml"
 )
 
 const initialConfig = `# Add your jobs and Alertmanagers here, and your rules to rules/. To apply a change, run
@@ -86,35 +84,11 @@ func (p *plan) planConfig() error {
 	if p.result.Created && !exists(p.path(mainConfig)) {
 		p.create(mainConfig, []byte(initialConfig), plainMode)
 	}
-	return p.planAlerts()
-}
-
-// planAlerts plans the shipped alerts. A directory that has allAlertsFile keeps it, because
-// prometheus.yml may name that file, and Alertmanager's routes may name any of its alerts.
-func (p *plan) planAlerts() error {
-	old, hasOld, err := p.read(allAlertsFile)
-	if err != nil {
+	hasAlerts := p.result.Created || exists(p.path(alertsFile))
+	if err := p.planOldAlerts(hasAlerts); err != nil || !hasAlerts {
 		return err
 	}
-	oldIsShipped := strings.Contains(string(old), "alert: DeucalionNoQuorum")
-	switch {
-	case p.result.Created || exists(p.path(alertsFile)):
-		if oldIsShipped {
-			p.notef("%s repeats the alerts of %s. Delete one of them.", allAlertsFile, alertsFile)
-		}
-		return p.planAlertsFile(alertsFile)
-	case oldIsShipped && isEdited(old):
-		p.notef("%s was edited by hand, and has the alerts of an earlier version. For one notification per fault, "+
-			"keep only your own rules in it, create an empty %s, and run the command again.", allAlertsFile, alertsFile)
-	case oldIsShipped || strings.HasPrefix(string(old), headerStart) && !isEdited(old):
-		p.notef("%s includes the optional alerts. For one notification per fault, rename it to %s, and run the command again.",
-			allAlertsFile, path.Base(alertsFile))
-		return p.planAlertsFile(allAlertsFile)
-	case hasOld:
-		p.notef("%s lacks the alerts about the cluster. To add them, create an empty %s, and run the command again.",
-			allAlertsFile, alertsFile)
-	}
-	return nil
+	return p.planAlertsFile(alertsFile)
 }
 
 // planAlertsFile plans a copy of the shipped file with the same base name.

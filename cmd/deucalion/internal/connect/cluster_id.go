@@ -12,8 +12,8 @@ import (
 	"sync"
 )
 
-// clusterHeader has the cluster ID in the response to a probe. Nodes up to 0.6.0 do not send it, nor
-// do nodes that have not joined a cluster yet.
+// clusterHeader has the cluster ID in the response to a probe. Nodes that have not joined a cluster
+// yet do not send it.
 const clusterHeader = "X-Deucalion-Cluster"
 
 // clusterID returns the cluster ID that the node has last reported, or "".

@@ -47,6 +47,8 @@ type Options struct {
 	Insecure bool
 	// Direct ignores the proxy environment variables and does not follow redirects.
 	Direct bool
+	// CheckRelease makes API calls fail with client.ErrOldRelease if the cluster is too old.
+	CheckRelease bool
 }
 
 // Server is a server and the client that calls it.
@@ -80,10 +82,14 @@ func New(o Options) (*Server, error) {
 		}
 		nodes = append(nodes, node)
 	}
-	if len(nodes) == 1 {
-		return nodes[0], nil
+	s := nodes[0]
+	if len(nodes) > 1 {
+		s = newFailover(nodes, o.Warn)
 	}
-	return newFailover(nodes, o.Warn), nil
+	if o.CheckRelease {
+		s.Client.Transport = &releaseCheck{next: s.Client.Transport}
+	}
+	return s, nil
 }
 
 func newServer(u url.URL, cfg config.HTTPClientConfig, o Options) (*Server, error) {

@@ -74,7 +74,7 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 		if node == nil {
 			closeBody(body)
 			if refusal != nil && failure.cause == nil {
-				return refusal, nil // The caller may be able to do without the endpoint.
+				return refusal, nil
 			}
 			return nil, failure
 		}

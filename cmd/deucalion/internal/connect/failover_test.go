@@ -210,7 +210,6 @@ func TestNoFailoverToAnotherCluster(t *testing.T) {
 	}
 }
 
-// A backup relies on the 404 to skip the data that an older cluster cannot export.
 func TestUnknownRouteReachesCaller(t *testing.T) {
 	for _, faults := range []string{"old old", "old down"} {
 		ctx, s, _ := fakeCluster(t, faults)

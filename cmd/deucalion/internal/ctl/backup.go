@@ -37,6 +37,8 @@ func backupCommand(stdout, stderr io.Writer) cli.Job {
 	app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").BoolVar(&o.selfContained)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
+	// The role backup may not read the cluster status, so client.ReadHistory checks the release.
+	node.options.CheckRelease = false
 	return cli.Job{App: app, Node: node, Action: "making a backup", Work: abandonIfHung(func(ctx context.Context) error {
 		if o.keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
@@ -143,18 +145,14 @@ func pruneBackups(ctx context.Context, repo *backup.Repository, made *backup.Bac
 
 // lacksLongTerm reports whether the cluster had a bucket that b does not copy.
 func lacksLongTerm(b *backup.Backup) bool {
-	hadBucket := b.LongTerm != nil
-	if b.Retention != nil { // The catalog in LongTerm outlives a bucket that was removed.
-		hadBucket = b.Retention.Bucket
-	}
-	return hadBucket && !b.SelfContained
+	return b.Retention.Bucket && !b.SelfContained
 }
 
 func printBackupExclusions(w io.Writer, b *backup.Backup, scheduled bool) {
 	printPolicyExclusions(w, "excluded by", b.RetentionPolicy)
-	if r := b.Retention; r != nil && r.UndoUntil != 0 {
+	if b.Retention.UndoUntil != 0 {
 		fmt.Fprintf(w, "warning: the backup lacks any samples that a recent change of the retention hides; the change can be undone until %s\n",
-			timefmt.Millis(r.UndoUntil))
+			timefmt.Millis(b.Retention.UndoUntil))
 	}
 	if !lacksLongTerm(b) {
 		return

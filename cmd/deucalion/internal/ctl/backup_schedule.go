@@ -6,10 +6,8 @@ package ctl
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -48,9 +46,6 @@ func (r *backupReporter) begin(ctx context.Context) (*backupschedule.Turn, error
 		return reportBackup[backupschedule.Turn](ctx, r, "begin", url.Values{"turn": {r.turn}})
 	}
 	turn, err := ask(ctx)
-	if isNotFound(err) {
-		return nil, fmt.Errorf("the node runs a release without scheduled backups; finish the upgrade: %w", err)
-	}
 	if err != nil || !turn.Granted {
 		return turn, err
 	}
@@ -95,7 +90,7 @@ func (r *backupReporter) end(ctx context.Context, made *backup.Backup, pruningFa
 	case err == nil, made == nil: // An unreleased turn expires.
 	case r.turn != "":
 		return fmt.Errorf("the backup is complete, but recording it in the cluster failed: %w", err)
-	case !isNotFound(err): // Nodes up to 0.6.0 record no backups.
+	default:
 		r.logger.Warn("The backup is complete, but the cluster's metrics do not show it", "err", err)
 	}
 	return nil
@@ -110,11 +105,6 @@ func reportBackup[T any](ctx context.Context, r *backupReporter, event string, f
 		return err
 	})
 	return result, err
-}
-
-func isNotFound(err error) bool {
-	response, ok := errors.AsType[*client.StatusError](err)
-	return ok && response.Code == http.StatusNotFound
 }
 
 // openScheduledDestination is like openDestination, but rejects a directory that does not exist.

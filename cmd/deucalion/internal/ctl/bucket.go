@@ -22,7 +22,6 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
@@ -194,7 +193,7 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 		return err
 	}
 	fmt.Fprintf(w, "\nThe cluster %s adopts %s. From then on, its deletes and retention remove their samples.\n", plan.Labels, countBlocks(len(plan.Blocks)))
-	after := fmt.Sprintf("after %.0f hours", max(plan.DeletionDelay, expiry.MinDeletionDelay).Hours())
+	after := fmt.Sprintf("after %.0f hours", plan.DeletionDelay.Hours())
 	for _, x := range [][2]string{
 		{"expire", "DELETED " + after + ", because of the retention of " + plan.Retention},
 		{"delete", "DELETED " + after + ", because of an earlier delete"},

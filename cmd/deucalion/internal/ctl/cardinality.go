@@ -55,14 +55,7 @@ func cardinalityCommand(stdout, stderr io.Writer) cli.Job {
 		if *consistency != "" {
 			params.Set("consistency", *consistency)
 		}
-		status, err := getCardinality(ctx, node, params)
-		// An older node has the endpoint, so the client does not fail over by itself.
-		if errors.Is(err, errNoCardinality) && len(node.options.Fallbacks) > 0 {
-			err = node.callEach(ctx, func(ctx context.Context, one *nodeFlags) (err error) {
-				status, err = getCardinality(ctx, one, params)
-				return err
-			})
-		}
+		status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", params)
 		if err != nil {
 			return err
 		}
@@ -72,16 +65,6 @@ func cardinalityCommand(stdout, stderr io.Writer) cli.Job {
 		}
 		return printCardinality(stdout, status, *by)
 	}}
-}
-
-var errNoCardinality = errors.New("the node ignores selectors and time ranges, as version 0.4.0 and older do; use --url to ask an upgraded node")
-
-func getCardinality(ctx context.Context, node *nodeFlags, params url.Values) (*cardinality.Status, error) {
-	status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", params)
-	if err == nil && status.SeriesCountByFocusLabelValue == nil {
-		return nil, errNoCardinality
-	}
-	return status, err
 }
 
 func printCardinality(w io.Writer, s *cardinality.Status, by string) error {

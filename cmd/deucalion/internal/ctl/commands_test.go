@@ -170,6 +170,9 @@ func TestImportCommand(t *testing.T) {
 	const good = `{"status":"success","data":{"index":9,"blocks":[{"ulid":"X","min_time":0,"max_time":1000,"series":2,"samples":30}],"samples":30,"duplicates":4,"warnings":["block X: beware"]}}`
 	status, response, got := 200, good, []string{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/p/api/v1/cluster" {
+			return
+		}
 		got = nil
 		for in := tar.NewReader(r.Body); ; {
 			h, err := in.Next()

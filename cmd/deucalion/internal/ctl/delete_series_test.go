@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 )
 
-func TestDeleteSeriesStopsAtOlderNode(t *testing.T) {
+func TestDeleteSeriesStopsWithoutPreview(t *testing.T) {
 	request, out, code := runWithResponse(t, http.StatusNotFound, "404 page not found", "delete-series", "--match=a", "--yes")
 	require.Equal(t, cli.ExitFailed, code)
 	require.Contains(t, request, "delete_series/preview")

@@ -58,6 +58,7 @@ func TestSplitImport(t *testing.T) {
 }
 
 func TestImportSumsItsBatches(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	defer func(before batch.Size) { importLimit = before }(importLimit)
 	importLimit.Count = 1
 	reports := []imports.Report{
@@ -70,7 +71,7 @@ func TestImportSumsItsBatches(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		switch {
 		case r.Method == http.MethodGet:
-			fmt.Fprint(w, `{"data":{}}`)
+			fmt.Fprint(w, `{"data":{"last_delete":0,"retention":{"undo_window_ns":0}}}`)
 		case len(queries) == len(reports):
 			http.Error(w, "corrupt block", http.StatusBadRequest)
 		default:
@@ -108,13 +109,12 @@ func TestImportResumesUnlessSamplesMayBeGone(t *testing.T) {
 		"delete":           {func(h *client.History) { h.LastDelete = new(uint64(90)) }, 3},
 		"longer retention": {func(h *client.History) { h.Retention.Longest *= 2 }, 3},
 		"older disks":      {func(h *client.History) { h.Terms = append(h.Terms, snapshot.Term{Term: 2, Index: 50}) }, 3},
-		"older release":    {func(h *client.History) { h.LastDelete = nil }, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("XDG_CACHE_HOME", t.TempDir())
 			target := client.History{
 				ClusterID: "a", Index: 100, Terms: snapshot.Terms{{Term: 1, Index: 1}},
-				LastDelete: new(uint64(0)), Retention: &client.Retention{Longest: time.Hour},
+				LastDelete: new(uint64(0)), Retention: &client.Retention{Longest: time.Hour, UndoWindow: new(time.Hour)},
 			}
 			sent, limit := 0, 2
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -77,11 +77,8 @@ type importedBatches struct {
 }
 
 // importCheckpoint returns a checkpoint that a later run only finds if the cluster would import the
-// same samples, and has deleted none since. A node of 0.7.0 or earlier does not say so.
+// same samples, and has deleted none since.
 func importCheckpoint(target *client.History, dedup imports.Dedup, first []importBlock) checkpoint[importedBatches] {
-	if target.LastDelete == nil || target.Retention == nil {
-		return ""
-	}
 	kept := target.Retention
 	return newCheckpoint[importedBatches]("import", target.ClusterID, *target.LastDelete, dedup, hashBatches([][]importBlock{first}),
 		kept.Longest, kept.SizeBytes, kept.Bucket, kept.BucketRetention, target.RetentionPolicy.Hash())
@@ -123,7 +120,7 @@ func (r *importRun) resume(done importedBatches, target *client.History, batches
 
 func (r *importRun) describeTarget(ctx context.Context) (h *client.History, err error) {
 	err = r.retrier.Do(ctx, func() error {
-		h, err = client.Get[client.History](ctx, r.to, "api/v1/admin/tsdb/partitions", url.Values{"partitions": {"false"}})
+		h, err = client.ReadHistory(ctx, r.to, url.Values{"partitions": {"false"}})
 		return err
 	})
 	return h, err

@@ -5,10 +5,8 @@ package ctl
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"strings"
 
@@ -46,7 +44,7 @@ type nodeFlags struct {
 
 // addNodeFlags adds --url and --http.config.file to a command that calls the API of a node.
 func addNodeFlags(app *kingpin.Application) *nodeFlags {
-	n := &nodeFlags{}
+	n := &nodeFlags{options: connect.Options{CheckRelease: true}}
 	n.add(app, "Address of any node of the cluster, as [http[s]://]HOST[:PORT][/PREFIX]. Separate several with commas to fail over between them.", "localhost:9090")
 	return n
 }
@@ -120,19 +118,4 @@ func (n *nodeFlags) Call(ctx context.Context, work func(context.Context) error) 
 	}
 	defer n.Client.CloseIdleConnections()
 	return n.Explain(work(client.WithHTTPClient(ctx, n.Client)))
-}
-
-// callEach runs work with one address at a time, until it succeeds.
-func (n *nodeFlags) callEach(ctx context.Context, work func(context.Context, *nodeFlags) error) error {
-	var errs []error
-	for _, address := range append([]*url.URL{n.options.URL}, n.options.Fallbacks...) {
-		one := *n
-		one.options.URL, one.options.Fallbacks = address, nil
-		err := one.Call(ctx, func(ctx context.Context) error { return work(ctx, &one) })
-		if err == nil {
-			return nil
-		}
-		errs = append(errs, fmt.Errorf("%s: %w", address.Host, err))
-	}
-	return errors.Join(errs...)
 }

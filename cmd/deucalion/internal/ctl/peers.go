@@ -89,7 +89,7 @@ func confirmedStatus(ctx context.Context, get func(context.Context) (*api.Cluste
 	if err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(findings(first), func(f health.Finding) bool { return f.Transient }) {
+	if !slices.ContainsFunc(first.Findings, func(f health.Finding) bool { return f.Transient }) {
 		return first, nil
 	}
 	cluster.Sleep(ctx, time.Second)
@@ -114,17 +114,8 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(respondingLeader(a), "unknown"), cmp.Or(a.ClusterID, "unknown"))
 }
 
-// findings returns the problems that the server reports. For an older server, it applies the
-// server's function to the status.
-func findings(a *api.ClusterStatus) []health.Finding {
-	if a.Findings == nil {
-		return api.Diagnose(a)
-	}
-	return a.Findings
-}
-
 func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
-	cli.PrintWarnings(w, health.Warnings(findings(a)))
+	cli.PrintWarnings(w, health.Warnings(a.Findings))
 }
 
 // peerNotes returns the NOTES column for a node: its problems and its long-running operations.

@@ -15,47 +15,21 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
-
-func TestPeersWarnsOfBrokenLinks(t *testing.T) {
-	warnings := func(role, hears string) string {
-		var out strings.Builder
-		printClusterWarnings(&out, &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{
-			{ID: "n1", Role: peers.RoleLeader, Voter: true, Alive: true},
-			{ID: "n2", Role: peers.RoleFollower, Voter: true, Alive: true, Report: peers.Report{Hears: "n1"}},
-			{ID: "n3", Role: role, Voter: true, Alive: true, Report: peers.Report{Hears: hears}},
-		}})
-		return out.String()
-	}
-	require.Empty(t, warnings(peers.RoleFollower, "n1"))
-	require.Contains(t, warnings(peers.RoleFollower, ""), "n3 is running, but does not follow the leader n1")
-	require.Contains(t, warnings(peers.RoleUnreachable, ""), "n3 seems to be running")
-	require.NotContains(t, warnings(peers.RoleUnreachable, ""), "remove-peer")
-}
-
-func TestPeersDoesNotBlameTheNetworkForARestart(t *testing.T) {
-	for _, role := range []string{peers.RoleFollower, peers.RoleUnreachable} {
-		var out strings.Builder
-		printClusterWarnings(&out, &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{
-			{ID: "n2", Role: role, Voter: true, Alive: true, Restarting: true},
-		}})
-		require.NotContains(t, out.String(), "network")
-	}
-}
 
 func TestPeersDoesNotBlameTheNetworkForAnElection(t *testing.T) {
 	for leaderless, warns := range map[time.Duration]bool{100 * time.Millisecond: false, time.Minute: true} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			status, err := confirmedStatus(t.Context(), func(context.Context) (*api.ClusterStatus, error) {
-				n := peers.Status{ID: "n2", Role: peers.RoleFollower, Alive: true}
 				if time.Since(start) > leaderless {
-					n.Hears = "n1"
+					return &api.ClusterStatus{}, nil
 				}
-				return &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{n}}, nil
+				return &api.ClusterStatus{Findings: []health.Finding{{Text: "n2 does not follow the leader", Transient: true}}}, nil
 			})
 			require.NoError(t, err)
-			require.Equal(t, warns, len(findings(status)) > 0)
+			require.Equal(t, warns, len(status.Findings) > 0)
 		})
 	}
 }
@@ -68,7 +42,6 @@ func TestPeersDoesNotNameADeadLeader(t *testing.T) {
 		{ID: "n3", Role: peers.RoleFollower, Voter: true, Alive: true},
 	}})
 	require.Contains(t, out.String(), "leader unknown, cluster c")
-	require.NotContains(t, out.String(), "does not follow")
 }
 
 func TestPeersShowsCatchUpProgress(t *testing.T) {

@@ -30,8 +30,6 @@ n1    leader       true   true   h1:1     h1:3  70       0    -
 n2    nonvoter     false  true   h2:1     h2:3  60       10   not voting: wiped; disk low; fetching a snapshot
 n3    unreachable  true   false  h3:1     -     -        -    no answer
 leader n1, cluster c
-warning: 1 of 2 voters are available (unavailable: n3): no quorum, so nothing can be written until there are 2; start the other nodes with their data; if their data is permanently lost, deucalion recover creates a single-node cluster from the data of one node
-warning: free disk space on node n2 is low; free up space or grow the volume
 `, out)
 
 	_, out, code = runWithResponse(t, 200, `{"status":"success","data":{"leader":"","nodes":[]}}`, "peers")

@@ -170,10 +170,7 @@ func printHidden(w io.Writer, h *expiry.Hidden) {
 	}
 	fmt.Fprintln(w)
 	from, to := h.Range()
-	hasRange := to.UnixMilli() != 0 // Older releases report no range.
-	if hasRange {
-		fmt.Fprintf(w, "Hidden time range: %s to %s\n", timefmt.Millis(from.UnixMilli()), timefmt.Millis(to.UnixMilli()))
-	}
+	fmt.Fprintf(w, "Hidden time range: %s to %s\n", timefmt.Millis(from.UnixMilli()), timefmt.Millis(to.UnixMilli()))
 }
 
 const otherSeries = "all other series"

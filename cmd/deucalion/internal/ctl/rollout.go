@@ -39,8 +39,9 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 		status, err := get(requestCtx)
 		cancel()
 		var response *client.StatusError
-		if errors.As(err, &response) && response.Code < http.StatusInternalServerError {
-			return nil, err // Credentials or the URL are wrong.
+		isRefused := errors.As(err, &response) && response.Code < http.StatusInternalServerError
+		if isRefused || errors.Is(err, client.ErrOldRelease) {
+			return nil, err // Credentials, the URL or the release are wrong.
 		}
 		if err == nil {
 			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))
@@ -99,7 +100,7 @@ func differentFiles(status *api.ClusterStatus) error {
 // disagreement returns an error that names every node that does not agree, or nil.
 func disagreement(status *rollout.Status) error {
 	if status == nil {
-		return errors.New("the node runs a release that does not report the agreement; set --url to an upgraded node")
+		return errors.New("the response does not report the agreement; check --url")
 	}
 	if status.Agreed {
 		return nil

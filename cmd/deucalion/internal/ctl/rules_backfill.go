@@ -152,8 +152,6 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case slice.State == "" && max(len(b.form["group"]), len(b.form["namespace"])) > 1:
-		return errors.New("the node runs 0.5.0, and has used only the first --group and --namespace; repeat the command with only upgraded nodes in --url")
 	case b.total.Rules == nil:
 		b.total = *slice
 		b.total.Warnings, b.total.State = []string{}, ""
@@ -174,12 +172,8 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	for _, w := range slice.Warnings {
 		b.warn(w)
 	}
-	if slice.State == "" {
-		b.warn("a node runs 0.5.0, which detects neither missing history nor samples that differ; repeat the command with only upgraded nodes in --url")
-	} else {
-		b.form.Set("state", slice.State)
-		b.total.Repair = slice.Repair
-	}
+	b.form.Set("state", slice.State)
+	b.total.Repair = slice.Repair
 	b.showProgress()
 	return nil
 }

@@ -53,7 +53,7 @@ type Request struct {
 // BlockEnds, so a cutoff between two of them would free too little.
 func (r *Request) cutoff() int64 {
 	i, _ := slices.BinarySearch(r.BlockEnds, r.Cutoff)
-	if i == len(r.BlockEnds) { // The list is limited, and 0.6.0 has none.
+	if i == len(r.BlockEnds) { // The list is limited.
 		return r.Cutoff
 	}
 	return r.BlockEnds[i]

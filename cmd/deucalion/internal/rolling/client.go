@@ -4,7 +4,6 @@
 package rolling
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,15 +40,13 @@ type Client struct {
 	addresses []Address
 	current   int // The index of the address that is asked first.
 	clusterID string
-	// owners maps the index of an address to the one node that responds there, or to "" if several do.
-	owners map[int]string
 	// seenAt maps an address to the node that last responded there.
 	seenAt map[string]string
 }
 
 // NewClient returns a client for the cluster at the given addresses. There must be at least one.
 func NewClient(addresses []Address) *Client {
-	return &Client{addresses: addresses, owners: map[int]string{}, seenAt: map[string]string{}}
+	return &Client{addresses: addresses, seenAt: map[string]string{}}
 }
 
 // send sends a request. The caller limits its time, and explains its error.
@@ -85,20 +82,11 @@ type status struct {
 	from string // The ID of the responding node.
 }
 
-func (s status) members() (all []restart.Member) {
-	for _, m := range s.Members {
-		all = append(all, m.Member)
-	}
-	return all
-}
-
 // member is one node in the status.
 type member struct {
 	restart.Member
 	CatchUp struct {
 		Step progress.Status `json:"step"`
-		// FetchedBytes is the only sign of progress from a node of 0.7.0 or earlier.
-		FetchedBytes uint64 `json:"fetched_bytes"`
 	} `json:"catch_up"`
 }
 
@@ -133,6 +121,9 @@ func (c *Client) bestStatus(ctx context.Context) (best status, _ error) {
 		if err == nil && s.Leader != "" {
 			return s, nil
 		}
+		if errors.Is(err, client.ErrOldRelease) {
+			return s, err
+		}
 		if err == nil {
 			best = s
 		}
@@ -153,14 +144,11 @@ func (c *Client) Nodes(ctx context.Context) (nodes []Node, _ error) {
 	}
 	for _, m := range s.Members {
 		n := Node{Member: m.Member, Work: m.CatchUp.Step}
-		n.Work.Ticks = cmp.Or(n.Work.Ticks, m.CatchUp.FetchedBytes)
 		switch {
 		case !m.Reachable():
 			n.Work = c.startOf(ctx, m.ID)
 		case m.State != nil:
 			n.Run = m.State.Run
-		default:
-			n.Legacy, n.Run = true, c.legacyRun(ctx, m.ID)
 		}
 		nodes = append(nodes, n)
 	}
@@ -192,14 +180,6 @@ func (c *Client) CheckAccess(ctx context.Context, nodes []Node) error {
 			return fmt.Errorf("the addresses in --url must belong to one cluster: %w", err)
 		}
 	}
-	for _, n := range nodes {
-		if !n.Legacy {
-			continue
-		}
-		if err := c.checkLegacy(ctx, n, nodes); err != nil {
-			return err
-		}
-	}
 	i := slices.IndexFunc(nodes, func(n Node) bool { return n.State != nil })
 	if i < 0 {
 		return nil
@@ -212,11 +192,8 @@ func (c *Client) CheckAccess(ctx context.Context, nodes []Node) error {
 	return nil
 }
 
-// Restart implements Cluster. Any node of this release can pass the request on.
+// Restart implements Cluster. Any node can pass the request on.
 func (c *Client) Restart(ctx context.Context, n Node) error {
-	if n.Legacy {
-		return c.quit(ctx, n)
-	}
 	var failure error
 	for i := range c.addresses {
 		a := c.addresses[(c.current+i)%len(c.addresses)]
@@ -229,7 +206,8 @@ func (c *Client) Restart(ctx context.Context, n Node) error {
 			failure = err
 		case response.Code == http.StatusConflict:
 			return errors.New(response.Message)
-		case response.Code == http.StatusNotFound, response.Code == http.StatusMethodNotAllowed:
+		case response.Code == http.StatusNotFound: // The node is starting, or does not know the member yet.
+			failure = lastingError{err}
 		case response.Code < http.StatusInternalServerError && response.Code != http.StatusTooManyRequests,
 			strings.Contains(response.Message, access.ErrAdminDisabled.Error()):
 			return permanentError{err}
@@ -237,10 +215,5 @@ func (c *Client) Restart(ctx context.Context, n Node) error {
 			failure = err
 		}
 	}
-	if failure != nil {
-		return failure
-	}
-	// A load balancer may choose another node next time.
-	return lastingError{fmt.Errorf("--url leads only to nodes of 0.6.0 or earlier, which cannot pass on a request to restart node %s; "+
-		"list the addresses of all nodes in --url, separated by commas", n.ID)}
+	return failure
 }

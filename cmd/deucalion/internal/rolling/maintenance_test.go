@@ -62,7 +62,7 @@ func TestMaintenance(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 3, "0.8.0", "0.8.0")
+				c := newCluster(t, 3)
 				if test.prepare != nil {
 					test.prepare(c)
 				}

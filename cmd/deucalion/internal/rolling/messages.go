@@ -32,10 +32,7 @@ func (r *roll) summary() string {
 
 // describeRestart returns what an operator should know about the way in which n restarts.
 func describeRestart(n Node) string {
-	switch {
-	case n.Legacy:
-		return fmt.Sprintf(" (version %s exits, and needs its supervisor to start it again)", n.Version)
-	case n.State != nil && n.State.InPlace:
+	if n.State != nil && n.State.InPlace {
 		return " (in place, with the same command line and environment)"
 	}
 	return ""

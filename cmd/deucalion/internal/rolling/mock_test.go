@@ -31,12 +31,12 @@ const (
 
 // mockNode is a node whose state follows from the time since its last restart.
 type mockNode struct {
-	id                    string
-	version, installed    string // It runs version, and installed after a restart.
-	nonvoter, noLifecycle bool
-	disk                  string        // With a value, the node never becomes ready.
-	dead, dies            bool          // It is down now, or stays down after a restart.
-	warmUp                time.Duration // How long targets wait once it is ready.
+	id                 string
+	version, installed string // It runs version, and installed after a restart.
+	nonvoter           bool
+	disk               string        // With a value, the node never becomes ready.
+	dead, dies         bool          // It is down now, or stays down after a restart.
+	warmUp             time.Duration // How long targets wait once it is ready.
 	// How much longer its start and its catch-up take, and the age from which they make no progress.
 	loading, fetching, stallsAt time.Duration
 
@@ -49,7 +49,6 @@ func (n *mockNode) stopping() bool     { return n.age() < stoppedAfter }
 func (n *mockNode) ready() bool {
 	return !n.down() && n.age() >= readyAfter+n.loading+n.fetching && n.disk == ""
 }
-func (n *mockNode) legacy() bool { return n.running() == "0.6.0" }
 
 func (n *mockNode) down() bool {
 	return n.dead || !n.stopping() && (n.age() < runningAfter+n.loading || n.dies && n.restarts > 0)
@@ -88,10 +87,10 @@ type mockCluster struct {
 	onRestart     func()
 }
 
-func newCluster(t *testing.T, size int, version, installed string) *mockCluster {
+func newCluster(t *testing.T, size int) *mockCluster {
 	c := &mockCluster{t: t, leader: "n1", onRestart: func() {}}
 	for i := range size {
-		c.nodes = append(c.nodes, &mockNode{id: fmt.Sprint("n", i+1), version: version, installed: installed})
+		c.nodes = append(c.nodes, &mockNode{id: fmt.Sprint("n", i+1), version: "0.8.0", installed: "0.9.0"})
 	}
 	return c
 }
@@ -134,9 +133,7 @@ func (c *mockCluster) members() (all []member) {
 		} else if n.age() < readyAfter+n.warmUp {
 			m.Waiting = 5
 		}
-		if !n.legacy() {
-			m.State = state
-		}
+		m.State = state
 		reported := member{Member: m}
 		if n.restarts > 0 && !n.stopping() && !n.ready() && n.fetching > 0 {
 			reported.CatchUp.Step = n.work("Downloading")
@@ -197,7 +194,7 @@ func (c *mockCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	w := httptest.NewRecorder()
 	w.Header().Set("X-Deucalion-Node", n.id)
-	c.serve(w, r, n)
+	c.serve(w, r)
 	if r.Method == http.MethodPost && c.loseResponses {
 		return nil, &net.OpError{Op: "read", Err: errors.New("connection reset")}
 	}
@@ -206,25 +203,23 @@ func (c *mockCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-func (c *mockCluster) serve(w http.ResponseWriter, r *http.Request, n *mockNode) {
+func (c *mockCluster) serve(w http.ResponseWriter, r *http.Request) {
 	respond := func(data any) { _ = json.NewEncoder(w).Encode(map[string]any{"data": data}) }
 	switch path := r.URL.Path; {
 	case r.Method == http.MethodPost && c.forbidden:
 		http.Error(w, "permission denied", http.StatusForbidden)
 	case strings.HasSuffix(path, "api/v1/cluster"):
 		respond(status{Leader: c.leader, ClusterID: "c", Members: c.members()})
-	case strings.HasSuffix(path, "/runtimeinfo"):
-		respond(map[string]string{"startTime": n.run()})
-	case strings.HasSuffix(path, "/flags"):
-		respond(map[string]string{"web.enable-lifecycle": fmt.Sprint(!n.noLifecycle)})
-	case strings.HasSuffix(path, "-/quit"):
-		c.restart(n)
-	case strings.HasSuffix(path, "/restart_node") && !n.legacy():
+	case strings.HasSuffix(path, "/restart_node"):
 		target := c.node(r.FormValue("id"))
 		if target.stopping() || target.run() != r.FormValue("run") {
 			return
 		}
-		if err := restart.Check(target.id, (status{Members: c.members()}).members()); err != nil {
+		var all []restart.Member
+		for _, m := range c.members() {
+			all = append(all, m.Member)
+		}
+		if err := restart.Check(target.id, all); err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}

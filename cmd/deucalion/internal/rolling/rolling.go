@@ -4,7 +4,7 @@
 // Package rolling restarts the nodes of a cluster one at a time.
 //
 // It only chooses the order, and waits. Whether a restart is safe is decided by the node that
-// restarts; see package restart. Only for a node of 0.6.0 or earlier is the check here the last one.
+// restarts; see package restart.
 package rolling
 
 import (
@@ -41,8 +41,6 @@ type Node struct {
 	restart.Member
 	// Run identifies the node's process. It is empty if that is unknown at the moment.
 	Run string
-	// Legacy marks a node of 0.6.0 or earlier, which can only be told to exit.
-	Legacy bool
 	// Work describes the start or the catch-up of the node, if it reports one.
 	Work progress.Status
 }
@@ -326,7 +324,7 @@ func notBack(n Node, oldRun string, all []restart.Member) string {
 	case unavailable != "":
 		return unavailable
 	case n.Run == "":
-		return "does not respond at its address"
+		return "has not reported its state yet"
 	case n.Waiting > 0:
 		return fmt.Sprintf("has %d targets that wait for their first scrape", n.Waiting)
 	}

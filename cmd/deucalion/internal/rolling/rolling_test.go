@@ -15,10 +15,9 @@ import (
 
 // scenario is a run of the command on a cluster whose leader is n1.
 type scenario struct {
-	size     int    // 3 if 0.
-	from, to string // The versions, if they differ.
-	prepare  func(*mockCluster)
-	hosts    []string
+	size    int // 3 if 0.
+	prepare func(*mockCluster)
+	hosts   []string
 
 	order   []string
 	output  string
@@ -39,10 +38,7 @@ func runScenarios(t *testing.T, scenarios map[string]scenario) {
 				if s.size == 0 {
 					s.size = 3
 				}
-				if s.from == "" {
-					s.from, s.to = "0.7.0", "0.7.0"
-				}
-				c := newCluster(t, s.size, s.from, s.to)
+				c := newCluster(t, s.size)
 				if s.prepare != nil {
 					s.prepare(c)
 				}
@@ -66,7 +62,7 @@ func runScenarios(t *testing.T, scenarios map[string]scenario) {
 
 func TestRestartsEveryNodeOnce(t *testing.T) {
 	runScenarios(t, map[string]scenario{
-		"through one node":    {hosts: []string{"n2"}, order: leaderLast, output: "with version 0.7.0"},
+		"through one node":    {hosts: []string{"n2"}, order: leaderLast, output: "with version 0.9.0"},
 		"through a balancer":  {hosts: balancer, order: leaderLast},
 		"with lost responses": {hosts: allHosts, order: leaderLast, prepare: func(c *mockCluster) { c.loseResponses = true }},
 		"leadership moves": {hosts: balancer, order: []string{"n2", "n1", "n3"}, prepare: func(c *mockCluster) {
@@ -125,40 +121,9 @@ func TestStopsWithTheReason(t *testing.T) {
 	})
 }
 
-func TestNodesOfAnOlderRelease(t *testing.T) {
-	const old, current = "0.6.0", "0.7.0"
-	runScenarios(t, map[string]scenario{
-		"upgrade":                   {from: old, to: current, hosts: allHosts, order: leaderLast, output: "with version 0.7.0"},
-		"same version":              {from: old, to: old, hosts: allHosts, order: leaderLast},
-		"balancer among addresses":  {from: old, to: current, hosts: append([]string{"lb"}, allHosts...), order: leaderLast},
-		"rollback":                  {from: current, to: old, hosts: allHosts, order: leaderLast, output: "with version 0.6.0"},
-		"rollback through balancer": {from: current, to: old, hosts: balancer, order: leaderLast},
-		"lost responses": {
-			from: old, to: current, hosts: allHosts, order: leaderLast,
-			prepare: func(c *mockCluster) { c.loseResponses = true },
-		},
-		"rollback of a mixed cluster": {
-			from: old, to: old, hosts: allHosts, order: leaderLast,
-			prepare: func(c *mockCluster) { c.node("n3").version = current },
-		},
-		"upgrade through balancer": {
-			from: old, to: current, hosts: balancer,
-			failure: []string{"--url=https://n1:9090,https://n2:9090,https://n3:9090"},
-		},
-		"rollback through one node": {
-			from: current, to: old, hosts: []string{"n2"}, order: []string{"n2"},
-			failure: []string{"list the addresses of all nodes"},
-		},
-		"no lifecycle API": {
-			from: old, to: current, hosts: allHosts, prepare: func(c *mockCluster) { c.node("n1").noLifecycle = true },
-			failure: []string{"node n1 runs version 0.6.0 without --web.enable-lifecycle"},
-		},
-	})
-}
-
 func TestTwoCommandsShareTheRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, "0.7.0", "0.7.0")
+		c := newCluster(t, 3)
 		var wg sync.WaitGroup
 		for _, host := range []string{"n1", "lb"} {
 			wg.Go(func() {

@@ -21,7 +21,7 @@ import (
 )
 
 // ClaimFromEnvironment claims the volumes in a container of compose.yaml, and does nothing
-// elsewhere. The Compose file passes variables instead of flags, so that it also starts older images.
+// elsewhere.
 func ClaimFromEnvironment() error {
 	project := os.Getenv("DEUCALION_COMPOSE_PROJECT")
 	if project == "" {

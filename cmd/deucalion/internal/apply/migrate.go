@@ -1,0 +1,33 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package apply
+
+import (
+	"context"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+)
+
+// impliedGenerations returns the generation of a node's files that come from 0.7.0, and so have no
+// manifest. It returns none for a new machine.
+func (i installation) impliedGenerations() []nodefiles.Generation {
+	if !i.isConfiguredNode() {
+		return nil
+	}
+	return []nodefiles.Generation{clusterdir.ImpliedGeneration(i.checksums)}
+}
+
+// detectBalancer returns the change for nginx instead of c, which is for HAProxy, if only nginx is set
+// up. The directories of 0.7.0 do not say which program the operator has chosen.
+func (r *run) detectBalancer(ctx context.Context, c change, hosts []string) (change, error) {
+	if c.have.checksums["listen.pem"] != "" {
+		return c, nil
+	}
+	nginx, err := inspect(ctx, r.Run, c.machine, clusterdir.Nginx, hosts...)
+	if nginx.checksums["conf.d/deucalion.conf"] != "" {
+		c.program, c.have = clusterdir.Nginx, nginx
+	}
+	return c, err
+}
