@@ -175,7 +175,8 @@ func owner(pod *corev1.Pod) string {
 }
 
 // call sends a request for a resource in the namespace. A non-nil patch is sent as a JSON merge
-// patch.
+// patch. The typed clients of client-go would link every API group, which adds over 20 MB to a build
+// without service discovery.
 func (s *Set) call(ctx context.Context, method, resource string, patch []byte, out any) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -5,6 +5,7 @@ package retry
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"testing"
@@ -30,7 +31,7 @@ func TestDo(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			defer cancel()
 			start, calls := time.Now(), 0
-			err := Do(ctx, slog.New(slog.DiscardHandler), func(err error) bool { return err == io.EOF }, func() error {
+			err := Do(ctx, slog.New(slog.DiscardHandler), func(err error) bool { return errors.Is(err, io.EOF) }, func() error {
 				calls++
 				return c.results[min(calls, len(c.results))-1]
 			})
