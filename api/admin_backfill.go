@@ -37,9 +37,6 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err := checkBackfillSize(r.Form["rules"], r.Form["filename"]); err != nil {
 		return res, err
 	}
-	if a.importer == nil {
-		return res, badData(errors.New("this node cannot backfill rules"))
-	}
 	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
 	defer cancel()
 	if err := a.backfills.Start(ctx); err != nil {
@@ -55,7 +52,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err != nil {
 		return res, err
 	}
-	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, a.importer.Retention(), now)
+	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, a.cfg.Admin.Imports.Retention(), now)
 	if err != nil {
 		return res, err
 	}
@@ -173,14 +170,14 @@ func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []s
 	}
 	var dir string
 	err := a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) (err error) {
-		dir, _, err = a.importer.Export(ctx, slice, m)
+		dir, _, err = a.cfg.Admin.Imports.Export(ctx, slice, m)
 		return err
 	})
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	if err != nil {
 		return nil, err
 	}
-	imported, err := a.importer.ImportBlocks(ctx, dir)
+	imported, err := a.cfg.Admin.Imports.ImportBlocks(ctx, dir)
 	switch {
 	case errors.Is(err, imports.ErrRejected):
 		return nil, badData(err)

@@ -53,7 +53,7 @@ func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, e
 	return adminResult{data: struct{}{}}, nil
 }
 
-// withBackups rejects the call in a program that embeds the API without a backup schedule.
+// withBackups rejects the call if the API has no backup schedule.
 func (a admin) withBackups(call adminCall) adminCall {
 	return func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
 		if a.cfg.Admin.Backups == nil {

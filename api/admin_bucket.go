@@ -24,12 +24,13 @@ type BucketAdmin interface {
 	Adopt(ctx context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error)
 	Forget(ctx context.Context, id ulid.ULID) (*ship.BlockInfo, error)
 	Verify(ctx context.Context, id ulid.ULID) (*ship.VerifyResult, error)
+	InheritDeletes(ctx context.Context, source string, deletes []catalog.Mask) (int, error)
 }
 
 // withBucket adapts a call that needs object storage.
 func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 	return func(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-		if a.bucket == nil {
+		if a.cfg.Admin.Bucket == nil {
 			return adminResult{}, badData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
@@ -41,7 +42,7 @@ func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 }
 
 func (a admin) bucketBlocks(r *http.Request) (any, error) {
-	return a.bucket.Inventory(r.Context())
+	return a.cfg.Admin.Bucket.Inventory(r.Context())
 }
 
 func (a admin) bucketVerify(r *http.Request) (any, error) {
@@ -49,7 +50,7 @@ func (a admin) bucketVerify(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.bucket.Verify(r.Context(), id)
+	return a.cfg.Admin.Bucket.Verify(r.Context(), id)
 }
 
 func (a admin) bucketForget(r *http.Request) (any, error) {
@@ -58,7 +59,7 @@ func (a admin) bucketForget(r *http.Request) (any, error) {
 		return nil, err
 	}
 	a.logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
-	return a.bucket.Forget(r.Context(), id)
+	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
 }
 
 func (a admin) bucketInherit(r *http.Request) (any, error) {
@@ -70,7 +71,7 @@ func (a admin) bucketInherit(r *http.Request) (any, error) {
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
 		return nil, badData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
 	}
-	added, err := a.bucket.InheritDeletes(r.Context(), source, deletes)
+	added, err := a.cfg.Admin.Bucket.InheritDeletes(r.Context(), source, deletes)
 	return map[string]int{"inherited": added}, err
 }
 
@@ -112,7 +113,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 	if !request.DryRun {
 		a.logger.Info("Received request to adopt blocks in object storage", "client", r.RemoteAddr)
 	}
-	return a.bucket.Adopt(r.Context(), request)
+	return a.cfg.Admin.Bucket.Adopt(r.Context(), request)
 }
 
 func parseBlockID(text string) (ulid.ULID, error) {

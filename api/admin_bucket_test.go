@@ -17,7 +17,7 @@ import (
 
 // recordingBucket records the adopt requests that it receives.
 type recordingBucket struct {
-	api.FullBucket
+	api.BucketAdmin
 	requests []ship.AdoptRequest
 }
 

@@ -98,7 +98,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 
 func (a admin) describeRetention(state expiry.State) *client.Retention {
 	r := &client.Retention{
-		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.exportsLongTerm(),
+		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.cfg.FSM.Settings().Bucket,
 		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
 		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
 	}
@@ -176,9 +176,6 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	return nil
 }
 
-// exportsLongTerm reports whether the cluster has a bucket whose samples this node can export.
-func (a admin) exportsLongTerm() bool { return a.importer != nil && a.cfg.FSM.Settings().Bucket }
-
 // writeBlock writes a block for an export, within the disk budget.
 func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
@@ -191,10 +188,10 @@ func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) 
 }
 
 func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
-	if !longTerm || !a.exportsLongTerm() {
+	if !longTerm || !a.cfg.FSM.Settings().Bucket {
 		return a.cfg.FSM.WriteBlock(ctx, m)
 	}
-	dir, m, err := a.importer.Export(ctx, a.stored(), m)
+	dir, m, err := a.cfg.Admin.Imports.Export(ctx, a.stored(), m)
 	if err != nil { // The bucket may be down, or not listed yet.
 		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
 	}

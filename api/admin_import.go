@@ -10,6 +10,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 )
@@ -22,6 +25,9 @@ const importIdleTimeout = 5 * time.Minute
 type Importer interface {
 	// Import imports the blocks in a tar archive. It may return both a report and an error.
 	Import(ctx context.Context, tarball io.Reader) (*imports.Report, error)
+	ImportBlocks(ctx context.Context, dirs ...string) (*imports.Report, error)
+	Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error)
+	Retention() imports.Retention
 }
 
 // importBlocks imports the request body, a tar archive of block directories, at a single Raft

@@ -30,6 +30,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
@@ -39,11 +41,18 @@ import (
 // Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
 // that block return when their context is done.
 type Cluster interface {
-	fsm.Proposer
+	remotewrite.Proposer
+	rollout.Provider
+	attribute.FieldPublisher
 	// ID returns the ID of this node.
 	ID() string
 	// Ready returns nil if this node is ready to receive requests.
 	Ready() error
+	Stopping() bool
+	HasCaughtUp() bool
+	Recovering() error
+	HasQuorum() bool
+	CannotCatchUp(index uint64) error
 	// Staleness returns an upper bound on how far this node's state lags behind the leader's.
 	Staleness() time.Duration
 	// ReadIndex returns a log index that covers every entry acknowledged before the call.
@@ -57,6 +66,8 @@ type Cluster interface {
 	Leader() (id string, ok bool)
 	// Members returns the live nodes, sorted by ID.
 	Members() []cluster.Member
+	MembersChanged() <-chan struct{}
+	Servers() []string
 	// Nodes requests the status of all members. Members that do not respond are reported as
 	// unreachable.
 	Nodes(ctx context.Context) []peers.Status
@@ -68,6 +79,9 @@ type Cluster interface {
 	TransferLeadership(ctx context.Context, id string) error
 	// RemovePeer removes a node from the cluster.
 	RemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
+	ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
+	HeldUpgrade() *cluster.HeldUpgrade
+	ConfirmUpgrade(ctx context.Context) (cluster.Confirmation, error)
 	// HandlePeers registers h for the AskPeer requests that match an http.ServeMux pattern.
 	HandlePeers(pattern string, h http.Handler)
 	// AskPeer sends an HTTP request to a node, which may be this one. The caller must close the
@@ -134,11 +148,8 @@ type Config struct {
 
 // API holds the state shared by all handlers. Safe for concurrent use.
 type API struct {
-	cfg      Config
-	cluster  fullCluster
-	ruler    fullRuler
-	bucket   fullBucket   // nil if the node has no object storage
-	importer fullImporter // nil if cfg.Admin.Imports has only the released method
+	cfg     Config
+	cluster Cluster
 
 	id          string // ID of this node
 	logger      *slog.Logger
@@ -161,13 +172,9 @@ type API struct {
 func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
 
 func newAPI(cfg Config) *API {
-	importer, _ := cfg.Admin.Imports.(fullImporter)
 	a := &API{
 		cfg:         cfg,
-		cluster:     resolveCluster(cfg.Cluster),
-		ruler:       resolveRuler(&cfg),
-		bucket:      resolveBucket(cfg.Admin.Bucket),
-		importer:    importer,
+		cluster:     cfg.Cluster,
 		id:          cfg.Cluster.ID(),
 		logger:      cfg.Logger,
 		startTime:   time.Now().UTC(),

@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
@@ -43,11 +42,6 @@ type node struct {
 	caughtUp bool                  // Whether Ready has ever succeeded.
 	changed  chan struct{}         // Closed by Set. Nil while nobody waits.
 }
-
-var (
-	_ api.FullCluster  = (*node)(nil)
-	_ api.FullImporter = (*node)(nil)
-)
 
 // state controls the behavior of a node.
 type state struct {

@@ -14,11 +14,3 @@ func Endpoints(cfg Config) (paths, methods []string, err error) {
 	}
 	return a.paths, methods, err
 }
-
-// Fakes implement these interfaces, so that they take the same branches as a real node.
-type (
-	FullCluster  = fullCluster
-	FullRuler    = fullRuler
-	FullBucket   = fullBucket
-	FullImporter = fullImporter
-)

@@ -97,7 +97,7 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 
 // readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
 // stops the next node as soon as this one is ready.
-func readiness(c fullCluster) error {
+func readiness(c Cluster) error {
 	if err := c.Ready(); err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ type metrics struct {
 	unauthenticated, forbidden prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, c fullCluster) *metrics {
+func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
 	f := promauto.With(reg)
 	m := &metrics{
 		requests: f.NewCounterVec(prometheus.CounterOpts{

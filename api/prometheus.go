@@ -22,7 +22,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 		cfg.FSM,
 		func(context.Context) v1.ScrapePoolsRetriever { return cfg.Scraping },
 		func(ctx context.Context) v1.TargetRetriever { return a.targetsFor(ctx) },
-		func(ctx context.Context) v1.AlertmanagerRetriever { return a.rulesFor(ctx) },
+		func(ctx context.Context) v1.AlertmanagerRetriever { return rulesFor(ctx) },
 		cfg.PrometheusConfig,
 		cfg.Status.Flags,
 		v1.GlobalURLOptions{ListenAddress: cfg.Site.ListenAddress, Host: cfg.Site.ExternalURL.Host, Scheme: cfg.Site.ExternalURL.Scheme},
@@ -32,7 +32,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 		false, // admin API: implemented by this package
 		cfg.Search.Enable, cfg.Search.MaxLimit,
 		cfg.Logger,
-		func(ctx context.Context) v1.RulesRetriever { return a.rulesFor(ctx) },
+		func(ctx context.Context) v1.RulesRetriever { return rulesFor(ctx) },
 		0, 0, 0, // remote read limits: Prometheus's route is overridden
 		false, // agent mode
 		cfg.Site.CORSOrigin,

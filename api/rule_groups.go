@@ -30,8 +30,6 @@ type RuleGroupOptions struct {
 	Enable bool
 	// Store changes the groups. Optional unless Enable is set.
 	Store *rulestore.Store
-	// Evaluated returns the stored groups that this node evaluates or fails to evaluate. Optional.
-	Evaluated func() []rulegroups.Status
 	// Files returns the groups of this node's rule files that an ID selects. Optional.
 	Files func(rulegroups.ID) []rulegroups.Group
 }
@@ -166,7 +164,7 @@ func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, 
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
 func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
-	stored := append([]rulegroups.Status{}, a.rulesFor(r.Context()).StoredGroups()...)
+	stored := append([]rulegroups.Status{}, rulesFor(r.Context()).StoredGroups()...)
 	respond(w, map[string]any{"stored": stored})
 }
 

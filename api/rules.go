@@ -16,19 +16,19 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize/english"
+	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
-	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
 type Ruler interface {
-	v1.RulesRetriever
-	v1.AlertmanagerRetriever
-	// Evaluates returns nil if this node evaluates the rules, as confirmed by a quorum after the
-	// call began.
-	Evaluates(ctx context.Context) error
+	// RuleGroups returns the groups that this node evaluates.
+	RuleGroups() []*rules.Group
+	// Evaluation fails unless this node evaluates the rules, as confirmed by a quorum after the call
+	// began.
+	Evaluation(ctx context.Context) (rulegroups.Evaluation, error)
 }
 
 // ruleRoutes are the routes served by the node that evaluates rules.
@@ -40,12 +40,9 @@ var forwardHeaders = []string{"Accept", "Accept-Encoding", "Origin"}
 // evaluationKey is the context key of the rulegroups.Evaluation that a request lists.
 type evaluationKey struct{}
 
-// rulesFor returns the lists for a request to one of ruleRoutes.
-func (a *API) rulesFor(ctx context.Context) rulegroups.Evaluation {
-	if evaluation, ok := ctx.Value(evaluationKey{}).(rulegroups.Evaluation); ok {
-		return evaluation
-	}
-	return basicRuler{a.ruler, a.cfg.RuleGroups.Evaluated}
+// rulesFor returns the lists for a request that has passed serveOwnRules.
+func rulesFor(ctx context.Context) rulegroups.Evaluation {
+	return ctx.Value(evaluationKey{}).(rulegroups.Evaluation)
 }
 
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node
@@ -78,7 +75,7 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.Request, next http.HandlerFunc) error {
 	ctx, cancel := context.WithDeadline(r.Context(), deadline)
 	defer cancel()
-	evaluation, err := a.ruler.Evaluation(ctx)
+	evaluation, err := a.cfg.Ruler.Evaluation(ctx)
 	if err != nil {
 		return err
 	}

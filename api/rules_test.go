@@ -36,8 +36,6 @@ type fakeRuler struct {
 	hook     func() // Optional. Runs when the groups are listed.
 }
 
-var _ api.FullRuler = (*fakeRuler)(nil)
-
 func (r *fakeRuler) RuleGroups() []*rules.Group {
 	if r.hook != nil {
 		r.hook()
@@ -52,7 +50,6 @@ func (r *fakeRuler) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold        {
 func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                      { return nil }
 func (r *fakeRuler) Alertmanagers() []*url.URL                                 { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
 func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                          { return nil }
-func (r *fakeRuler) Evaluates(context.Context) error                           { return r.err }
 
 // follower is a single node that forwards its peer requests to another instance, its leader.
 type follower struct {

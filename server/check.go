@@ -33,11 +33,6 @@ type FileChecker struct {
 	warn func(path, message string) // See configcheck.Checker.Warn.
 }
 
-// CheckFiles is [FileChecker.Check] without lint checks.
-func CheckFiles(cfg Config, report func(kind, path string, err error)) {
-	FileChecker{Report: report, Lint: func(_, _, _, _ string) {}}.Check(cfg)
-}
-
 // CheckRules checks the text of a rule file with the features of cfg.
 func (c FileChecker) CheckRules(cfg Config, path string, text []byte) {
 	checker := configcheck.Checker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}

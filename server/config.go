@@ -25,9 +25,8 @@ import (
 //
 // [New] always fills in the defaults of the fields that a node cannot work without: the data
 // directory, the configuration file, the addresses, and the limits of connections, queries and alert
-// notifications. A minimal Config, which leaves Query.MaxConcurrency at 0, also gets the command's
-// safeguards, such as the series limit, the disk space check, island mode and the undo windows. In
-// any other Config, a zero disables them, like a flag that is set to 0.
+// notifications. Any other zero has the effect of a flag that is set to 0, and so disables
+// safeguards such as the series limit, the disk space check, island mode and the undo windows.
 //
 // Some fields are the option structs of other packages. The caller sets their plain values, such
 // as limits and timeouts. The server sets the fields that refer to other components.

@@ -98,14 +98,10 @@ func defaultWebConfig() WebConfig {
 	return c
 }
 
-// withDefaults replaces the zero values with which a node cannot work. Unless c is minimal, it keeps
-// each zero that has a meaning, because programs and flags such as --cluster.island-after=0 rely on
-// that meaning.
+// withDefaults replaces the zero values with which a node cannot work. It keeps each zero that has
+// a meaning, because flags such as --cluster.island-after=0 rely on that meaning.
 func (c Config) withDefaults() Config {
 	d := DefaultConfig()
-	if c.Query.MaxConcurrency == 0 {
-		c.addSafeguards(d)
-	}
 	setDefault(&c.DataDir, d.DataDir)
 	if c.File.Path == "" && !c.File.Optional {
 		c.File.Path, c.File.Optional = defaults.ConfigFile, true
@@ -137,36 +133,6 @@ func (c Config) withDefaults() Config {
 	setDefault(&r.QueueCapacity, d.Rules.QueueCapacity)
 	setDefault(&r.MaxBatchSize, d.Rules.MaxBatchSize)
 	return c
-}
-
-// addSafeguards completes a minimal Config with the limits and checks of d. No released program relies
-// on the zeros of such a Config, because a node without Query.MaxConcurrency rejected every query.
-func (c *Config) addSafeguards(d Config) {
-	c.DeriveMemoryLimit = d.DeriveMemoryLimit
-	setDefault(&c.Storage.MaxSeries, d.Storage.MaxSeries)
-	setDefault(&c.Storage.UndoWindow, d.Storage.UndoWindow)
-	setDefault(&c.Storage.Options.ScrubInterval, d.Storage.Options.ScrubInterval)
-	setDefault(&c.LongTerm.CacheBytes, d.LongTerm.CacheBytes)
-
-	node := &c.Cluster.Node
-	if node.MinFree == 0 {
-		node.MinFree, c.Cluster.ScaleMinFree = d.Cluster.Node.MinFree, d.Cluster.ScaleMinFree
-	}
-	setDefault(&node.UpgradeUndoWindow, d.Cluster.Node.UpgradeUndoWindow)
-	setDefault(&node.SnapshotMaxRate, d.Cluster.Node.SnapshotMaxRate)
-	setDefault(&c.Cluster.DigestInterval, d.Cluster.DigestInterval)
-	setDefault(&c.Cluster.IslandAfter, d.Cluster.IslandAfter)
-
-	setDefault(&c.Web.ReadTimeout, d.Web.ReadTimeout)
-	setDefault(&c.Web.MaxNotificationSubscribers, d.Web.MaxNotificationSubscribers)
-	setDefault(&c.Web.API.RemoteRead.Samples, d.Web.API.RemoteRead.Samples)
-	setDefault(&c.Web.API.RemoteRead.Concurrency, d.Web.API.RemoteRead.Concurrency)
-	setDefault(&c.Web.API.RemoteRead.BytesInFrame, d.Web.API.RemoteRead.BytesInFrame)
-	setDefault(&c.Web.API.Search.MaxLimit, d.Web.API.Search.MaxLimit)
-	if c.Web.API.Write.Accept == nil {
-		c.Web.API.Write.Accept = d.Web.API.Write.Accept
-	}
-	setDefault(&c.RemoteWrite.FlushDeadline, d.RemoteWrite.FlushDeadline)
 }
 
 func setDefault[T comparable](field *T, value T) { *field = cmp.Or(*field, value) }

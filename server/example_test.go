@@ -17,8 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/server"
 )
 
-// This program runs a single node with a minimal configuration, and sends it a query. To get all
-// defaults of the command, start with DefaultConfig instead of an empty Config.
+// This program runs a single node with the defaults of the command, and sends it a query.
 func Example() {
 	dir, err := os.MkdirTemp("", "deucalion")
 	if err != nil {
@@ -28,7 +27,8 @@ func Example() {
 	address, release := freeAddress()
 	defer release()
 
-	cfg := server.Config{DataDir: dir, Logger: slog.New(slog.DiscardHandler)}
+	cfg := server.DefaultConfig()
+	cfg.DataDir, cfg.Logger = dir, slog.New(slog.DiscardHandler)
 	// The default ports, 9090 and 9190, may be in use.
 	cfg.Web.ListenAddresses = []string{address}
 	cfg.Cluster.Node.ListenAddress = "127.0.0.1:0"

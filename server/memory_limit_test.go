@@ -29,7 +29,8 @@ func TestEmbeddedNodeHasLimitsAndVersion(t *testing.T) {
 	port, err := ports.Take()
 	require.NoError(t, err)
 	address := "127.0.0.1:" + strconv.Itoa(port)
-	cfg := Config{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
+	cfg := DefaultConfig()
+	cfg.DataDir, cfg.Logger = t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.Web.ListenAddresses, cfg.Cluster.Node.ListenAddress = []string{address}, "127.0.0.1:0"
 	s, err := New(cfg)
 	require.NoError(t, err)

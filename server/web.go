@@ -118,7 +118,6 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	}
 	c.RuleGroups.Store = rulestore.New(repl.Cluster, repl.FSM, s.monitoring.ruler.ValidateStored)
 	c.RuleGroups.Store.Logger = s.logger
-	c.RuleGroups.Evaluated = s.monitoring.ruler.StoredGroups
 	c.RuleGroups.Files = s.monitoring.ruler.FileGroups
 	c.Access = s.accessOptions()
 	c.Lifecycle.Reload = s.reloader.reload

@@ -107,11 +107,6 @@ type deltaPeer struct {
 	node int
 }
 
-var (
-	_ remotewrite.FullProposer = (*deltaCluster)(nil)
-	_ remotewrite.FullCluster  = deltaPeer{}
-)
-
 func (p deltaPeer) MembersChanged() <-chan struct{} { return *p.c.elected.Load() }
 
 func (p deltaPeer) Leader() (string, bool) { return strconv.Itoa(int(p.c.leader.Load())), true }

@@ -32,9 +32,3 @@ func (d *Decoder) RetainedBytes() int {
 
 // GenerationSize exports generationSize.
 const GenerationSize = generationSize
-
-// Fakes implement these interfaces, so that they take the same branches as a real node.
-type (
-	FullProposer = fullProposer
-	FullCluster  = fullCluster
-)

@@ -45,12 +45,18 @@ type Options struct {
 	Hold func(ctx context.Context, text string) (end func(), err error)
 }
 
+// Proposer is the part of *cluster.Node that commits requests.
+type Proposer interface {
+	fsm.Proposer
+	Leaderless() error
+}
+
 // Config holds the dependencies and options of a Handler. Limits that are zero use their defaults.
 type Config struct {
 	Options
 	// FSM provides the batches that requests are decoded into, and Proposer commits them.
 	FSM      *fsm.FSM
-	Proposer fsm.Proposer
+	Proposer Proposer
 	// Cluster takes OTLP deltas to the leader. It may be nil if this is the only node.
 	Cluster peerNetwork
 	// NodeID is sent in the X-Deucalion-Node header of every response.
@@ -86,8 +92,6 @@ const commitTimeout = 10 * time.Second
 // limits.
 type Handler struct {
 	cfg      Config
-	proposer fullProposer
-	cluster  fullCluster // nil if this is the only node
 	metrics  *metrics
 	limiter  *memoryLimiter
 	commits  *sharedCommits
@@ -101,7 +105,6 @@ func New(cfg Config) *Handler {
 	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, 16*int64(cfg.MaxBodyBytes))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
 	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer), limiter: newMemoryLimiter(cfg.FSM.Memory(), cfg.MaxInFlightBytes)}
-	h.proposer, h.cluster = resolveProposer(cfg.Proposer), resolveCluster(cfg.Cluster)
 	h.commits = newSharedCommits(cmp.Or(cfg.MaxWaiting, defaultMaxWaiting), h.limiter)
 	h.requests.New = func() any {
 		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
@@ -211,7 +214,7 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	outcome, err := batch.Commit(ctx, h.proposer)
+	outcome, err := batch.Commit(ctx, h.cfg.Proposer)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}

@@ -41,8 +41,6 @@ const (
 // now is the receiver's clock in these tests.
 var now = time.UnixMilli(1_700_000_000_000)
 
-var _ remotewrite.FullProposer = (*solo.Node)(nil)
-
 type receiver struct {
 	*solo.Node
 	handler http.Handler

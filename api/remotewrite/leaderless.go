@@ -16,7 +16,7 @@ const leaderlessRetryAfter = "5"
 // refuseWithoutLeader responds with 503 if the commit would fail anyway, and reports whether it has.
 // That saves decoding the request.
 func (h *Handler) refuseWithoutLeader(w http.ResponseWriter, respond responder) bool {
-	err := h.proposer.Leaderless()
+	err := h.cfg.Proposer.Leaderless()
 	if err == nil {
 		return false
 	}

@@ -33,7 +33,7 @@ var (
 
 // peerNetwork is the part of *cluster.Node that forwarding needs.
 type peerNetwork interface {
-	Leader() (id string, ok bool)
+	leaderwatch.Cluster
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
@@ -56,7 +56,7 @@ func (o *otlpHandler) storeOnLeader(w http.ResponseWriter, r *http.Request, e *e
 		if ctx.Err() != nil {
 			return err
 		}
-		if _, err := o.proposer.ReadIndex(ctx); err != nil { // Waits for a leader with a quorum.
+		if _, err := o.cfg.Proposer.ReadIndex(ctx); err != nil { // Waits for a leader with a quorum.
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func leaderChanged(err error) bool {
 
 // tryLeader is one attempt of storeOnLeader.
 func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *export) error {
-	leader, ok := o.cluster.Leader()
+	leader, ok := o.cfg.Cluster.Leader()
 	if !ok {
 		return errNotLeader
 	}
@@ -93,13 +93,13 @@ func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *expor
 func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export, leader string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	stopWatching := leaderwatch.OnDeposed(o.cluster, leader, cancel)
+	stopWatching := leaderwatch.OnDeposed(o.cfg.Cluster, leader, cancel)
 	defer stopWatching()
 	// Crash-loop protection identifies a request by its body and user agent.
 	header := http.Header{"Content-Type": {e.enc.contentType}, "User-Agent": {r.UserAgent()}}
 	// The transport may still read the body after the buffer has returned to the pool.
 	body := bytes.Clone(e.compressed.Bytes())
-	resp, err := o.cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
+	resp, err := o.cfg.Cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", errNoResponse, leader, err)
 	}
@@ -139,6 +139,6 @@ func (o *otlpHandler) serveForwarded(w http.ResponseWriter, r *http.Request) {
 }
 
 func (o *otlpHandler) isLeader(id string) bool {
-	leader, ok := o.cluster.Leader()
+	leader, ok := o.cfg.Cluster.Leader()
 	return ok && leader == id
 }

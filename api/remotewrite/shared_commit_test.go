@@ -34,7 +34,7 @@ const (
 // beatReceiver is a receiver whose proposer waits for the beat like that of a leader.
 type beatReceiver struct {
 	*receiver
-	remotewrite.FullProposer
+	remotewrite.Proposer
 	t          *testing.T
 	began      time.Time
 	queue      *beat.Queue[struct{}]
@@ -51,7 +51,7 @@ func simulateReceiver(t *testing.T, change func(*remotewrite.Config), test func(
 		r := &beatReceiver{t: t, began: time.Now(), commitTime: time.Millisecond}
 		r.queue = beat.NewQueue(func(batch []struct{}) { r.commit(len(batch)) })
 		r.receiver = newReceiver(t, func(c *remotewrite.Config) {
-			r.FullProposer, c.Proposer = c.Proposer.(remotewrite.FullProposer), r
+			r.Proposer, c.Proposer = c.Proposer, r
 			if change != nil {
 				change(c)
 			}
@@ -66,7 +66,7 @@ func (r *beatReceiver) Propose(ctx context.Context, data []byte) (fsm.Result, er
 	} else {
 		r.commit(1)
 	}
-	return r.FullProposer.Propose(ctx, data)
+	return r.Proposer.Propose(ctx, data)
 }
 
 func (r *beatReceiver) commit(entries int) {

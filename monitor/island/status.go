@@ -31,13 +31,6 @@ type nodeStatus struct {
 	// Changed is when the samples that the cluster lacks may have last changed. Zero in island mode.
 	// 0.6.0 and earlier omit it.
 	Changed time.Time `json:"changed,omitzero"`
-	// Episodes is reported only by 0.6.0. It stays because it is part of /api/v1/cluster.
-	Episodes []episodeStart `json:"episodes,omitempty"`
-}
-
-type episodeStart struct {
-	Since time.Time `json:"since"`
-	After time.Time `json:"after,omitzero"`
 }
 
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
@@ -89,14 +82,4 @@ func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers 
 	}
 	slices.SortStableFunc(peers, func(a, b peer) int { return cmp.Compare(a.FailedScrapes, b.FailedScrapes) })
 	return peers
-}
-
-// BackfillPending reports whether this node or a reachable peer has scraped in island mode and has
-// not yet merged those samples into the cluster.
-//
-// Deprecated: The scraper asks its peers for their last scrapes instead.
-func (i *Island) BackfillPending() bool {
-	return i.store.Load() != nil || slices.ContainsFunc(i.opts.Cluster.Members(), func(m cluster.Member) bool {
-		return statusAttribute.Get(m).Value.Store
-	})
 }

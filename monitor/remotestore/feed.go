@@ -40,7 +40,7 @@ const (
 // endpoint. It runs while this node is the leader.
 type feed struct {
 	shipper  *Shipper
-	log      fullLog
+	log      ShipLog
 	endpoint *endpoint
 	sender   *sender
 

@@ -5,13 +5,12 @@ package remotestore
 
 import (
 	"context"
-	"io"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
@@ -21,17 +20,12 @@ import (
 // Cluster is the part of *cluster.Node through which a Shipper works with those of the other nodes.
 // The methods are documented there.
 type Cluster interface {
+	rollout.Provider
 	ID() string
-	// Deprecated: A Shipper no longer calls Servers.
-	Servers() []string
 	Voters() []string
 	Reports() map[string]peers.Report
 	PublishAttribute(name string, value func() any)
 	AddHealthCheck(health.Reason, health.Check)
-	// Deprecated: A Shipper no longer calls HandlePeers.
-	HandlePeers(pattern string, h http.Handler)
-	// Deprecated: A Shipper no longer calls AskPeer.
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
 // pollInterval is how often a node looks at the endpoints of the other voters, and a feed at a

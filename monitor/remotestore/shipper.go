@@ -42,10 +42,6 @@ type ShipLog interface {
 	Propose(ctx context.Context, entry []byte) (fsm.Result, error)
 	AppliedEntry(index uint64) ([]byte, error)
 	FirstLogIndex() uint64
-}
-
-// timedLog is a further method of *cluster.Node. With a ShipLog that lacks it, no delay is reported.
-type timedLog interface {
 	AppendedAt(index uint64) (time.Time, bool)
 }
 
@@ -112,7 +108,7 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	}
 	s := &Shipper{
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
-		agreement: rollout.Of(o.Cluster), changed: make(chan struct{}),
+		agreement: rollout.NewRegistry(""), changed: make(chan struct{}),
 	}
 	s.reportLostOffers()
 	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.
@@ -120,6 +116,7 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	}
 	s.stopping, s.leave = context.WithCancel(context.Background())
 	if o.Cluster != nil {
+		s.agreement = o.Cluster.Agreement()
 		s.joinCluster(s.stopping, o.Cluster)
 	}
 	o.Log.WhileLeading(s.lead)

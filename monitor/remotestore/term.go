@@ -89,7 +89,7 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 		if !sameSettings && t.awaitsSuccessor(r) {
 			continue
 		}
-		f := &feed{shipper: t.Shipper, log: resolveLog(t.opts.Log), endpoint: r}
+		f := &feed{shipper: t.Shipper, log: t.opts.Log, endpoint: r}
 		index, known := t.resumeIndex(r)
 		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()

@@ -20,7 +20,7 @@ import (
 )
 
 type countingQuorum struct {
-	fullCluster
+	Cluster
 	checks *atomic.Int64
 }
 

@@ -30,12 +30,8 @@ type loadedConfig struct {
 	loaded *loadedConfig // In a result of effectiveConfig, the contents of the files.
 }
 
-// loadConfig reads the rule files of c, and validates them and the alerting section.
-func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
-	return reloadConfig(&ruleSet{}, c, external, p, logger)
-}
-
-// reloadConfig is like loadConfig, but takes the unchanged files from previous.
+// reloadConfig reads the rule files of c, and validates them and the alerting section. It takes the
+// unchanged files from previous.
 func reloadConfig(previous *ruleSet, c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (_ *loadedConfig, err error) {
 	defer func() {
 		// A label larger than 16 MiB causes a panic, and a reload reaches every node.
@@ -105,12 +101,14 @@ func hashAlertRelabeling(c config.AlertingConfig) string {
 	return fmt.Sprintf("%x", sum[:8])
 }
 
-// PrepareConfig is the first half of ApplyConfig: it reads the rule files and validates c, without
-// changing anything. Unlike ApplyConfig, it also rejects a configuration that would stop a stored
-// group.
+// PrepareConfig reads the rule files and validates c, without changing anything. It also rejects a
+// configuration that would stop a stored group. Followers keep the contents of the files in case
+// they become the leader.
 //
-// apply is the second half. It takes c, or a copy with other external labels. It may be called
-// repeatedly, and always uses the rule files as PrepareConfig has read them.
+// apply applies the rule files, as PrepareConfig has read them, and the global and alerting sections.
+// It takes c, or a copy with other external labels, and may be called repeatedly. It blocks while a
+// term is starting. On error, the previous configuration stays in effect. The previous rules and
+// alert relabeling also stay in effect until a majority of the voters has the new ones.
 func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply func(*config.Config) error, _ error) {
 	previous := &ruleSet{}
 	if running := r.config.Load(); running != nil {

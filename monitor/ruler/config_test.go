@@ -54,7 +54,7 @@ func TestRuleFilesAreReadByReloads(t *testing.T) {
 	for range 4 {
 		n := evaluator(t, nodes)
 		require.Equal(t, []string{"old"}, n.ruleNames())
-		require.Len(t, n.ruler.Alertmanagers(), 1, "a new leader must already know the Alertmanagers")
+		require.Len(t, n.alertmanagers(), 1, "a new leader must already know the Alertmanagers")
 		for _, other := range nodes {
 			require.Eventually(t, func() bool { // The previous term takes a moment to stop.
 				return other == n == (managerMetrics(t, other) > 0) && other == n == (len(other.ruler.RuleGroups()) > 0)
@@ -103,7 +103,7 @@ func TestUnusableAlertmanagerIsRejectedByAllNodes(t *testing.T) {
 	require.Eventually(t, func() bool { return len(am.alertsNamed("A")) > sent }, 30*time.Second, 10*time.Millisecond)
 	n.transfer()
 	require.Eventually(t, func() bool { return evaluator(t, nodes) != n }, 30*time.Second, 10*time.Millisecond)
-	require.Len(t, evaluator(t, nodes).ruler.Alertmanagers(), 1)
+	require.Len(t, evaluator(t, nodes).alertmanagers(), 1)
 }
 
 // probeDiscovery calls a function when the discovery manager creates its discoverer.
@@ -130,7 +130,7 @@ func (d *probeDiscovery) NewDiscoverer(discovery.DiscovererOptions) (discovery.D
 func TestNotifierIsReloadedBeforeItsDiscovery(t *testing.T) {
 	t.Parallel()
 	nodes := startRulers(t, "groups: []", newReceiver(t))
-	found := func() bool { return len(evaluator(t, nodes).ruler.Alertmanagers()) == 1 }
+	found := func() bool { return len(evaluator(t, nodes).alertmanagers()) == 1 }
 	require.Eventually(t, found, 30*time.Second, 10*time.Millisecond)
 	n := evaluator(t, nodes)
 	conf, err := config.Load(n.conf, promslog.NewNopLogger())
@@ -138,7 +138,7 @@ func TestNotifierIsReloadedBeforeItsDiscovery(t *testing.T) {
 	am, called := conf.AlertingConfig.AlertmanagerConfigs[0], false
 	am.ServiceDiscoveryConfigs = append(am.ServiceDiscoveryConfigs, &probeDiscovery{onCreate: func() {
 		called = true
-		require.Empty(t, n.ruler.Alertmanagers(), "the notifier must already have dropped the Alertmanagers of the old section")
+		require.Empty(t, n.alertmanagers(), "the notifier must already have dropped the Alertmanagers of the old section")
 	}})
 	require.NoError(t, n.ruler.ApplyConfig(conf, &url.URL{Scheme: "http", Host: "deucalion"}))
 	require.True(t, called)

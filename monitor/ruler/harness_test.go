@@ -160,7 +160,7 @@ func evaluator(t *testing.T, nodes []*ruleNode) *ruleNode {
 	var found *ruleNode
 	require.Eventually(t, func() bool {
 		for _, n := range nodes {
-			if n.ruler.Evaluates(t.Context()) == nil {
+			if _, err := n.ruler.Evaluation(t.Context()); err == nil {
 				found = n
 				return true
 			}
@@ -225,4 +225,12 @@ func (r *receiver) alertsNamed(name string) (out []received) {
 		}
 	}
 	return out
+}
+
+// alertmanagers returns the Alertmanagers of a node that evaluates the rules.
+func (n *ruleNode) alertmanagers() []*url.URL {
+	n.t.Helper()
+	lists, err := n.ruler.Evaluation(n.t.Context())
+	require.NoError(n.t, err)
+	return lists.Alertmanagers()
 }

@@ -34,7 +34,7 @@ var errIsolated = errors.New("this node reaches neither another node nor an Aler
 
 // isolation tracks whether this node has a network. Safe for concurrent use.
 type isolation struct {
-	peers     fullPeers
+	peers     Peers
 	discovery *alertmanagerDiscovery
 
 	offline    atomic.Bool               // Set until the network is proven to work.

@@ -13,7 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// Evaluation is like Evaluates, and also returns the lists of the term that has been confirmed.
+// Evaluation returns the lists of the current term. It fails unless this node evaluates rules and a
+// quorum confirms its leadership after the start of the call. It gives up when ctx is done.
 func (r *Ruler) Evaluation(ctx context.Context) (rulegroups.Evaluation, error) {
 	if r.current.Load() == nil {
 		return nil, errors.New("rules are not evaluated on this node")

@@ -29,11 +29,13 @@ var (
 // Peers is the part of *cluster.Node through which a Ruler works with the rulers of other nodes.
 // The methods are documented there.
 type Peers interface {
+	rollout.Provider
 	ID() string
 	CurrentTerm() uint64
 	Voters() []string
 	Members() []cluster.Member
 	MembersChanged() <-chan struct{}
+	Machines() (byNode map[string]string, many bool)
 	PublishAttribute(name string, value func() any)
 	AddHealthCheck(reason health.Reason, check health.Check)
 	HandlePeers(pattern string, h http.Handler)

@@ -53,7 +53,7 @@ const machineSuffix = "@node="
 // alertmanagersOf returns the URLs of the Alertmanagers that a peer has discovered, with a
 // machineSuffix where the URL means another Alertmanager to this node. A stale report counts,
 // because removing a queue would drop its alerts, and a slow peer may be the only one that can deliver.
-func alertmanagersOf(p fullPeers, m cluster.Member) (urls []string) {
+func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
 	found, _ := alertmanagersAttr.Get(m).LastKnown()
 	for _, raw := range found {
 		u, err := url.Parse(raw)
@@ -69,7 +69,7 @@ func alertmanagersOf(p fullPeers, m cluster.Member) (urls []string) {
 }
 
 // suffixFor returns the same suffix for all nodes on the machine of a peer, or "" on this machine.
-func suffixFor(p fullPeers, peer string) string {
+func suffixFor(p Peers, peer string) string {
 	machines, _ := p.Machines()
 	if machines[peer] == machines[p.ID()] {
 		return ""
@@ -97,7 +97,7 @@ func isOnThisMachine(queue string) bool {
 }
 
 // peerAlertmanagers returns the sorted results of alertmanagersOf for all live peers.
-func peerAlertmanagers(p fullPeers) (urls []string) {
+func peerAlertmanagers(p Peers) (urls []string) {
 	for _, m := range otherMembers(p) {
 		urls = append(urls, alertmanagersOf(p, m)...)
 	}

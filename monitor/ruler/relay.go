@@ -52,7 +52,7 @@ const (
 // notifier sends one batch at a time per Alertmanager, so alerts stay in order, and an Alertmanager
 // that is down does not delay the others. Safe for concurrent use.
 type alertRelay struct {
-	peers         fullPeers // May be nil.
+	peers         Peers // May be nil.
 	term          uint64
 	confirmLeader func(ctx context.Context, retryFor time.Duration) error
 	requests      *prometheus.CounterVec

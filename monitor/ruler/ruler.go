@@ -8,13 +8,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -34,10 +32,13 @@ const (
 	confirmRetryDelay = 50 * time.Millisecond // After a failure to confirm leadership.
 )
 
-// Cluster is the part of *cluster.Node that a Ruler uses. The methods are documented there.
+// Cluster is the part of island.RulerView that a Ruler uses. The methods are documented there and
+// at cluster.Node.
 type Cluster interface {
 	WhileLeading(fn func(ctx context.Context))
 	ConfirmLeader(ctx context.Context) error
+	MergePending() bool
+	MayHaveLeader() bool
 }
 
 // Options configures a Ruler. All fields are required unless marked optional.
@@ -95,8 +96,8 @@ type Options struct {
 // manager and notifier for each term. Safe for concurrent use.
 type Ruler struct {
 	opts      Options
-	cluster   fullCluster
-	peers     fullPeers // Nil if opts.Peers is.
+	cluster   Cluster
+	peers     Peers // Nil if opts.Peers is.
 	logger    *slog.Logger
 	metrics   *rulerMetrics
 	createdAt time.Time
@@ -108,9 +109,9 @@ type Ruler struct {
 	queries   workers.Pool   // Tracks the queries of rules, which can outlast their term.
 
 	applyMu channelMutex                 // Held while a configuration or the stored groups are applied.
-	config  atomic.Pointer[loadedConfig] // The result of effectiveConfig. Nil before the first ApplyConfig.
+	config  atomic.Pointer[loadedConfig] // The result of effectiveConfig. Nil before the first configuration.
 
-	configured chan struct{}   // Closed by the first ApplyConfig.
+	configured chan struct{}   // Closed by the first configuration.
 	stopping   context.Context // Canceled by Stop.
 	stop       context.CancelFunc
 	aborted    context.Context // Canceled when the context of Stop is done.
@@ -129,13 +130,16 @@ func (m channelMutex) Lock()   { m <- struct{}{} }
 func (m channelMutex) Unlock() { <-m }
 
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
-// evaluated before the first ApplyConfig. The caller must call Stop.
+// evaluated before the first configuration is applied. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
 	if o.LocalSource == nil {
 		o.LocalSource = o.Source
 	}
-	r := &Ruler{opts: o, agreement: rollout.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
-	r.cluster, r.peers = resolveCluster(o.Cluster), resolvePeers(o.Peers)
+	r := &Ruler{opts: o, agreement: rollout.NewRegistry(""), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r.cluster, r.peers = o.Cluster, o.Peers
+	if o.Peers != nil {
+		r.agreement = o.Peers.Agreement()
+	}
 	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
@@ -155,19 +159,6 @@ func New(o Options) (*Ruler, error) {
 	r.watching.Go(func() { r.watch(storedChanged) })
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
-}
-
-// ApplyConfig applies the rule files and the global and alerting sections of c. Followers also read
-// and validate the files, and keep their contents in case they become the leader. On error, the
-// previous configuration stays in effect. ApplyConfig blocks while a term is starting.
-//
-// The previous rules and alert relabeling stay in effect until a majority of the voters has the new ones.
-func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
-	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
-	if err != nil {
-		return err
-	}
-	return r.applyLoaded(loaded)
 }
 
 func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
@@ -307,39 +298,11 @@ func (r *Ruler) Stop(ctx context.Context) {
 	r.queries.Close()
 }
 
-// Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the
-// start of the call. It gives up when ctx is done.
-func (r *Ruler) Evaluates(ctx context.Context) error {
-	_, err := r.Evaluation(ctx)
-	return err
-}
-
 // RuleGroups returns the groups that this node evaluates.
 func (r *Ruler) RuleGroups() []*rules.Group {
-	return fromCurrentTerm(r, func(t *term) []*rules.Group { return t.rules.RuleGroups() })
-}
-
-// AlertingRules returns the alerting rules that this node evaluates.
-func (r *Ruler) AlertingRules() []*rules.AlertingRule {
-	return fromCurrentTerm(r, func(t *term) []*rules.AlertingRule { return t.rules.AlertingRules() })
-}
-
-// Alertmanagers returns the Alertmanagers to which this node sends alerts, directly or through a
-// peer.
-func (r *Ruler) Alertmanagers() []*url.URL {
-	return fromCurrentTerm(r, func(t *term) []*url.URL { return withoutRelayScheme(t.notifier.manager.Alertmanagers()) })
-}
-
-// DroppedAlertmanagers returns the Alertmanagers that were discovered but dropped by relabeling.
-func (r *Ruler) DroppedAlertmanagers() []*url.URL {
-	return fromCurrentTerm(r, func(t *term) []*url.URL { return t.notifier.manager.DroppedAlertmanagers() })
-}
-
-// fromCurrentTerm calls get with the current term. It returns nil if this node is not evaluating
-// rules.
-func fromCurrentTerm[T any](r *Ruler, get func(*term) []T) []T {
-	if t := r.current.Load(); t != nil {
-		return get(t)
+	t := r.current.Load()
+	if t == nil {
+		return nil
 	}
-	return nil
+	return t.rules.RuleGroups()
 }

@@ -20,7 +20,7 @@ const tickGroup = "groups: [{name: g, interval: 2s, rules: [{record: tick, expr:
 
 // slowQuorum takes a fixed time to confirm the leader.
 type slowQuorum struct {
-	fullCluster
+	Cluster
 	latency time.Duration
 }
 
@@ -82,7 +82,7 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 }
 
 // merging is a cluster with an island merge that does not end.
-type merging struct{ fullCluster }
+type merging struct{ Cluster }
 
 func (merging) MergePending() bool { return true }
 

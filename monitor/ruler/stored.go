@@ -49,12 +49,6 @@ func validateStored(g rulegroups.Group, scheme model.ValidationScheme, p parser.
 	return checkTemplateSizes(&rulefmt.RuleGroups{Groups: []rulefmt.RuleGroup{g.Prometheus()}})
 }
 
-// StoredGroups returns the stored groups that this node evaluates or fails to evaluate, sorted by
-// ID.
-func (r *Ruler) StoredGroups() []rulegroups.Status {
-	return fromCurrentTerm(r, func(t *term) []rulegroups.Status { return t.sources.Load().stored })
-}
-
 // FileGroups returns the groups of this node's rule files that id selects, whether or not this node
 // evaluates them. The path of a file is its namespace.
 func (r *Ruler) FileGroups(id rulegroups.ID) (groups []rulegroups.Group) {

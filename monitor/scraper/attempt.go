@@ -198,7 +198,7 @@ func (a *attempt) verdict(ctx context.Context) outcome {
 // later displace the successful scrape of another node.
 func (s *Scraper) awaitContact(ctx context.Context) {
 	var settled time.Time
-	for start := time.Now(); time.Since(start) < s.maxContactWait; cluster.Sleep(ctx, settleTime/10) {
+	for start := time.Now(); time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
 		own := s.standing.get()
 		if own.independent || time.Since(s.cluster.LastLeaderContact()) > maxContactAge {
 			settled = time.Now().Add(settleTime)

@@ -16,6 +16,3 @@ func (s *Scraper) CPUs() *scheduler.Scheduler { return s.memory.cpus }
 // BeforeScrape makes each scrape loop call fn before it does anything else for a scrape. It must be
 // called before any target is configured.
 func (s *Scraper) BeforeScrape(fn func(job string)) { s.beforeScrape = fn }
-
-// FullCluster exports fullCluster.
-type FullCluster = fullCluster

@@ -11,18 +11,13 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-var (
-	_ fullCluster = (*fakeNode)(nil)
-	_ fullCluster = (*fakeCluster)(nil)
-)
-
 // NoIsland is the view of a node for which island mode is disabled.
 type NoIsland struct{}
 
 func (NoIsland) IslandRole() (isIsland, covered bool) { return false, false }
 func (NoIsland) SetLacksTargets(bool)                 {}
 
-// FakePeer adds the rest of fullCluster to a testnode.Peer, except for WhileLeading and ReadIndex,
+// FakePeer adds the rest of Cluster to a testnode.Peer, except for WhileLeading and ReadIndex,
 // which need a log.
 type FakePeer struct {
 	*testnode.Peer

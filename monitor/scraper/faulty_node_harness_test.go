@@ -75,7 +75,7 @@ type upSample struct {
 	alone  bool // Whether its scrape has no other sample.
 }
 
-// fakeNode implements fullCluster and the storage interfaces for one node.
+// fakeNode implements Cluster and the storage interfaces for one node.
 type fakeNode struct {
 	*Scraper
 	*FakePeer

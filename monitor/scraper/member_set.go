@@ -91,8 +91,10 @@ func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set me
 
 // memberSource is s.cluster, or the node that was passed to ReplicateMembers.
 type memberSource interface {
-	Cluster
-	contactReporter
+	ID() string
+	Leader() (id string, ok bool)
+	Members() []cluster.Member
+	LastLeaderContact() time.Time
 }
 
 func (s *Scraper) observeMembers(c memberSource) observation {

@@ -32,6 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/socket"
@@ -39,31 +40,34 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
-// Cluster is the part of *cluster.Node that a Scraper uses. The methods are documented there.
+// Cluster is the part of *island.ScraperView that a Scraper uses. The methods are documented there
+// and at cluster.Node.
 type Cluster interface {
-	ID() string
-	Leader() (id string, ok bool)
+	memberSource
+	trustedClock
+	attribute.Publisher
+	attribute.FieldPublisher
+	health.Registry
+	rollout.Provider
 	Ready() error
-	Members() []cluster.Member
+	ReadIndex(context.Context) (uint64, error)
+	Exited(id string) bool
 	MembersChanged() <-chan struct{}
 	Machines() (byNode map[string]string, many bool)
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-	attribute.Publisher
+	AttributesChanged()
 	WhileLeading(fn func(ctx context.Context))
+	IslandRole() (isIsland, covered bool)
+	SetLacksTargets(bool)
 }
 
 // Options configures a Scraper.
 type Options struct {
 	Cluster    Cluster
 	Appendable storage.AppendableV2
-	// Records is the state machine that Appendable writes to. It knows the scrapes of all nodes, so
-	// without it, missed scrapes are neither taken late nor counted.
+	// Records is the state machine that Appendable writes to. It knows the scrapes of all nodes.
 	Records *fsm.FSM
-	// Source stands in for Records if it is an *fsm.FSM, and is ignored otherwise.
-	//
-	// Deprecated: Set Records.
-	Source storage.Queryable
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
 	// then share that copy. Optional.
 	StoredLabels func(labels.Labels) (labels.Labels, bool)
@@ -72,10 +76,6 @@ type Options struct {
 	MaxStall time.Duration
 	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
 	Memory *memory.Policy
-	// BackfillPending is ignored.
-	//
-	// Deprecated: The nodes report their last scrapes to each other instead.
-	BackfillPending func() bool
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
 	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread,
@@ -96,7 +96,7 @@ type Options struct {
 // discovery manager and scrape manager, and passes on only the targets that this node owns. Safe
 // for concurrent use.
 type Scraper struct {
-	cluster           fullCluster
+	cluster           Cluster
 	suspects          *suspects.Quarantine
 	logger            *slog.Logger
 	mode              ShardMode
@@ -112,7 +112,7 @@ type Scraper struct {
 	machines     machineWatch
 
 	appendable scrapeAppendable
-	records    scrapeRecords // May be nil.
+	records    scrapeRecords
 	guarded    atomic.Bool
 	memory     *scrapeMemory
 	turns      *turns
@@ -132,8 +132,6 @@ type Scraper struct {
 	started   time.Time
 	commits   commitTracker
 	maxStall  time.Duration
-	// maxContactWait limits awaitContact.
-	maxContactWait time.Duration
 
 	// Only used by the goroutine of runAssignment.
 	localPolicy memberPolicy // See currentMembers.
@@ -167,19 +165,14 @@ type Scraper struct {
 // New returns a Scraper. It scrapes nothing until Start and ApplyConfig have been called.
 func New(o Options) (*Scraper, error) {
 	s := &Scraper{
-		suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
+		cluster: o.Cluster, records: o.Records, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		turns: newTurns(o.Memory), wake: make(chan struct{}, 1), newInventory: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
-	s.cluster, s.maxContactWait = withDefaults(o.Cluster, s.maxStall)
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
-	}
-	s.records, _ = o.Source.(scrapeRecords)
-	if o.Records != nil {
-		s.records = o.Records
 	}
 	dialer := common.WithDialContextFunc(socket.DropAbandoned(new(net.Dialer).DialContext))
 	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.

@@ -5,13 +5,7 @@
 // frozen leader never responds.
 package leaderwatch
 
-import (
-	"sync"
-	"time"
-)
-
-// pollInterval is how often a cluster without signals is asked for its leader.
-const pollInterval = 50 * time.Millisecond
+import "sync"
 
 // Cluster is the part of *cluster.Node that tells who leads.
 type Cluster interface {
@@ -43,11 +37,4 @@ func OnDeposed(c Cluster, leader string, f func()) (stop func()) {
 		close(stopped)
 		watcher.Wait()
 	}
-}
-
-// NextPoll replaces MembersChanged for a cluster that lacks it.
-func NextPoll() <-chan struct{} {
-	due := make(chan struct{})
-	time.AfterFunc(pollInterval, func() { close(due) })
-	return due
 }

@@ -33,15 +33,6 @@ func NewRegistry(self string) *Registry {
 // Provider is a cluster whose nodes agree on their configuration.
 type Provider interface{ Agreement() *Registry }
 
-// Of returns the registry of cluster, which is normally a *cluster.Node. For anything else, it
-// returns a new registry, so that the caller uses its own configuration.
-func Of(cluster any) *Registry {
-	if c, ok := cluster.(Provider); ok {
-		return c.Agreement()
-	}
-	return NewRegistry("")
-}
-
 // Set replaces the hashes of a section with those of the files that the node has loaded.
 func (r *Registry) Set(section Section, hashes Hashes) {
 	r.modify(func() { r.pending.Loaded = r.pending.Loaded.with(section, hashes) })

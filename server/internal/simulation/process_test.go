@@ -249,7 +249,11 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	p.scrapes, p.rules = scrapes, rules
 	repl.EnableIsland(env)
 	p.configUsers = append(p.configUsers, scrapes.ApplyConfig, func(c *config.Config) error {
-		return rules.ApplyConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})
+		apply, err := rules.PrepareConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})
+		if err != nil {
+			return err
+		}
+		return apply(c)
 	})
 	return nil
 }
