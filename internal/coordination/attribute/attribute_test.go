@@ -85,5 +85,5 @@ func TestPublish(t *testing.T) {
 	attribute.NewKey[int]("c").PublishOptional(published, func() (int, bool) { return 2, false })
 	attribute.NewField[int]("d").Publish(published, func() int { return 3 })
 	attribute.NewField[int]("e").PublishOptional(published, func() (int, bool) { return 4, false })
-	require.Equal(t, map[string]any{"a": 0, "b": 1, "c": nil, "d": 3, "e": nil}, published)
+	require.Equal(t, recorder{"a": 0, "b": 1, "c": nil, "d": 3, "e": nil}, published)
 }
