@@ -145,7 +145,7 @@ func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	if p.hasRejoined() {
 		u.maxt = p.Newest.Add(markerReach).UnixMilli()
 	}
-	if p.Oldest.IsZero() { // The store is empty, or the node runs 0.6.0 or earlier and filters nothing.
+	if p.Oldest.IsZero() { // The store is empty, or its samples are on a disk that is not open yet.
 		outage := r.latestOutages().timestamps()
 		u.mint, u.maxt = outage.From, min(u.maxt, outage.To)
 	}

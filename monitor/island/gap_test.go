@@ -152,6 +152,7 @@ func TestUnreadableGap(t *testing.T) {
 	defer func() { require.NoError(t, budget.Close()) }()
 	broken := func(w http.ResponseWriter) { w.WriteHeader(http.StatusInternalServerError) }
 	tooLarge := func(w http.ResponseWriter) {
+		w.Header().Set(headerIndex, "0")
 		frames, frame := remote.NewChunkedWriter(w, noFlush{}), make([]byte, maxResponseBytes)
 		_, _ = frames.Write(frame)
 	}
@@ -236,7 +237,7 @@ func TestUnmergedRange(t *testing.T) {
 	require.False(t, u.optional)
 	require.Equal(t, end.Add(-time.Hour).UnixMilli()-1, u.maxt)
 
-	u, _ = peer{"0.6.0", nodeStatus{Newest: time.Now()}}.unmerged(r)
+	u, _ = peer{"no oldest sample", nodeStatus{Newest: time.Now()}}.unmerged(r)
 	require.Equal(t, end.Add(outageMargin).UnixMilli(), u.maxt)
 }
 

@@ -29,8 +29,6 @@ type mergeRequest struct {
 	from int64 // The start of the oldest window to merge.
 	// skipFailed leaves out the failed scrapes, and keeps the windows for another request.
 	skipFailed bool
-	// hurry turns off the pacing, which keeps the merge from slowing a cluster that has just recovered.
-	hurry bool
 }
 
 // mergeSamples imports the samples that the cluster lacks, one window at a time and the newest
@@ -116,7 +114,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 	}
 	defer os.RemoveAll(dir)
 	lastDelete := s.db.LastDelete()
-	pacer := digest.NewPacer(req.hurry)
+	pacer := digest.NewPacer(false)        // The merge must not slow a cluster that has just recovered.
 	step := func() { _ = pacer.Step(ctx) } // The filter checks ctx itself.
 	filter, err := i.newFilter(s, writers.Options{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
 	if err != nil {

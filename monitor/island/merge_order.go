@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -19,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 )
 
-// successfulSamples requests a merge without the failed scrapes. Older versions ignore it.
+// successfulSamples requests a merge without the failed scrapes.
 const successfulSamples = "successful"
 
 // nextWindow returns the start of the newest window that a former island has not merged. The progress
@@ -66,6 +65,7 @@ func (i *Island) requestMerges(term context.Context, r outageRecord, members []c
 // They take turns, so that each can skip the samples of the previous ones. The first write wins, so
 // the successful scrapes of all islands go before any failed scrape.
 func (i *Island) requestWindow(term context.Context, from int64, islands []peer, mayWait bool) (merged bool, err error) {
+	// Without paced, a node of 0.8.0 would merge at full speed.
 	uri := fmt.Sprintf("%s?paced=1&term=%d&from=%d", peerPath, cluster.TermOf(term), from)
 	ask := func(p peer, uri string) bool {
 		failure := i.request(term, p.id, http.MethodPost, uri, nil, func(http.Header, io.Reader) error { return nil })
@@ -88,15 +88,11 @@ func (i *Island) requestWindow(term context.Context, from int64, islands []peer,
 
 // serveMerge serves a request of requestWindow.
 func (i *Island) serveMerge(r *http.Request) error {
-	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
-	// A leader of an older version asks for all windows at once. It may also delay its rules and its
-	// heartbeats until the merge is done.
-	req := mergeRequest{from: math.MinInt64, hurry: r.FormValue("paced") == "", skipFailed: r.FormValue("samples") == successfulSamples}
-	if err == nil && r.FormValue("from") != "" {
-		req.from, err = strconv.ParseInt(r.FormValue("from"), 10, 64)
-	}
-	if err != nil {
+	term, termErr := strconv.ParseUint(r.FormValue("term"), 10, 64)
+	from, fromErr := strconv.ParseInt(r.FormValue("from"), 10, 64)
+	if err := errors.Join(termErr, fromErr); err != nil {
 		return err
 	}
+	req := mergeRequest{from: from, skipFailed: r.FormValue("samples") == successfulSamples}
 	return i.mergeSamples(cluster.WithTerm(r.Context(), term), req)
 }

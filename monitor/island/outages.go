@@ -4,7 +4,6 @@
 package island
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -51,9 +50,9 @@ type outageRecord struct {
 	Outages []outage  `json:"outages,omitempty"` // Oldest first.
 	// RulesDue is set until the rule state has been restored from the islands of the latest outage.
 	RulesDue bool `json:"rules_due,omitempty"`
-	// FirstDue is the outage that set RulesDue. Older versions do not record it.
+	// FirstDue is the outage that set RulesDue.
 	FirstDue outage `json:"first_due,omitzero"`
-	// Unmerged has the outages whose samples may still be on a node. 0.6.0 and earlier drop it.
+	// Unmerged has the outages whose samples may still be on a node.
 	Unmerged []unmergedOutage `json:"unmerged,omitempty"`
 }
 
@@ -93,15 +92,11 @@ func (r outageRecord) latestOutages() outage {
 	return all
 }
 
-// due returns the first outage after which the rule state has not been restored. RulesDue must be
-// set.
-func (r outageRecord) due() outage { return cmp.Or(r.FirstDue, r.latest()) }
-
 // olderThan reports whether the replicated rule state is older than that of an island whose newest
 // sample has the given time.
 func (r outageRecord) olderThan(newest time.Time) bool {
 	if r.RulesDue {
-		return newest.After(r.due().From)
+		return newest.After(r.FirstDue.From)
 	}
 	return newest.After(r.Alive)
 }
@@ -110,9 +105,7 @@ func (r outageRecord) olderThan(newest time.Time) bool {
 func (r *outageRecord) beat(now time.Time, minOutage time.Duration) {
 	if !r.Alive.IsZero() && now.Sub(r.Alive) >= minOutage {
 		o := outage{r.Alive, now}
-		if r.RulesDue {
-			r.FirstDue = r.due()
-		} else {
+		if !r.RulesDue {
 			r.RulesDue, r.FirstDue = true, o
 		}
 		r.Outages = append(r.Outages, o)
@@ -124,7 +117,7 @@ func (r *outageRecord) beat(now time.Time, minOutage time.Duration) {
 // readRecord returns the outage record, which is empty before the first heartbeat.
 func (i *Island) readRecord() (outageRecord, error) {
 	r, _, err := recordKey.Get(i.opts.FSM)
-	return r, err
+	return migrateRecord(r), err
 }
 
 // currentRecord is like readRecord, but includes an outage that the leader has yet to record.

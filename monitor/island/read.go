@@ -26,7 +26,7 @@ import (
 
 const (
 	// readPath is the peer endpoint that serves a prompb.Query from the samples of the local store that
-	// the cluster lacks, as a streamed remote read response. 0.6.0 and earlier send all samples.
+	// the cluster lacks, as a streamed remote read response.
 	readPath = "/island/read"
 	// gapMemoryDivisor limits a gapCache, and one response, to a part of the memory limit.
 	gapMemoryDivisor = 32
@@ -49,7 +49,8 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxResponseBytes))
 	err = errors.Join(err, query.Unmarshal(body))
 	matchers, matcherErr := remote.FromLabelMatchers(query.Matchers)
-	if err = errors.Join(err, matcherErr); err != nil {
+	lastDelete, deleteErr := strconv.ParseUint(r.URL.Query().Get("last_delete"), 10, 64)
+	if err = errors.Join(err, matcherErr, deleteErr); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
@@ -59,7 +60,6 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.release()
-	lastDelete, _ := strconv.ParseUint(r.URL.Query().Get("last_delete"), 10, 64) // Older versions send none.
 	if err := errors.Join(i.opts.FSM.Wait(r.Context(), lastDelete), s.db.Complete()); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -105,8 +105,11 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 	}
 	uri := fmt.Sprintf("%s?last_delete=%d", readPath, i.opts.FSM.LastDelete())
 	var index uint64
-	err = i.request(ctx, node, http.MethodPost, uri, bytes.NewReader(body), func(header http.Header, r io.Reader) error {
-		index, _ = strconv.ParseUint(header.Get(headerIndex), 10, 64) // Older versions send none.
+	err = i.request(ctx, node, http.MethodPost, uri, bytes.NewReader(body), func(header http.Header, r io.Reader) (err error) {
+		index, err = strconv.ParseUint(header.Get(headerIndex), 10, 64)
+		if err != nil {
+			return fmt.Errorf("read header %s: %w", headerIndex, err)
+		}
 		counted := &io.LimitedReader{R: r, N: math.MaxInt64}
 		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(counted, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
 		for set.Next() {

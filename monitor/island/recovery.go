@@ -128,7 +128,7 @@ func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
 	asked := map[string]bool{}
 	for ; ; cluster.Sleep(ctx, checkInterval) {
 		members := i.opts.Cluster.Members()
-		mayWait := ctx.Err() == nil && r.RulesDue && r.due().recent()
+		mayWait := ctx.Err() == nil && r.RulesDue && r.FirstDue.recent()
 		if mayWait && !hasLatestState(r, members, len(i.opts.Cluster.Servers())) {
 			continue
 		}
@@ -150,7 +150,7 @@ func formerIslands(r outageRecord, members []cluster.Member) []peer {
 	if !r.RulesDue {
 		return nil
 	}
-	return peersWhere(members, func(s nodeStatus) bool { return s.hasRejoined() && s.Newest.After(r.due().From) })
+	return peersWhere(members, func(s nodeStatus) bool { return s.hasRejoined() && s.Newest.After(r.FirstDue.From) })
 }
 
 // hasLatestState reports whether no other node can have much newer rule state than the members: no
@@ -165,7 +165,7 @@ func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 	}
 	isRecent := func(at time.Time) bool { return r.latest().To.Sub(at) < maxStateAge }
 	rejoined := peersWhere(members, nodeStatus.hasRejoined)
-	return len(rejoined) == nodes || isRecent(r.due().From) ||
+	return len(rejoined) == nodes || isRecent(r.FirstDue.From) ||
 		slices.ContainsFunc(rejoined, func(p peer) bool { return isRecent(p.Newest) })
 }
 

@@ -55,7 +55,7 @@ func TestSecondOutageDuringRecovery(t *testing.T) {
 	r.beat(end, 10*time.Second)
 	r.beat(now, 10*time.Second)
 	require.Len(t, r.Outages, 2)
-	require.False(t, r.due().recent())
+	require.False(t, r.FirstDue.recent())
 	islands := formerIslands(r, []cluster.Member{member("n2", nodeStatus{Store: true, Newest: end.Add(-time.Second)})})
 	require.Len(t, islands, 1)
 	require.Equal(t, outage{start, now}, r.latestOutages())

@@ -24,12 +24,11 @@ type nodeStatus struct {
 	Covers bool `json:"covers,omitempty"`
 	// FailedScrapes counts the failed scrapes since the local store was opened.
 	FailedScrapes int64 `json:"failed_scrapes,omitempty"`
-	// Oldest is the time of the oldest sample in the local store. 0.6.0 and earlier omit it.
+	// Oldest is the time of the oldest sample in the local store.
 	Oldest time.Time `json:"oldest,omitzero"`
 	// MergedFrom is the time from which the samples are merged. Zero before the first window.
 	MergedFrom time.Time `json:"merged_from,omitzero"`
 	// Changed is when the samples that the cluster lacks may have last changed. Zero in island mode.
-	// 0.6.0 and earlier omit it.
 	Changed time.Time `json:"changed,omitzero"`
 }
 

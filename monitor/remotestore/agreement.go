@@ -32,27 +32,11 @@ func hashesOf(endpoints []*endpoint) rollout.Hashes {
 	return hashes
 }
 
-// agreedHashes returns the agreed hash of each endpoint, given the committed configuration.
-func (s *Shipper) agreedHashes(committed rollout.Config) rollout.Hashes {
-	if hashes := committed[rollout.WriteRelabeling]; len(hashes) > 0 || s.opts.FSM.Settings().MinVersion >= entry.LevelAgreedConfig {
-		return hashes
-	}
-	// Nothing is committed during an upgrade, but a leader that lacks an endpoint must still hand over.
-	votes, hashes := s.freshVotes(), rollout.Hashes{}
-	for _, e := range slices.Concat(votes.Votes...) {
-		same := func(o endpointInfo) bool { return o.ID == e.ID && o.Relabeling == e.Relabeling }
-		if e.Relabeling != "" && votes.Holds(func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, same) }) {
-			hashes[e.ID] = e.Relabeling
-		}
-	}
-	return hashes
-}
-
 // activeEndpoints returns the endpoints to which this node sends if it leads: those of its file,
 // and those from before a reload that the majority has not followed yet. The latter take precedence.
 func (s *Shipper) activeEndpoints() []*endpoint {
 	view := s.agreement.View()
-	want := s.agreedHashes(view.Agreed)
+	want := view.Agreed[rollout.WriteRelabeling]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	own := hashesOf(s.endpoints)
@@ -81,7 +65,7 @@ func (s *Shipper) activeEndpoints() []*endpoint {
 // outvoted write_relabel_configs drop would never be sent.
 func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	// The registry's view may lag behind the log when a restarted node is elected.
-	want, others := t.agreedHashes(rollout.Read(t.opts.FSM)), t.otherVoters()
+	want, others := rollout.Read(t.opts.FSM)[rollout.WriteRelabeling], t.otherVoters()
 	hash, isAgreed := want[e.id]
 	// Unnamed sections that share a URL change their ID with their relabeling, but not their key.
 	hasAgreed := func(o endpointInfo) bool {
@@ -137,7 +121,7 @@ func (s *Shipper) checkAgreement() health.Result {
 
 func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 	view := s.agreement.View()
-	want := s.agreedHashes(view.Agreed)
+	want := view.Agreed[rollout.WriteRelabeling]
 	// A change that only waits for its commit is no fault, and would make the node unfit for a while.
 	confirmed := func(id, vote string) bool { return view.Confirms(rollout.WriteRelabeling, id, vote) }
 	const advice = "; check this node's configuration file and whether its last reload failed"
@@ -180,7 +164,7 @@ func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
 	if len(leaders) == 0 {
 		return
 	}
-	want := s.agreedHashes(s.agreement.View().Agreed)
+	want := s.agreement.View().Agreed[rollout.WriteRelabeling]
 	// Read the index first. A position that is recorded later then cannot be far behind it.
 	applied, _ := s.opts.FSM.Applied()
 	out := entry.Shipped{Positions: map[string]uint64{}}

@@ -80,7 +80,7 @@ type offer struct {
 func (s *Shipper) Offer(blockDir string, lastDelete uint64) {
 	o := &offer{lastDelete: lastDelete, done: map[string]chan struct{}{}}
 	o.index, _ = s.opts.FSM.Applied()
-	for id, hash := range s.agreedHashes(rollout.Read(s.opts.FSM)) {
+	for id, hash := range rollout.Read(s.opts.FSM)[rollout.WriteRelabeling] {
 		if hash != rollout.Removed {
 			o.done[id] = make(chan struct{})
 		}

@@ -98,7 +98,7 @@ func (s *Shipper) usableEndpoint(id string) (*endpoint, error) {
 			return nil, err
 		}
 	}
-	hash, isAgreed := s.agreedHashes(rollout.Read(s.opts.FSM))[id]
+	hash, isAgreed := rollout.Read(s.opts.FSM)[rollout.WriteRelabeling][id]
 	if !isAgreed || hash == rollout.Removed {
 		return nil, errEndpointRemoved
 	}

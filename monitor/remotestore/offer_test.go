@@ -55,8 +55,32 @@ func everyMinute(n int64, names ...string) map[string][]storage.Sample {
 	return series
 }
 
-// offer passes a block to the Shipper, and deletes it like an island.
+// agree commits the agreed relabeling of an endpoint, as the leader of a cluster does.
+func (s *solo) agree(id, hash string) {
+	key := kv.AgreedConfig.Prefix() + string(rollout.WriteRelabeling) + "/" + id
+	_, err := testnode.Write(s.t.Context(), s.log.FSM, s.log, func(b *fsm.Batch) {
+		b.SetWriteOptions(entry.WriteOptions{Values: map[string][]byte{key: []byte(hash)}})
+	})
+	require.NoError(s.t, err)
+}
+
+// reloadCluster applies a configuration, and makes its endpoints the agreed ones.
+func (s *solo) reloadCluster(config string) {
+	for _, e := range s.currentEndpoints() {
+		s.agree(e.id, rollout.Removed)
+	}
+	require.NoError(s.t, s.ApplyConfig(loadConfig(s.t, config)))
+	for _, e := range s.currentEndpoints() {
+		s.agree(e.id, e.relabeling)
+	}
+}
+
+// offer makes the node's endpoints the agreed ones, passes a block to the Shipper, and deletes the
+// block like an island.
 func (s *solo) offer(series map[string][]storage.Sample) {
+	for _, e := range s.currentEndpoints() {
+		s.agree(e.id, e.relabeling)
+	}
 	dir := s.t.TempDir()
 	w, err := tsdb.NewBlockWriter(slog.New(slog.DiscardHandler), dir, math.MaxInt64/4)
 	require.NoError(s.t, err)
@@ -280,8 +304,8 @@ func TestOfferChangesWhileItWaits(t *testing.T) {
 			s.deleteSeries("a", 0, 1000)
 			s.propose(entry.EncodeErase(entry.Erase{Through: s.log.FSM.LastDelete()}))
 		}, nil, 4},
-		"relabeling": {func(s *solo) { require.NoError(s.t, s.ApplyConfig(loadConfig(s.t, dropA))) }, all[2:], 0},
-		"removal":    {func(s *solo) { require.NoError(s.t, s.ApplyConfig(loadConfig(s.t, ""))) }, nil, 4},
+		"relabeling": {func(s *solo) { s.reloadCluster(dropA) }, all[2:], 0},
+		"removal":    {func(s *solo) { s.reloadCluster("") }, nil, 4},
 		"low disk": {func(s *solo) {
 			s.log.FSM.Storage().DiskBudget().Configure(diskbudget.Config{
 				MinFree: 1 << 30, DiskSpace: func(string) (int64, int64, error) { return 1<<30 - 100, 1 << 40, nil },
@@ -325,20 +349,13 @@ func TestOfferNeedsACurrentNode(t *testing.T) {
 			})
 		})
 		e := s.currentEndpoints()[0]
-		agree := func(hash string) {
-			key := kv.AgreedConfig.Prefix() + string(rollout.WriteRelabeling) + "/" + e.id
-			_, err := testnode.Write(t.Context(), s.log.FSM, s.log, func(b *fsm.Batch) {
-				b.SetWriteOptions(entry.WriteOptions{Values: map[string][]byte{key: []byte(hash)}})
-			})
-			require.NoError(t, err)
-		}
 		s.offer(everyMinute(2, "a"))
 		time.Sleep(time.Minute)
-		agree("other")
+		s.agree(e.id, "other")
 		ready.Store(true)
 		time.Sleep(time.Minute)
 		require.Empty(t, to.seen())
-		agree(e.relabeling)
+		s.agree(e.id, e.relabeling)
 		time.Sleep(time.Minute)
 		require.Len(t, to.seen(), 2)
 		s.requireOffersOver(0)

@@ -61,8 +61,7 @@ type endpointInfo struct {
 	Kept    bool        `json:"kept,omitempty"`
 	InDoubt bool        `json:"in_doubt,omitempty"` // Asks all nodes to probe. See access.go.
 	Probe   probeResult `json:"probe,omitempty"`
-	// ProbeStatus is probeOutcome.status. Version 0.4.0 omits it, so its ambiguous probes count as
-	// successes, which can cost a handover but no samples.
+	// ProbeStatus is probeOutcome.status.
 	ProbeStatus int `json:"probe_status,omitempty"`
 }
 

@@ -45,8 +45,7 @@ func (c fakeCluster) Reports() map[string]peers.Report {
 	return reports
 }
 
-// follower returns a Shipper with the given remote_write sections that never leads. Its log level
-// is too low for an agreed configuration, as during an upgrade.
+// follower returns a Shipper with the given remote_write sections that never leads.
 func follower(t *testing.T, sections string) *Shipper {
 	t.Helper()
 	log := testnode.NewSolo(t)
@@ -133,25 +132,28 @@ func TestEndpointsAreNotConfusedAcrossTenants(t *testing.T) {
 	require.NotEqual(t, both[0].id, one[0].id)
 }
 
-func TestDifferencesDuringUpgrade(t *testing.T) {
+func TestDifferencesFromOtherVoters(t *testing.T) {
 	const store, drops = "{url: 'http://store/'}", "{url: 'http://store/', write_relabel_configs: [{action: drop}]}"
 	has, lacks := follower(t, store).report(), follower(t, "").report()
+	agreed := hashesOf(follower(t, store).endpoints)
 	positions := map[string]uint64{follower(t, store).endpoints[0].key: 1}
 	for name, tc := range map[string]struct {
 		own     string
 		a, b    []endpointInfo
+		agreed  rollout.Hashes
 		forgets bool
 		health  health.State
 	}{
-		"the majority has it":     {"", has, has, false, health.Degraded},
-		"a voter is unreachable":  {"", has, nil, false, health.Healthy},
-		"the majority removed it": {"", has, lacks, true, health.Healthy},
-		"wrong URL":               {"{url: 'http://moved/'}", has, has, false, health.Degraded},
-		"other relabeling":        {drops, has, has, false, health.Degraded},
+		"the majority has it":     {"", has, has, agreed, false, health.Degraded},
+		"a voter is unreachable":  {"", has, nil, nil, false, health.Healthy},
+		"the majority removed it": {"", has, lacks, nil, true, health.Healthy},
+		"wrong URL":               {"{url: 'http://moved/'}", has, has, agreed, false, health.Degraded},
+		"other relabeling":        {drops, has, has, agreed, false, health.Degraded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := follower(t, tc.own)
 			s.opts.Cluster = fakeCluster{a: tc.a, b: tc.b}
+			s.agreement.Update(rollout.View{Self: "self", Voters: fakeCluster{}.Voters(), Agreed: rollout.Config{rollout.WriteRelabeling: tc.agreed}})
 			require.Equal(t, tc.health, s.checkAgreement().State)
 			synctest.Test(t, func(t *testing.T) {
 				term := &shipTerm{Shipper: s, orphans: map[string]time.Time{}}

@@ -53,7 +53,7 @@ func TestOverlapIsResent(t *testing.T) {
 	const items = 33
 	s := newSolo(t, loadConfig(t, fmt.Sprintf("remote_write: [{url: %q, send_exemplars: true, send_native_histograms: true, "+
 		"queue_config: {max_samples_per_send: %d}}]", server.URL, items)))
-	_, err = s.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10, MinVersion: 3}))
+	_, err = s.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10, MinVersion: entry.Level}))
 	require.NoError(t, err)
 	s.awaitPositions(1)
 	s.resign()

@@ -141,7 +141,7 @@ func (s *Shipper) ApplyConfig(c *config.Config) error {
 
 func (s *Shipper) replaceEndpoints(endpoints []*endpoint) {
 	defer s.agreement.Hold()()
-	want, own := s.agreedHashes(s.agreement.View().Agreed), hashesOf(endpoints)
+	want, own := s.agreement.View().Agreed[rollout.WriteRelabeling], hashesOf(endpoints)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.previous = slices.DeleteFunc(slices.Concat(s.previous, s.endpoints), func(e *endpoint) bool {

@@ -42,7 +42,7 @@ func TestRemoteWriteAllTypes(t *testing.T) {
 			to := newSink(t)
 			s := newSolo(t, to.conf(t, "protobuf_message: "+proto, "send_exemplars: true", "send_native_histograms: true",
 				"metadata_config: {send_interval: 100ms}", `write_relabel_configs: [{source_labels: [__name__], regex: drop.*, action: drop}]`))
-			_, err := s.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10, MinVersion: 3}))
+			_, err := s.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10, MinVersion: entry.Level}))
 			require.NoError(t, err)
 			s.awaitPositions(1)
 			h, fh := tsdbutil.GenerateTestHistogram(3), tsdbutil.GenerateTestFloatHistogram(4)

@@ -231,7 +231,7 @@ func (s *Shipper) proposePositions(ctx context.Context, out entry.Shipped) {
 	defer cancel()
 	_, err := s.opts.Log.Propose(ctx, entry.EncodeShipped(out))
 	switch {
-	case err == nil, errors.Is(err, cluster.ErrLevel), errors.Is(err, cluster.ErrStopped), errors.Is(err, context.Canceled):
+	case err == nil, errors.Is(err, cluster.ErrStopped), errors.Is(err, context.Canceled):
 	default:
 		s.metrics.failures.WithLabelValues("position").Inc()
 		s.opts.Logger.Warn("Cannot record remote-write positions in the Raft log, will retry", "err", err)

@@ -15,8 +15,8 @@ import (
 
 // A group of a rule file is identified by its name, because the path can differ between nodes and
 // change over time. Its replicated state stays under the key that the group had when it was first
-// evaluated, its "state key". Version 0.5.0 uses the same key while the path stays the same, so
-// nothing is migrated. Groups with the same name are told apart by their series and their paths.
+// evaluated, its "state key". Groups with the same name are told apart by their series and their
+// paths.
 
 // fileGroups returns the groups of the rule files, by groupKey.
 func (s *ruleSet) fileGroups() map[string]rulefmt.RuleGroup {

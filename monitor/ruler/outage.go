@@ -52,7 +52,7 @@ var outageRecord = kv.BindJSON[struct {
 	Outages []outage  `json:"outages"` // Oldest first.
 }](kv.IslandRecord)
 
-// startedAttr is Ruler.createdAt. 0.7.0 and earlier lack it.
+// startedAttr is Ruler.createdAt.
 var startedAttr = attribute.NewKey[time.Time]("ruler_started")
 
 type outage struct {

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet. Only older releases read
-	// it and alertRelabelingAttr.
+	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet. It and
+	// alertRelabelingAttr are only for /api/v1/cluster.
 	rulesAttr = attribute.NewKey[string]("rules_hash")
 	// alertRelabelingAttr is the result of hashAlertRelabeling.
 	alertRelabelingAttr = attribute.NewKey[string]("alert_relabeling_hash")

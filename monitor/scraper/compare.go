@@ -292,13 +292,13 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 	if err := update(&o.declined, declinedPath, state.DeclinedHash, targetList{}); err != nil {
 		return err
 	}
-	hash = cmp.Or(state.SourcesHash, hash) // Version 0.4.0 reports no hash of its sources.
+	hash = cmp.Or(state.SourcesHash, hash) // A node reports no hash before its first assignment.
 	if hash == own.withheld.sources.hash {
 		o.sources = own.withheld.sources
 	} else if hash != o.sources.hash {
 		c.settled = false
 		pairs, err := c.client.fetchKeys(ctx, m, sourcesPath)
-		if err != nil && state.SourcesHash != "" { // Versions before 0.4.0 lack the endpoint.
+		if err != nil {
 			return err
 		}
 		o.sources = sourceList{newSourceList(pairs).byID, targetList{hash: hash}}

@@ -13,8 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
-// stateAttribute describes the scrapes that a node cannot do. Older versions do not report it. They
-// do not read it either, so they never take over a declined target.
+// stateAttribute describes the scrapes that a node cannot do.
 var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
 
 // scrapeState is the value of stateAttribute.
@@ -34,7 +33,7 @@ type scrapeState struct {
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
 	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
-	// ScrapesLate is true if the node serves takeoverPath and runs missed scrapes late.
+	// ScrapesLate is always true. Without it, 0.8.0 would not ask the node at takeoverPath.
 	ScrapesLate bool `json:"makes_up,omitempty"`
 }
 
@@ -42,7 +41,7 @@ type scrapeState struct {
 const declinedPath = "/scrape/declined"
 
 // turnKey accompanies the key of a declined target if the node still takes its turn once all nodes
-// have declined it. Older versions ignore it.
+// have declined it.
 func turnKey(key uint64) uint64 { return ^key }
 
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
@@ -127,7 +126,7 @@ func (s *Scraper) declineFailures(inv *inventory, next *declinedTargets, set map
 	if len(r.jobs) == 0 {
 		return
 	}
-	allowTrials := own.isMember && !own.independent && !slices.ContainsFunc(s.cluster.Members(), predatesTakeovers)
+	allowTrials := own.isMember && !own.independent
 	r.review(evidence{inventory: inv, standing: own, lastValue: s.lastValue, upWriters: sync.OnceValue(inv.countUpWriters), allowTrials: allowTrials})
 	var example uint64 // The largest key, so that the cause is stable.
 	for key, f := range r.failures {

@@ -24,8 +24,8 @@
 //
 // Scrapes with many uncached series take turns (turns.go).
 //
-// A node owns all targets in island mode, or if a majority is down. While the cluster includes an
-// older release, no set is committed, and each node applies the leader's policy by itself.
+// A node owns all targets in island mode, or if a majority is down. Until the first set is committed,
+// each node applies the leader's policy by itself.
 //
 // # Moves
 //
@@ -44,9 +44,7 @@
 //     lacks CPU time moves nothing.
 //   - Two jobs with the same URL and labels are both stored, and share the series up and scrape_*,
 //     as in Prometheus. A shared series keeps the first sample of each timestamp and, without an
-//     out-of-order window, rejects a sample that is committed after a newer one. Below log format
-//     level 20, such jobs discard each other's scrapes if different nodes run them, and the nodes
-//     log a warning.
+//     out-of-order window, rejects a sample that is committed after a newer one.
 //
 // # Late scrapes
 //

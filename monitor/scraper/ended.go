@@ -65,14 +65,11 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 	}
 	node.HandlePeers(presencePath, serveJSON(s.presence))
 	node.WhileLeading(e.run)
-	s.endedIn.Store(state)
+	s.hasEnder.Store(true)
 }
 
-// leaderEndsTargets is false on an island, and while the log does not record the series of targets.
-func (s *Scraper) leaderEndsTargets() bool {
-	state := s.endedIn.Load()
-	return state != nil && state.Settings().MinVersion >= entry.LevelScrapedSeries && !s.agreement.Suspended()
-}
+// leaderEndsTargets is false on an island.
+func (s *Scraper) leaderEndsTargets() bool { return s.hasEnder.Load() && !s.agreement.Suspended() }
 
 func (e *targetEnder) run(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -207,7 +204,7 @@ func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool
 	var anyComplete, anyIncomplete, anyUndecided, anyLocal bool
 	for _, r := range p.all {
 		job, hasJob := r[t.Job]
-		restarted := job.Uptime != 0 && job.Uptime < idle
+		restarted := job.Uptime < idle
 		anyLocal = anyLocal || job.Local
 		switch {
 		case job.Has[t.Target]:

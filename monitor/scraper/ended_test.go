@@ -28,7 +28,6 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 		outvoted  = report(jobPresence{Discovered: true, Outvoted: true})
 		starting  = report(jobPresence{Uptime: 50 * time.Second})
 		failing   = report(jobPresence{Uptime: time.Hour})
-		oldEmpty  = report(jobPresence{}) // Version 0.4.0, for a job without targets.
 		noJob     = presenceReport{}
 	)
 	for name, c := range map[string]struct {
@@ -51,7 +50,6 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 		"another mechanism fails":          {[]presenceReport{failing, failing, failing}, 15_000},
 		"its last discoverer is down":      {[]presenceReport{failing, failing}, 0},
 		"its last discoverer restarts":     {[]presenceReport{failing, failing, starting}, 0},
-		"mixed versions":                   {[]presenceReport{lost, oldEmpty}, 15_000},
 	} {
 		p := presencePoll{at: now, asked: 3, all: c.reports, voters: tally.Tally[presenceReport]{Voters: 3, Votes: c.reports}}
 		require.False(t, p.allLack("app"), name)

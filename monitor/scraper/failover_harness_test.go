@@ -93,7 +93,7 @@ func (n *failoverNode) dial(context.Context, string, string) (net.Conn, error) {
 func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *failoverCluster {
 	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t, network: testnode.NewNetwork("n1", "n2", "n3")}
 	c.latency.Store(int64(latency))
-	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots}))
+	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	require.NoError(t, err)
 	for _, peer := range c.network.Peers {
 		n := &failoverNode{cluster: c, singleNode: &singleNode{Solo: c.Solo, FakePeer: scraper.NewFakePeer(peer), registry: prometheus.NewRegistry()}}

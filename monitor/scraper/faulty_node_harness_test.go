@@ -309,10 +309,6 @@ func (a *upAppender) Commit() (err error) {
 	return err
 }
 
-func (*fakeNode) Settings() entry.Settings {
-	return entry.Settings{MinVersion: entry.LevelScrapedSeries}
-}
-
 func (n *fakeNode) ScrapedTargets() (slots []entry.ScrapeSlot) {
 	n.c.locked(func() {
 		for _, samples := range n.c.up {

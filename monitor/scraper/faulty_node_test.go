@@ -220,19 +220,6 @@ func TestFaultyNodeLosesOneScrape(t *testing.T) {
 	})
 }
 
-// An older version does not take over declined targets, so none may be left to it.
-func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
-	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
-		c.nodes[1].PublishAttribute(stateAttribute.Name(), func() any { return nil })
-		time.Sleep(30 * time.Second)
-		share := testutil.ToFloat64(c.nodes[1].targets)
-		c.respond(unauthorized, c.nodes[0])
-		time.Sleep(30 * time.Second)
-		c.requireScraped(2, 1)
-		require.Equal(c.t, share, testutil.ToFloat64(c.nodes[1].targets))
-	})
-}
-
 func TestFailedScrapePool(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	server.Close()

@@ -37,7 +37,7 @@ func (s *schedule) addScraped(scraped map[targetID]bool, since time.Time) {
 		}
 		due := t.loop.due(since)
 		storedHere := t.last.State == scrapeStored && !t.last.Due.Before(due)
-		scraped[t.id] = storedHere || s.hasRecords() && s.records.ScrapedSince(t.loop.slot(due))
+		scraped[t.id] = storedHere || s.records.ScrapedSince(t.loop.slot(due))
 	}
 }
 

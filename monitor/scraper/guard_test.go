@@ -93,7 +93,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	yaml += fmt.Sprintf("- {job_name: found, static_configs: [{targets: ['%s'], labels: {team: %s}}]}\n", s.Listener.Addr(), large)
 
 	n := startSingleNode(t, "")
-	_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelScrapedSeries}))
+	_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	require.NoError(t, err)
 	n.configure(t, yaml)
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job != "found" })

@@ -12,7 +12,7 @@ import (
 const (
 	// handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
 	// new owner needs a few hundred milliseconds to learn of the change, so a scrape that is due in
-	// that time would be late. Version 0.5.0 would miss it.
+	// that time would be late.
 	handoverOverlap = time.Second
 	// minMoveInterval is the shortest interval within which a target can move after a failed scrape.
 	// It then has no overlap, in which the next scrape would fail too.

@@ -122,8 +122,8 @@ const coverageSlack = 30 * time.Second
 // countUnscraped returns the number of this node's targets that no node has scraped recently. It reads
 // the replicated state, so that it also finds the gaps that the assignment does not know of.
 func (s *Scraper) countUnscraped() (n float64) {
-	if !s.hasRecords() || s.cluster.Ready() != nil {
-		return 0 // The records are missing or out of date.
+	if s.cluster.Ready() != nil {
+		return 0 // The records are out of date.
 	}
 	scraped := map[targetID]time.Time{}
 	for _, slot := range s.records.ScrapedTargets() {

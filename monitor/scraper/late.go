@@ -96,7 +96,7 @@ func (l *loop) latestStart(due time.Time) time.Time {
 // needsLateScrape is false for a new target and after a long downtime, where Prometheus also waits for the
 // next interval.
 func (s *schedule) needsLateScrape(l *loop, m *missedScrape) bool {
-	if !s.hasRecords() || s.records.ScrapedSince(l.slot(m.due)) {
+	if s.records.ScrapedSince(l.slot(m.due)) {
 		return false
 	}
 	// The rules of an island need current samples at once, even if it has just started.

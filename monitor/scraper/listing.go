@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/peerjson"
 )
 
 // The list of all targets is put together from the nodes' shares, which change at different times.
@@ -79,13 +78,7 @@ func (s *schedule) share(q shareQuery) (report shareReport) {
 // is empty, that the given nodes have returned since start. If metadata is set, the list is that of
 // the targets' metadata.
 func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.Time, job string, metadata bool) (warnings []string) {
-	if !s.hasRecords() {
-		return s.absentMemberWarnings(nodes)
-	}
 	reports, err := s.askShares(ctx, nodes, start, job)
-	if errors.Is(err, peerjson.ErrUnknownPath) {
-		return s.absentMemberWarnings(nodes)
-	}
 	if err != nil {
 		return []string{"targets may be missing: " + err.Error()}
 	}
@@ -104,14 +97,6 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 	}
 	if metadata && faults.noMetadata > 0 {
 		warnings = append(warnings, "the metadata of "+english.Plural(faults.noMetadata, "target", "")+" is missing until the next scrape, after a move or a restart")
-	}
-	return warnings
-}
-
-// absentMemberWarnings replaces the comparison while the cluster includes an older release.
-func (s *Scraper) absentMemberWarnings(nodes []string) (warnings []string) {
-	for _, id := range without(s.members.Load().Nodes, nodes...) {
-		warnings = append(warnings, "the targets of node "+id+" are missing until another node has taken over")
 	}
 	return warnings
 }

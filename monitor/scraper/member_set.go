@@ -12,7 +12,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -57,13 +56,9 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 			o.progress = start // A term starts with a commit.
 		}
 		next := policy.next(current.Nodes, o)
-		level := state.Settings().MinVersion
-		var shares map[string]int
-		if level >= entry.LevelScrapeShares {
-			shares = ramp.next(current, next, state.SeriesCount(), o)
-		}
+		shares := ramp.next(current, next, state.SeriesCount(), o)
 		isUnchanged := slices.Equal(next, current.Nodes) && maps.Equal(shares, current.Shares)
-		if !isUnchanged && level >= kv.LevelScrapeMembers {
+		if !isUnchanged {
 			s.commitMembers(term, node, memberSet{current.Version + 1, next, shares})
 		}
 		select {
@@ -106,8 +101,8 @@ func (s *Scraper) observeMembers(c memberSource) observation {
 	}
 }
 
-// currentMembers returns the newest committed set that a live node reports. There is none while an
-// older release may lead, so each node then applies the leader's policy by itself.
+// currentMembers returns the newest committed set that a live node reports. A new cluster has none
+// yet, so each node then applies the leader's policy by itself.
 func (s *Scraper) currentMembers(live []cluster.Member) memberSet {
 	newest := memberSet{Nodes: s.members.Load().Nodes}
 	for _, m := range live {

@@ -6,7 +6,6 @@ package scraper
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"io"
 	"log/slog"
 	"net/http"
@@ -22,7 +21,7 @@ import (
 )
 
 const (
-	// relayPath is the peer endpoint that serves the report or a target list of a third node.
+	// relayPath is the peer endpoint that passes a request on to a third node.
 	relayPath = "/scrape/relay"
 	// peerTimeout limits one request to a peer.
 	peerTimeout = 2 * time.Second
@@ -80,8 +79,8 @@ func (c *peerClient) reportFailure(ctx context.Context, msg string, m cluster.Me
 	}
 }
 
-// ServeHTTP serves relayPath. It relays only firsthand reports, so that two nodes cannot keep the
-// report of a dead node alive between them.
+// ServeHTTP serves relayPath. It relays only to a node that it reaches directly, so that two nodes
+// cannot pass a request back and forth.
 func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id, path := r.FormValue("node"), r.FormValue("path")
 	members := c.Members()
@@ -89,8 +88,6 @@ func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case i < 0:
 		http.Error(w, "no recent report of the node", http.StatusNotFound)
-	case path == "": // Only older releases request reports here.
-		_ = json.NewEncoder(w).Encode(members[i].Told) // The peer retries on failure.
 	case path == targetsPath, path == declinedPath, path == sourcesPath, path == presencePath, path == takeoverPath:
 		b, err := io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
 		if err == nil {

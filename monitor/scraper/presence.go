@@ -21,9 +21,9 @@ type jobPresence struct {
 	// Discovered is whether every discovery mechanism of the job has delivered a complete result.
 	Discovered bool            `json:"discovered,omitempty"`
 	Has        map[uint64]bool `json:"has,omitempty"`
-	// Local is whether the job has targets that are different on each machine. 0.6.0 and earlier omit it.
+	// Local is whether the job has targets that are different on each machine.
 	Local bool `json:"local,omitempty"`
-	// Uptime is how long the node has been discovering the job's targets. Version 0.4.0 omits it.
+	// Uptime is how long the node has been discovering the job's targets.
 	Uptime time.Duration `json:"uptime,omitempty"`
 	// SinceRemoval is how long ago any target of the job last disappeared, or 0 if none has.
 	SinceRemoval time.Duration `json:"since_removal,omitempty"`

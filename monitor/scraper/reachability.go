@@ -155,6 +155,15 @@ func (r *reachability) recordFailure(a *attempt) bool {
 	return true
 }
 
+// countUpWriters returns how many targets write each series up, by target.series.
+func (inv *inventory) countUpWriters() map[uint64]int {
+	counts := map[uint64]int{}
+	for _, t := range inv.targets {
+		counts[t.series]++
+	}
+	return counts
+}
+
 // evidence is what the other nodes contribute to the review of the failures.
 type evidence struct {
 	*inventory

@@ -29,7 +29,6 @@ func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
 	handingOver, withholding := handover{}, &withholder{}
 	var nextRead time.Time
-	var warned overlapWarning
 	for {
 		allJobs := s.retryPools.Swap(false)
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
@@ -53,7 +52,6 @@ func (s *Scraper) runAssignment() {
 		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, &inv.assignment)) {
 			s.updateTargets(c, now, handingOver, allJobs)
 		}
-		warned = s.warnOfOverlap(warned)
 		wait := tick.Until(idlePollInterval)
 		own := s.participation.Load()
 		if len(handingOver) > 0 || own.cutOff || !own.wasReady {
@@ -75,8 +73,8 @@ func (s *Scraper) runAssignment() {
 // currentAssignment computes the assignment.
 //
 // A node that offers to scrape takes its share even if it is not a member: its commits prove that it
-// has recovered, and older releases count on it. A member that withdraws keeps its share while there
-// is a leader that has yet to remove it, so that no scrape is missed.
+// has recovered. A member that withdraws keeps its share while there is a leader that has yet to
+// remove it, so that no scrape is missed.
 func (s *Scraper) currentAssignment() *assignment {
 	peers := s.comparer.latest()
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
@@ -105,7 +103,6 @@ func (s *Scraper) currentAssignment() *assignment {
 	awaitsRemoval := isMember && own.wasReady && known
 	takesShare := !covered && (own.offers || awaitsRemoval)
 	now.members = without(members, now.self)
-	var outdated []string // Releases that do not take over declined targets.
 	for _, m := range live {
 		if m.ID == now.self && takesShare && (isMember || !m.Unreachable) {
 			now.members = append(now.members, m.ID)
@@ -114,12 +111,8 @@ func (s *Scraper) currentAssignment() *assignment {
 		if scrapesLocal && !m.Unreachable && !slices.Contains(now.members, m.ID) {
 			now.localOnly = append(now.localOnly, m.ID)
 		}
-		if scrapingAttribute.Get(m).Reported() && !stateAttribute.Get(m).Reported() {
-			outdated = append(outdated, m.ID)
-		}
 	}
 	slices.Sort(now.members)
-	now.successors = without(now.members, outdated...)
 	partners := members
 	if majorityGone || !isMember {
 		partners = nil

@@ -24,17 +24,12 @@ const recentIntervals = 3
 // scrapeRecords is the part of *fsm.FSM that knows the scrapes of all nodes.
 type scrapeRecords interface {
 	storage.Queryable
-	Settings() entry.Settings
 	ScrapedTargets() []entry.ScrapeSlot
 	ScrapedSince(entry.ScrapeSlot) bool
 	Wait(ctx context.Context, index uint64) error
 }
 
 var _ scrapeRecords = (*fsm.FSM)(nil)
-
-func (s *Scraper) hasRecords() bool {
-	return s.records != nil && s.records.Settings().MinVersion >= entry.LevelScrapedSeries
-}
 
 // reportLabels returns the series of a report metric, such as up.
 func reportLabels(t *scrape.Target, name string) labels.Labels {
@@ -52,9 +47,6 @@ func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, f
 
 // lastSample is like lastValue, and also returns the timestamp.
 func (s *Scraper) lastSample(series labels.Labels, after time.Time) (at int64, v float64, found bool) {
-	if s.records == nil {
-		return 0, 0, false
-	}
 	from := after.UnixMilli() + 1
 	q, err := s.records.Querier(from, math.MaxInt64)
 	if err != nil {

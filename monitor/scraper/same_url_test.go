@@ -4,7 +4,6 @@
 package scraper
 
 import (
-	"bytes"
 	"log/slog"
 	"maps"
 	"slices"
@@ -17,8 +16,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // discoverSiblings gives the node one target with the same URL for each letter.
@@ -95,28 +92,6 @@ func TestSuccessOfAnotherJobBlamesNoNode(t *testing.T) {
 			for _, n := range c.nodes {
 				require.Zero(c.t, n.declined.Load().unable, n.ID())
 			}
-		}
-	})
-}
-
-type recordsAtLevel struct {
-	scrapeRecords
-	level uint32
-}
-
-func (r recordsAtLevel) Settings() entry.Settings { return entry.Settings{MinVersion: r.level} }
-
-func TestWarningOfOverlappingJobs(t *testing.T) {
-	runOverlappingJobs(t, func(c *fakeNodes) {
-		for level, want := range map[uint32]int{entry.LevelJobSlots - 1: 1, entry.LevelJobSlots: 0} {
-			var lines bytes.Buffer
-			s := &Scraper{cluster: c.nodes[0], records: recordsAtLevel{level: level}, logger: slog.New(slog.NewTextHandler(&lines, nil))}
-			var warned overlapWarning
-			for _, n := range c.nodes {
-				s.inventory.Store(n.inventory.Load())
-				warned = s.warnOfOverlap(warned)
-			}
-			require.Equal(c.t, want, strings.Count(lines.String(), `jobs="[a b]"`), lines.String())
 		}
 	})
 }

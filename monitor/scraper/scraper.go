@@ -138,7 +138,7 @@ type Scraper struct {
 
 	targetLimit   *targetLimiter
 	islandFitness islandFitness
-	endedIn       atomic.Pointer[fsm.FSM] // Set by EndRemovedTargets.
+	hasEnder      atomic.Bool // Set by EndRemovedTargets.
 
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec

@@ -37,7 +37,6 @@ type assignment struct {
 	machines   []machine      // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets        // By node, the targets that it has not discovered.
 	declined   keySets        // By node, the targets and the jobs that it cannot scrape.
-	successors []string       // The members that take over the targets that other nodes decline.
 	withheld   withheld
 	// turn is the Unix time, rounded down to turnPeriod. It is 0 while this node declines nothing.
 	turn time.Duration
@@ -145,7 +144,7 @@ func (s *assignment) ableOwner(first string, nodes []string, t *target) string {
 // able returns those of nodes that would take over a declined target.
 func (s *assignment) able(nodes []string, key uint64) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
-		return hasKey(s.missing[node], key) || hasKey(s.declined[node], key) || !slices.Contains(s.successors, node)
+		return hasKey(s.missing[node], key) || hasKey(s.declined[node], key) || !slices.Contains(s.members, node)
 	})
 }
 

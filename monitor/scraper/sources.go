@@ -12,8 +12,7 @@ import (
 // two owners would write into the same series. The address in use therefore stays until a majority
 // has another one, which starts only after the old one has stopped.
 
-// sourcesPath is the peer endpoint that serves a sourceList. Version 0.4.0 serves and reads only
-// the pairs that start with a jobKey.
+// sourcesPath is the peer endpoint that serves a sourceList.
 const sourcesPath = "/scrape/endpoints"
 
 // sourceList says where a node would get its series from. It is immutable.

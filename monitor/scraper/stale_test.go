@@ -28,7 +28,7 @@ func TestStaleMarkersAfterFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const targets = 12
 		c := startFailoverCluster(t, 0, appConfig(targets, ""))
-		_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelScrapedSeries}))
+		_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
 		c.crash(2, time.Second)
@@ -52,7 +52,7 @@ func TestNoStaleMarkerForWithheldCounter(t *testing.T) {
 		n := startSingleNode(t, "{}", func(o *scraper.Options) {
 			o.Scrape.SynthesizeST, o.Scrape.HTTPClientOptions = true, serveText("# TYPE hits_total counter\nhits_total 1\n")
 		})
-		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelScrapedSeries}))
+		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 		require.NoError(t, err)
 		for _, limit := range []string{"sample_limit: 10", "sample_limit: 20"} { // Each gets a new cache.
 			n.configure(t, appConfig(1, limit))

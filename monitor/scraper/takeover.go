@@ -130,7 +130,7 @@ func (s *schedule) runTakeovers() {
 type takeoverPoll struct {
 	standing
 	reports []takeoverReport
-	// incomplete is true if a scraping node has not responded, or runs version 0.5.0 or older.
+	// incomplete is true if a scraping node has not responded.
 	incomplete bool
 }
 
@@ -145,7 +145,8 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverRepor
 	reports, errs := make([]takeoverReport, len(peers)), make([]error, len(peers))
 	var requests sync.WaitGroup
 	for i, m := range peers {
-		if silent := m.Stale && m.Relay == ""; !silent && !predatesTakeovers(m) {
+		silent := m.Stale && m.Relay == ""
+		if !silent {
 			requests.Go(func() { errs[i] = s.peers.call(ctx, m, takeoverPath, q, &reports[i]) })
 		}
 	}
@@ -158,11 +159,6 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverRepor
 		}
 	}
 	return reports, incomplete
-}
-
-func predatesTakeovers(m cluster.Member) bool {
-	state, known := stateAttribute.Get(m).LastKnown()
-	return known && !state.ScrapesLate
 }
 
 // peerScrapes summarizes what the peers have reported about a target.
@@ -229,7 +225,7 @@ const storedFailure = "the last scrape failed before the target came to this nod
 
 // showStoredScrape sets the health of a target whose former owner is gone, from its last samples.
 func (s *schedule) showStoredScrape(t *scheduledTarget, l *loop) {
-	if l.Target.Health() != scrape.HealthUnknown || !s.hasRecords() {
+	if l.Target.Health() != scrape.HealthUnknown {
 		return
 	}
 	now := time.Now()

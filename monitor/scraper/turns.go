@@ -124,7 +124,7 @@ func (a *attempt) admit(ls labels.Labels, isCached bool) error {
 // new too, after island mode or a failed commit.
 func (s *Scraper) lacksSeries(ls labels.Labels) bool {
 	_, stored := s.memory.caches.stored(ls)
-	return !stored && s.hasRecords() && !s.agreement.Suspended()
+	return !stored && !s.agreement.Suspended()
 }
 
 func (a *attempt) awaitTurn() error {
@@ -171,7 +171,7 @@ func (a *attempt) endTurnWhenApplied() {
 	}
 	defer a.endTurn()
 	s := a.scraper
-	if s.records == nil || s.standing.get().independent {
+	if s.standing.get().independent {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.maxStall)

@@ -108,10 +108,6 @@ func (f *Fetcher) fetch(ctx context.Context, id string, position *string) error 
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound { // An island of 0.6.0 or earlier takes no share of the targets.
-		cluster.Sleep(ctx, maxWait)
-		return nil
-	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %s", resp.Status)
 	}

@@ -61,7 +61,7 @@ func (s *Scrape) Add(ls labels.Labels, x own.Sample, isUp bool) {
 // Slot returns the slot that was passed to Publish.
 func (s *Scrape) Slot() entry.ScrapeSlot { return s.entry.Claim.Slot }
 
-// partialKey marks a partial scrape in the values of its entry, which version 0.7.0 ignores.
+// partialKey marks a partial scrape in the values of its entry.
 const partialKey = "partial"
 
 // MarkPartial declares that s omits series which its target still has.

@@ -28,7 +28,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
@@ -75,7 +74,7 @@ type DB struct {
 
 	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
 	lastDelete      atomic.Uint64
-	lacksLastDelete atomic.Bool // Whether the store is from 0.6.0 or earlier, which recorded no index.
+	lacksLastDelete atomic.Bool // See migrate.go.
 	// lastDeleteSynced is used only by saveLastDelete.
 	lastDeleteSynced bool
 
@@ -132,12 +131,4 @@ func (db *DB) Save() error {
 }
 
 // Close drops the memory tier. All appenders and queriers must have been closed.
-func (db *DB) Close() error {
-	err := closeEach(db.all())
-	// The next process may be of 0.6.0, which would delete the spilled blocks unread.
-	mayBeDowngraded := db.opts.FSM.Settings().MinVersion == entry.LevelOldestHeld
-	if mayBeDowngraded && db.disk.Load() != nil {
-		err = errors.Join(err, adoptSpilled(db.samplesDir()))
-	}
-	return err
-}
+func (db *DB) Close() error { return closeEach(db.all()) }

@@ -193,18 +193,6 @@ func TestDeleteKeepsSpilledSamples(t *testing.T) {
 	require.Equal(t, map[string][]int64{"a": times}, d.stored())
 }
 
-// 0.6.0 knows only the directory samples.
-func TestShutdownLeavesSpillReadableAfterDowngrade(t *testing.T) {
-	d := newTestDB(t, testMinFree-1)
-	_, err := d.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOldestHeld}))
-	require.NoError(t, err)
-	times := d.scrapeHours(5)
-	require.NoError(t, d.stop())
-	require.NoError(t, os.RemoveAll(spillDir(filepath.Join(d.dataDir, "island", "samples"))))
-	d.restart()
-	require.Equal(t, times, d.stored()["a"])
-}
-
 func TestStoreNeedsNoDirectory(t *testing.T) {
 	d := newTestDB(t, 2*testMinFree)
 	require.NoError(t, d.stop())

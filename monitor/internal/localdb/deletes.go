@@ -89,9 +89,7 @@ func (db *DB) saveLastDelete(index uint64) error {
 // applyDeletes applies the cluster's new deletes to db. db.upkeep must be held.
 func (db *DB) applyDeletes() (err error) {
 	if db.lacksLastDelete.Load() {
-		// Any delete that the node replays may be older than the samples.
-		db.lastDelete.Store(db.opts.FSM.LastDelete())
-		db.lacksLastDelete.Store(!db.opts.HasCaughtUp())
+		db.skipReplayedDeletes()
 		return nil
 	}
 	// One log entry can cause several deletes, so only entries that are fully applied count.
