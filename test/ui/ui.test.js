@@ -839,7 +839,7 @@ test('the delete form deletes only the samples that were confirmed', async () =>
   await close(page);
 });
 
-test('the admin forms explain bad input, an old node, a missing role and a disabled API', async () => {
+test('the admin forms explain bad input, a missing role and a disabled API', async () => {
   const { page, form, calls, preview } = await openAdminForm('Delete series');
   await form.getByLabel('End').fill('yesterday');
   await preview('up');
@@ -847,11 +847,9 @@ test('the admin forms explain bad input, an old node, a missing role and a disab
   await form.getByLabel('End').clear();
   await preview('up{');
   await form.getByText('parse error').waitFor();
-  for (const [status, text] of [[404, 'too old for a dry run'], [403, 'Access denied']]) {
-    await page.route('**/delete_series/preview', (route) => route.fulfill({ status, body: 'rejected' }));
-    await preview('up');
-    await form.getByText(text).waitFor();
-  }
+  await page.route('**/delete_series/preview', (route) => route.fulfill({ status: 403, body: 'rejected' }));
+  await preview('up');
+  await form.getByText('Access denied').waitFor();
   assert.ok(!calls.includes('delete_series'));
   await page.route('**/api/v1/features', (route) => route.fulfill({ json: { status: 'success', data: { api: { admin: false } } } }));
   await page.reload();
@@ -945,11 +943,6 @@ test('the cardinality page drills down from job to metric to label', async () =>
   await active(1);
   await select('sum(');
   await page.getByRole('alert').getByText('parse error').waitFor();
-
-  // Version 0.4.0 ignores the parameters.
-  await page.route('**/status/tsdb?*', (route) => route.continue({ url: `${follower.url}/api/v1/status/tsdb` }));
-  await select('up');
-  await page.getByText('Open this page on an upgraded node').waitFor();
   await close(page);
 });
 
@@ -1104,21 +1097,6 @@ test('a degraded node is shown with the reason, detail and duration', async () =
   assert.equal(await card.locator('header .dot.warn').count(), 1);
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'degraded');
-  await close(page);
-});
-
-test('the warnings of an older node are shown', async () => {
-  const page = await open('cluster');
-  await page.getByText(/All 3 nodes are healthy/).waitFor();
-  await page.route('**/api/v1/cluster', async (route) => {
-    const response = await route.fetch();
-    const json = await response.json();
-    delete json.data.findings;
-    await route.fulfill({ response, json: { ...json, warnings: ['a restart is pending on n2'] } });
-  });
-  await pollNow(page);
-  await page.locator('.health.warn').getByText('A restart is pending on n2.').waitFor();
-  await page.getByText('runs an older version').waitFor();
   await close(page);
 });
 

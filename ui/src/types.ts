@@ -66,7 +66,7 @@ export interface Rule {
   labels?: Labels;
   health: 'ok' | 'unknown' | 'err';
   lastError?: string;
-  held?: 'full' | 'partial';
+  held?: 'full';
   evaluationTime: number;
   lastEvaluation: string;
   // The remaining fields are set for alerting rules only.
@@ -247,7 +247,7 @@ export interface Rollout {
 }
 export type Severity = 'critical' | 'warning' | 'info';
 export interface Cluster {
-  configuration?: Rollout;
+  configuration: Rollout;
   leader: string;
   cluster_id: string;
   level: number;

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { APIError, type Params } from '../api';
+import type { Params } from '../api';
 import { DescriptionList, Dialog, Notice, Series, Time } from '../components';
 import * as f from '../format';
 import { TimeField } from '../query/picker';
@@ -30,14 +30,7 @@ interface Plan {
   grown?: boolean; // The user has confirmed a smaller preview.
 }
 
-async function dryRun(params: Params, signal: AbortSignal): Promise<Preview> {
-  try {
-    return await post<Preview>('delete_series/preview', params, Infinity, signal);
-  } catch (e) {
-    if (e instanceof APIError && e.status === 404) throw new Error('The node that responded is too old for a dry run, so nothing was deleted. Use an upgraded node.');
-    throw e;
-  }
-}
+const dryRun = (params: Params, signal: AbortSignal) => post<Preview>('delete_series/preview', params, Infinity, signal);
 
 /** The rule of dryrun.Result.Exceeds: only one scrape in flight per series is tolerated. */
 const exceeds = (recount: Preview, confirmed: Preview) =>

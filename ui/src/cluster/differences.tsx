@@ -38,8 +38,8 @@ export function heldOnlyBy(cluster: Cluster, id: string) {
   return [...new Set(names)];
 }
 
-/** Returns the node's part of the rollout status. Older releases report none. */
-export const rolloutOf = (cluster: Cluster, node: ClusterNode) => cluster.configuration?.nodes.find((n) => n.id === node.id);
+/** Returns the node's part of the rollout status. */
+export const rolloutOf = (cluster: Cluster, node: ClusterNode) => cluster.configuration.nodes.find((n) => n.id === node.id);
 
 /** Returns the differing sections of a node, without the settings that SettingsDifferences shows. */
 const differingSections = (cluster: Cluster, node: ClusterNode) =>

@@ -101,7 +101,6 @@ function HealthSummary({ findings }: { findings: Finding[] }) {
 
 /** Shows which configuration is in effect, and how many nodes have it. */
 function RolloutSummary({ cluster: { configuration: c } }: { cluster: Cluster }) {
-  if (!c) return null;
   const agreeing = c.nodes.filter((n) => n.state === 'agrees').length;
   // During an outage, the count alone would suggest that the configurations differ.
   const unknown = c.nodes.filter((n) => n.state === 'unreachable' || n.state === 'pending').length;

@@ -16,12 +16,6 @@ export interface ClusterStatus {
 /** The latest response of /api/v1/cluster, shared by all pages. */
 export const clusterStatus = store<ClusterStatus>({ node: '', at: 0 });
 
-/** During an upgrade, a load balancer can pass a poll to a node that reports no findings. */
-const findingsOfOlderNode = (node: string, warnings: string[]): Cluster['findings'] => [
-  ...warnings.map((text) => ({ severity: 'warning' as const, text })),
-  { severity: 'info', text: `node ${node} runs an older version, which reports only some problems` },
-];
-
 /** Updates clusterStatus at the given interval, in milliseconds, while the tab is visible. */
 export function useClusterPolling(interval: number) {
   useEffect(() => {
@@ -34,8 +28,7 @@ export function useClusterPolling(interval: number) {
       if (!document.hidden) {
         busy = true;
         try {
-          const { data, node, warnings } = await call<Cluster>('/cluster', {}, { signal: ctl.signal, timeout: 8000, retryFor: 0 });
-          data.findings ??= findingsOfOlderNode(node, warnings);
+          const { data, node } = await call<Cluster>('/cluster', {}, { signal: ctl.signal, timeout: 8000, retryFor: 0 });
           clusterStatus.set({ data, node, at: Date.now() });
         } catch (error) {
           if (isAbort(error)) return;

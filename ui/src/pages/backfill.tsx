@@ -68,7 +68,6 @@ function useBackfill() {
       while (!total || !isDone(total)) {
         const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000, state: total.state } : {};
         const { data } = await call<Report>('/admin/rules/backfill', { ...params, ...rest }, options);
-        if (!data.state) throw new Error('A node runs 0.5.0, which does not check the results. Continue through an upgraded node.');
         total = total ? add(total, data) : data;
         setJob({ params, total });
       }

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useMemo } from 'preact/hooks';
-import { Empty, ExportCSV, Figure, Notice, RequestStatus, ServedBy, Table, Time } from '../components';
+import { Empty, ExportCSV, Figure, RequestStatus, ServedBy, Table, Time } from '../components';
 import { clockOffset, serverNow } from '../clock';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
@@ -17,7 +17,7 @@ interface Estimates {
 type Group = Count & Estimates;
 interface Status extends TSDBStatus, Estimates {
   seriesCountByMetricName: Group[];
-  seriesCountByFocusLabelValue?: Group[]; // Absent if the node has ignored the parameters.
+  seriesCountByFocusLabelValue: Group[];
 }
 
 const hour = 3_600_000;
@@ -61,10 +61,7 @@ export default function CardinalityPage() {
       <Controls range={range} end={end} limit={limit} status={status} />
       <Breadcrumbs />
       <RequestStatus of={status} subject="cardinality" />
-      {s && !focus && (
-        <Notice tone="warn">The node that responded runs version 0.4.0 or older, which cannot count by job. Open this page on an upgraded node.</Notice>
-      )}
-      {s && focus && <Totals of={s} />}
+      {s && <Totals of={s} />}
       {s && focus?.length === 0 && <Empty title="No matching series">Try another selector or a longer time range.</Empty>}
       {s && !!focus?.length && (
         <>

@@ -11,7 +11,7 @@ export default function ConfigPage() {
   const response = useData<{ yaml: string }>('/status/config');
   const cluster = clusterStatus.use().data;
   const hashes = new Set(cluster?.nodes.map((n) => n.config_hash).filter(Boolean));
-  const version = cluster?.configuration?.nodes.find((n) => n.id === response.node)?.version;
+  const version = cluster?.configuration.nodes.find((n) => n.id === response.node)?.version;
   // The text must not stay behind the version that is shown with it.
   const shownVersion = useRef(version);
   useEffect(() => {
