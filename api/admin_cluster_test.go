@@ -40,11 +40,6 @@ func TestDigestEndpoint(t *testing.T) {
 		require.Equal(t, 400, a.code)
 		require.Contains(t, a.text, text)
 	}
-	i.Set(state{DigestErr: fmt.Errorf("%w: node n2 knows level 1", cluster.ErrLevel)})
-	a = i.do(http.MethodPost, path, "")
-	require.Equal(t, 503, a.code)
-	require.Contains(t, a.text, "node n2 knows level 1")
-	require.Empty(t, a.header.Get("Retry-After"), "a retry cannot succeed")
 	i.Set(state{DigestErr: context.DeadlineExceeded})
 	require.Equal(t, "1", i.do(http.MethodPost, path, "").header.Get("Retry-After"))
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // previewDelete reports the samples that deleteSeries would remove. It has its own route, because
-// Prometheus and older nodes would ignore a parameter of delete_series, and delete the samples.
+// Prometheus would ignore a parameter of delete_series, and delete the samples.
 func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
 	if err != nil {

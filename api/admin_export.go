@@ -41,7 +41,7 @@ const maxConcurrentExports = 1
 // partitions=false, and limit the description of long-term storage with start and end.
 func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	// No origin may read the secrets, not even one that --web.cors.origin names. The route cannot
-	// become a POST, because released backup commands use GET.
+	// become a POST, because the backup command of 0.8.0 uses GET.
 	withConfig := r.FormValue("config") == "true"
 	if withConfig && isCrossOriginGet(r) {
 		return adminResult{}, apiError{error: errCrossOriginSecrets, code: http.StatusForbidden}

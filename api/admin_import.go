@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 )
 
@@ -48,8 +47,8 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 		res = adminResult{index: report.Index, data: report}
 	}
 	switch {
-	case err == nil, errors.Is(err, cluster.ErrLevel):
-		return res, err
+	case err == nil:
+		return res, nil
 	case errors.Is(err, imports.ErrRejected):
 		return res, badData(err)
 	case res.index > 0:

@@ -42,11 +42,10 @@ func TestImportEndpoint(t *testing.T) {
 		typ   string
 		retry string
 	}{
-		"rejected":             {state{ImportErr: fmt.Errorf("%w: not a block", imports.ErrRejected)}, 400, "bad_data", ""},
-		"format level too old": {state{ImportErr: cluster.ErrLevel}, 503, "unavailable", ""},
-		"busy":                 {state{ImportErr: imports.ErrBusy}, 503, "unavailable", "10"},
-		"no leader":            {state{ImportErr: cluster.ErrNoLeader}, 503, "unavailable", "10"},
-		"after commit":         {state{ImportIndex: 7, ImportErr: errors.New("node n2: unreachable")}, 500, "internal", ""},
+		"rejected":     {state{ImportErr: fmt.Errorf("%w: not a block", imports.ErrRejected)}, 400, "bad_data", ""},
+		"busy":         {state{ImportErr: imports.ErrBusy}, 503, "unavailable", "10"},
+		"no leader":    {state{ImportErr: cluster.ErrNoLeader}, 503, "unavailable", "10"},
+		"after commit": {state{ImportIndex: 7, ImportErr: errors.New("node n2: unreachable")}, 500, "internal", ""},
 	} {
 		i.Set(tc.state)
 		a := i.do(http.MethodPost, path, "blocks")

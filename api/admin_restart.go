@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 )
 
@@ -34,10 +33,6 @@ func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult,
 		return adminResult{}, apiError{error: fmt.Errorf("%s is not a cluster member", id), code: http.StatusNotFound}
 	}
 	resp, err := a.cluster.AskPeer(ctx, id, http.MethodPost, restart.PeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
-	if errors.Is(err, wire.ErrNoHandler) {
-		err = fmt.Errorf("node %s runs a release that cannot restart on request; stop it with /-/quit instead", id)
-		return adminResult{}, apiError{error: err, code: http.StatusConflict}
-	}
 	if err != nil {
 		return adminResult{}, apiError{error: nodeError{id, err}, code: http.StatusServiceUnavailable}
 	}

@@ -34,7 +34,7 @@ func TestRestoreMetadataWithoutTheReceiver(t *testing.T) {
 		c.Write.Accept = remoteapi.MessageTypes{remoteapi.WriteV2MessageType}
 	})
 	// Restored series are only in blocks, so their exemplars arrive without a live series.
-	_, err := i.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 100, MinVersion: entry.LevelLoneExemplars}))
+	_, err := i.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 100, MinVersion: entry.Level}))
 	require.NoError(t, err)
 	require.Equal(t, 204, post(i).code)
 	require.Contains(t, i.get("/api/v1/metadata").text, "restored help")

@@ -46,10 +46,9 @@ type snapshotData struct {
 // where a script for Prometheus looks for it. It warns about each other node that has not.
 func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, error) {
 	s := entry.UserSnapshot{
-		ID:   requestID(),
-		Name: time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
-		// Below this format level, all chunks are XOR-compatible anyway.
-		Common: xorOnly && a.cfg.FSM.Settings().MinVersion >= entry.LevelStartTimestamps,
+		ID:     requestID(),
+		Name:   time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
+		Common: xorOnly,
 	}
 	endCall := a.cfg.FSM.UserSnapshots().BeginCall(s.Name)
 	defer endCall()

@@ -121,8 +121,6 @@ func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) 
 		switch {
 		case err != nil:
 			return answer{}, err
-		case resp.StatusCode == http.StatusNotFound:
-			return answer{}, errors.New("its version cannot list or delete snapshots")
 		case resp.StatusCode != http.StatusOK:
 			return answer{}, peerError(resp.StatusCode, body)
 		}

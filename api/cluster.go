@@ -37,7 +37,7 @@ type ClusterStatus struct {
 	Series  SeriesUse      `json:"series"`
 	Senders []Sender       `json:"senders"`
 	Nodes   []peers.Status `json:"nodes"`
-	// Configuration is nil if the responding node runs an older release.
+	// Configuration compares the configuration of each node with the one in effect.
 	Configuration *rollout.Status `json:"configuration,omitempty"`
 	// RetentionWarning is set while a change of the retention hides samples.
 	RetentionWarning string `json:"retention_warning,omitempty"`
@@ -45,8 +45,7 @@ type ClusterStatus struct {
 	FilesWarnings []string `json:"files_warnings,omitempty"`
 	// StartupWarning says what the responding node waits for, until it first catches up with a leader.
 	StartupWarning string `json:"startup_warning,omitempty"`
-	// Findings lists all problems, including the warnings above, most severe first. It is nil if the
-	// responding node runs 0.7.0 or earlier; see Diagnose.
+	// Findings lists all problems, including the warnings above, most severe first.
 	Findings []health.Finding `json:"findings"`
 }
 
@@ -82,7 +81,7 @@ type SeriesUse struct {
 	Top []table.MetricSeries `json:"top"`
 }
 
-// filesWarnings leaves out the members that do not respond, or that run 0.7.0 or earlier.
+// filesWarnings leaves out the members that do not respond, or that have no argument file.
 func filesWarnings(members []peers.Status) []string {
 	files := map[string]nodefiles.Status{}
 	for _, m := range members {

@@ -129,7 +129,7 @@ func TestDiagnose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			findings := diagnose(statusWith(t, tc.status, tc.n1, tc.n3), "n1", tc.notice)
-			require.NotNil(t, findings, "clients recognize an older server by the lack of a list")
+			require.NotNil(t, findings, "clients expect a list, not null")
 			require.Len(t, findings, len(tc.want))
 			for i, f := range findings {
 				line := fmt.Sprintf("%s [%s] %s | %s", f.Severity, f.Node, f.Text, f.Remedy)

@@ -134,21 +134,14 @@ type (
 
 	// islandState describes a node's current or latest period in island mode.
 	islandState struct {
-		Since         time.Time       `json:"since,omitzero"`
-		Store         bool            `json:"store,omitempty"`
-		Newest        time.Time       `json:"newest,omitzero"`
-		Covers        bool            `json:"covers,omitempty"`
-		FailedScrapes int64           `json:"failed_scrapes,omitempty"`
-		Oldest        time.Time       `json:"oldest,omitzero"`
-		MergedFrom    time.Time       `json:"merged_from,omitzero"`
-		Changed       time.Time       `json:"changed,omitzero"`
-		Episodes      []islandEpisode `json:"episodes,omitempty"` // Only 0.6.0 reports them.
-	}
-
-	// islandEpisode is a period in island mode whose samples a node still has.
-	islandEpisode struct {
-		Since time.Time `json:"since"`
-		After time.Time `json:"after,omitzero"`
+		Since         time.Time `json:"since,omitzero"`
+		Store         bool      `json:"store,omitempty"`
+		Newest        time.Time `json:"newest,omitzero"`
+		Covers        bool      `json:"covers,omitempty"`
+		FailedScrapes int64     `json:"failed_scrapes,omitempty"`
+		Oldest        time.Time `json:"oldest,omitzero"`
+		MergedFrom    time.Time `json:"merged_from,omitzero"`
+		Changed       time.Time `json:"changed,omitzero"`
 	}
 
 	// purgeState describes a node's blocks after it has removed expired samples.

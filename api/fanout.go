@@ -38,16 +38,16 @@ const (
 // authentication in the web configuration.
 func (a fanout) peerHandler(local http.Handler) http.Handler {
 	limited := http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
-	list := func() http.Handler { return a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP)) }
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
 	admin(a).snapshotPeerRoutes(mux)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targetRoutes {
-		mux.Handle("GET /api/v1"+path, a.ownTargets(local, list()))
+		mux.Handle("GET /api/v1"+path, a.ownTargets(local))
 	}
 	for _, path := range ruleRoutes {
-		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list()))
+		list := a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP))
+		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list))
 	}
 	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(limited))
 	mux.Handle("GET /api/v1"+fileGroupsPath, limited)
@@ -139,9 +139,6 @@ func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMess
 
 // peerStatusError is the HTTP status of a node's response that holds no API error.
 type peerStatusError int
-
-// errUnknownPeerRoute means that a node runs a version without the requested route.
-const errUnknownPeerRoute = peerStatusError(http.StatusNotFound)
 
 func (e peerStatusError) Error() string { return fmt.Sprintf("%d %s", int(e), http.StatusText(int(e))) }
 

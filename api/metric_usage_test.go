@@ -33,8 +33,7 @@ type usageCluster struct {
 	kv.Writer
 }
 
-func (usageCluster) RequireFormatLevel(uint32) error { return nil }
-func (usageCluster) IsLeader() bool                  { return true }
+func (usageCluster) IsLeader() bool { return true }
 
 // newUsageInstance also returns a function that lists the metrics used since its previous call.
 func newUsageInstance(t *testing.T) (i *queryInstance, used func() string) {

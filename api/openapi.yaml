@@ -54,7 +54,7 @@
                                               label: {type: string, description: Label with the most distinct values in a sample of these series.}
                                     findings:
                                       type: array
-                                      description: 'All problems of the cluster, most severe first. The warnings of the response repeat them, except for those of the severity info. Versions up to 0.7.0 omit this field.'
+                                      description: 'All problems of the cluster, most severe first. The warnings of the response repeat them, except for those of the severity info.'
                                       items:
                                         type: object
                                         required: [severity, text]
@@ -103,7 +103,7 @@
                                                   type: object
                                                   required: [section]
                                                   properties:
-                                                    section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
+                                                    section: {type: string, description: 'Name of the section or setting.'}
                                                     items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
                                                     omitted: {type: integer, description: Number of further items.}
                                                     inherited_from: {type: array, items: {type: string}, description: 'Set if the node is new and has no vote on this difference. The voters that have the value in effect.'}
@@ -114,7 +114,7 @@
                                                   type: object
                                                   required: [section]
                                                   properties:
-                                                    section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
+                                                    section: {type: string, description: 'Name of the section or setting.'}
                                                     items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
                                                     omitted: {type: integer, description: Number of further items.}
                                                     inherited_from: {type: array, items: {type: string}, description: 'Set if the node is new and has no vote on this difference. The voters that have the value in effect.'}
@@ -349,16 +349,6 @@
                                               oldest: {type: string, format: date-time, description: Time of the oldest of those samples.}
                                               merged_from: {type: string, format: date-time, description: The samples from this time on have been merged. Absent before the first two-hour window.}
                                               changed: {type: string, format: date-time, description: When the samples that are not merged yet may have last changed. Absent in island mode.}
-                                              episodes:
-                                                deprecated: true
-                                                type: array
-                                                description: 'The periods in island mode whose samples the node still has, oldest first. Only nodes of version 0.6.0 report them.'
-                                                items:
-                                                  type: object
-                                                  required: [since]
-                                                  properties:
-                                                    since: {type: string, format: date-time, description: When the node entered island mode.}
-                                                    after: {type: string, format: date-time, description: Time of the newest sample from earlier periods. Absent if there was none.}
                                           island_ended: {type: string, format: date-time, description: 'When the node left island mode, if it had alerts. Reported for a minute, in which the leader fetches those alerts.'}
                                           last_end:
                                             type: object
@@ -433,7 +423,7 @@
                                               restart_pending: {type: boolean, description: Set if the flags have changed since the start.}
                                           restart:
                                             type: object
-                                            description: The process of the node, as a rolling restart sees it. Nodes of 0.6.0 and earlier do not report it.
+                                            description: The process of the node, as a rolling restart sees it.
                                             required: [run]
                                             properties:
                                               run: {type: string, description: Random ID that changes with each start of the node.}
@@ -1278,7 +1268,6 @@
                 - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
                 - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
                 - {name: long_term, in: query, required: false, schema: {type: boolean}, description: Whether to include the samples in long-term storage.}
-                - {name: complete, in: query, required: false, schema: {type: boolean}, description: Deprecated and ignored. An export with long_term is complete even if queries of long-term storage are disabled on the node.}
             responses:
                 "503": {description: Long-term storage cannot be read. Retry later.}
                 "403": {description: Roles are configured and the caller lacks the role backup.}

@@ -111,9 +111,6 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
 	responses, failures, err := fanout(a).gather(r, path, a.nodes())
 	for _, failure := range failures {
-		if errors.Is(failure, errUnknownPeerRoute) {
-			failure.cause = errors.New("its version does not record queries")
-		}
 		warnings = append(warnings, "missing the queries of "+failure.Error())
 	}
 	lists = make([]T, len(responses))

@@ -142,7 +142,7 @@ func TestCancelRunningAndWaitingQueries(t *testing.T) {
 func TestTopQueriesKeepTheirText(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) {
 		c.Queries = querystats.New(c.Cluster.ID())
-		c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"old": http.NotFound, "down": nil}}
+		c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"down": nil}}
 	})
 	texts := []string{"=1\n<b>\x1b", `up{a="http://h:1",b="x@y"}`, `up{a="http://h/?q=\"",b="\\"}`, `"__param_token":"`}
 	for _, text := range texts {
@@ -165,14 +165,13 @@ func TestTopQueriesKeepTheirText(t *testing.T) {
 	require.ElementsMatch(t, want, got)
 	require.Equal(t, []string{
 		"missing the queries of node down: no route to host",
-		"missing the queries of node old: its version does not record queries",
 		"the rankings cover only the last hour",
 	}, top.Warnings)
 
 	for _, param := range []string{"topN=0", "topN=x", "maxLifetime=-1", "maxLifetime=NaN", "maxLifetime=soon"} {
 		require.Equal(t, http.StatusBadRequest, i.get("/api/v1/status/top_queries?"+param).code, param)
 	}
-	for id, code := range map[string]int{"": 400, "7": 400, "solo-x": 400, "solo-1&id=solo-2": 400, "solo-1": 404, "unknown-1": 404, "old-1": 404, "down-1": 503} {
+	for id, code := range map[string]int{"": 400, "7": 400, "solo-x": 400, "solo-1&id=solo-2": 400, "solo-1": 404, "unknown-1": 404, "down-1": 503} {
 		require.Equal(t, code, i.do(http.MethodPost, "/api/v1/admin/queries/cancel?id="+id, "").code, id)
 	}
 }

@@ -37,7 +37,7 @@ func ReceiversWarning(members []peers.Status) string {
 	distinct := map[string]bool{}
 	for _, m := range members {
 		names := receiversField.Get(m).Or(nil)
-		if names == nil { // The node is unreachable, or runs an older release.
+		if names == nil { // The node is unreachable or still starting.
 			continue
 		}
 		text := cmp.Or(strings.Join(names, " and "), "none")

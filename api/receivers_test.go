@@ -21,8 +21,8 @@ func TestReceiversWarning(t *testing.T) {
 		}
 		return s
 	}
-	both, older := member("a", `["otlp","v1"]`), member("c", "")
-	require.Empty(t, api.ReceiversWarning([]peers.Status{both, member("b", `["otlp","v1"]`), older}))
-	require.Contains(t, api.ReceiversWarning([]peers.Status{both, member("b", `["v1"]`), older}), "(a: otlp and v1, b: v1)")
+	both, starting := member("a", `["otlp","v1"]`), member("c", "")
+	require.Empty(t, api.ReceiversWarning([]peers.Status{both, member("b", `["otlp","v1"]`), starting}))
+	require.Contains(t, api.ReceiversWarning([]peers.Status{both, member("b", `["v1"]`), starting}), "(a: otlp and v1, b: v1)")
 	require.Contains(t, api.ReceiversWarning([]peers.Status{both, member("b", `[]`)}), "b: none")
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
@@ -57,8 +56,6 @@ func toAPIError(err error) apiError {
 		return f
 	case errors.As(err, &admissionErr):
 		return apiError{error: err, code: admissionErr.Status()}
-	case errors.Is(err, cluster.ErrLevel): // A retry cannot succeed until all nodes are upgraded.
-		return apiError{error: err, code: http.StatusServiceUnavailable}
 	}
 	return apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "1"}
 }

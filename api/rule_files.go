@@ -42,9 +42,6 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 		return nil, fmt.Errorf("list the rule files: %w", err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound { // The leader runs an older release.
-		return a.localFileGroups(id), nil
-	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("ask leader %s for its rule files: status %d", leader, resp.StatusCode)
 	}

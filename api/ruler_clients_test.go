@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// Older nodes and commands know only the JSON in which each rule has all its labels.
+// In the JSON, which backups store, each rule has all its labels.
 func TestGroupLabelsDoNotChangeJSON(t *testing.T) {
 	i := newInstance(t, withRulesAPI)
 	const (
@@ -68,7 +68,7 @@ func (f *failingLeader) AskPeer(context.Context, string, string, string, http.He
 }
 
 func TestGrafanaWithoutTheLeadersFiles(t *testing.T) {
-	peer, lastPod := &failingLeader{status: 404}, false
+	peer, lastPod := &failingLeader{status: 500}, false
 	i := newInstance(t, func(c *api.Config) {
 		withRulesAPI(c)
 		peer.node = c.Cluster.(*node)
@@ -78,8 +78,6 @@ func TestGrafanaWithoutTheLeadersFiles(t *testing.T) {
 	})
 	const list, ownFiles = rulesPath + "?subtype=mimir", "a.yml: [{name: g, rules: []}]"
 	require.Equal(t, 202, i.do("POST", rulesPath+"/a.yml", ruleGroup("g")).code) // The file hides it.
-	require.YAMLEq(t, ownFiles, i.get(list).text, "the leader runs an older release")
-	peer.status = 500
 	requireResponse(t, i.get(list), 503, "text/plain", "leader solo")
 
 	i.Set(state{ReadIndexErr: errors.New("no quorum")})

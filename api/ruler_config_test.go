@@ -28,8 +28,6 @@ const rulesPath = "/config/v1/rules"
 // storeCluster implements rulestore.Cluster.
 type storeCluster struct{ api.Cluster }
 
-func (storeCluster) RequireFormatLevel(uint32) error { return nil }
-
 func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 	return fsm.KVWriter{Proposer: c.Cluster}.Put(ctx, term, changes)
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -134,8 +133,8 @@ func (a *API) forwardToLeader(deadline time.Time, leader string, w http.Response
 		return err
 	}
 	defer resp.Body.Close()
-	// A node can be elected before it serves its API. All releases have ruleRoutes.
-	if resp.StatusCode == http.StatusNotFound && slices.Contains(ruleRoutes, path) {
+	// A node can be elected before it serves its API.
+	if resp.StatusCode == http.StatusNotFound {
 		return fmt.Errorf("leader %s is still starting", leader)
 	}
 	for name, values := range resp.Header {

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -79,24 +80,22 @@ func newTargets(t *testing.T) *scrape.Manager {
 	return manager
 }
 
-// mixedCluster adds the node "old", which has the same targets and, like 0.5.0, sends no frames.
-type mixedCluster struct {
+// twinCluster adds the node "twin", which has the same targets.
+type twinCluster struct {
 	*node
-	delay time.Duration // before each response
-	body  func(context.Context, io.Reader) io.Reader
+	config api.Config
+	delay  time.Duration // before each response
+	body   func(context.Context, io.Reader) io.Reader
 }
 
-func (c *mixedCluster) Members() []cluster.Member {
-	return append(c.node.Members(), cluster.Member{ID: "old"})
+func (c *twinCluster) Members() []cluster.Member {
+	return append(c.node.Members(), cluster.Member{ID: "twin"})
 }
 
-func (c *mixedCluster) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
+func (c *twinCluster) AskPeer(ctx context.Context, _, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	cluster.Sleep(ctx, c.delay)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
-	}
-	if id == "old" {
-		header = nil
 	}
 	resp, err := c.node.AskPeer(ctx, c.ID(), method, uri, header, body)
 	if c.body != nil {
@@ -105,12 +104,13 @@ func (c *mixedCluster) AskPeer(ctx context.Context, id, method, uri string, head
 	return resp, err
 }
 
-func newMixedCluster(t *testing.T) (*instance, *mixedCluster) {
-	mixed := &mixedCluster{}
+func newTwinCluster(t *testing.T) (*instance, *twinCluster) {
+	twins := &twinCluster{}
 	return newInstance(t, func(c *api.Config) {
-		mixed.node = c.Cluster.(*node)
-		c.Cluster, c.Scraping = mixed, newTargets(t)
-	}), mixed
+		twins.node = c.Cluster.(*node)
+		c.Cluster, c.Scraping = twins, newTargets(t)
+		twins.config = *c
+	}), twins
 }
 
 type listedTarget struct {
@@ -132,16 +132,15 @@ func decodeTargets(t *testing.T, text string) targetList {
 
 func TestMergedTargetsEqualThoseOfPrometheus(t *testing.T) {
 	simulateTargets(t, func(t *testing.T) {
-		i, c := newMixedCluster(t)
+		i, c := newTwinCluster(t)
+		stock := api.StockHandler(c.config)
 		for _, query := range []string{"", "state=Active", "state=dropped", "state=other", "scrapePool=b%26", "scrapePool=none"} {
-			resp, err := c.AskPeer(t.Context(), "old", http.MethodGet, "/api/v1/targets?"+query, nil, nil)
-			require.NoError(t, err)
-			text, err := io.ReadAll(resp.Body)
-			require.NoError(t, errors.Join(err, resp.Body.Close()))
-			want := decodeTargets(t, string(redact.Targets(text)))
+			unsplit := httptest.NewRecorder()
+			stock.ServeHTTP(unsplit, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/targets?"+query, nil))
+			want := decodeTargets(t, string(redact.Targets(unsplit.Body.Bytes())))
 			for j, target := range want.ActiveTargets {
 				want.ActiveTargets[j].Node = "solo"
-				want.ActiveTargets = append(want.ActiveTargets, listedTarget{target.Target, "old"})
+				want.ActiveTargets = append(want.ActiveTargets, listedTarget{target.Target, "twin"})
 			}
 			slices.SortStableFunc(want.ActiveTargets, func(a, b listedTarget) int {
 				return cmp.Or(cmp.Compare(a.ScrapePool, b.ScrapePool), cmp.Compare(a.ScrapeURL, b.ScrapeURL))
@@ -157,7 +156,7 @@ func TestMergedTargetsEqualThoseOfPrometheus(t *testing.T) {
 
 			compressed, err := gzip.NewReader(strings.NewReader(i.get("/api/v1/targets?"+query, "Accept-Encoding", "gzip").text))
 			require.NoError(t, err)
-			text, err = io.ReadAll(compressed)
+			text, err := io.ReadAll(compressed)
 			require.NoError(t, err)
 			require.Equal(t, got, string(text))
 		}
@@ -169,7 +168,7 @@ func TestMergedTargetsEqualThoseOfPrometheus(t *testing.T) {
 
 func TestTargetCountsAndHealth(t *testing.T) {
 	simulateTargets(t, func(t *testing.T) {
-		i, _ := newMixedCluster(t)
+		i, _ := newTwinCluster(t)
 		require.JSONEq(t, `{"status":"success","data":{"activeTargets":[],"droppedTargets":[],"droppedTargetCounts":{"a":600,"b&":600},
 			"activeTargetCounts":{"a":{"up":0,"down":2,"unknown":598},"b&":{"up":0,"down":2,"unknown":598}}}}`,
 			i.get("/api/v1/targets?countsOnly=true").text)
@@ -198,11 +197,11 @@ func (r pausingReader) Read(p []byte) (int, error) {
 
 func TestTargetsOfSlowAndFailingNodes(t *testing.T) {
 	simulateTargets(t, func(t *testing.T) {
-		i, c := newMixedCluster(t)
+		i, c := newTwinCluster(t)
 		c.delay = 10 * time.Second
 		got := i.get("/api/v1/targets")
 		require.Len(t, decodeTargets(t, got.text).ActiveTargets, 600, "a node waits longer for itself")
-		require.Equal(t, []any{"node old: timed out waiting for its response"}, got.json(t)["warnings"])
+		require.Equal(t, []any{"node twin: timed out waiting for its response"}, got.json(t)["warnings"])
 
 		pause := 2 * time.Second
 		c.delay, c.body = 0, func(ctx context.Context, r io.Reader) io.Reader { return pausingReader{r, ctx, pause} }
@@ -216,7 +215,7 @@ func TestTargetsOfSlowAndFailingNodes(t *testing.T) {
 			text, _ := io.ReadAll(r)
 			return strings.NewReader(string(text[:len(text)-endFrameBytes]))
 		}
-		requireUnavailable(t, i.get("/api/v1/targets"), "node old: invalid JSON")
+		requireUnavailable(t, i.get("/api/v1/targets"), "node twin: EOF")
 	})
 }
 

@@ -13,8 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 )
 
-// headerTargetFrames asks a node for a response of targetlist.ContentType. Accept cannot do that,
-// because older nodes would pass it to Prometheus's content negotiation.
+// headerTargetFrames asks a node for a response of targetlist.ContentType. Only 0.8.0 needs it.
 const headerTargetFrames = "X-Deucalion-Target-Frames"
 
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
@@ -22,10 +21,9 @@ type targetBatchKey struct{}
 
 var _ v1.TargetRetriever = (*targetlist.Batch)(nil)
 
-// ownTargets serves one of targetRoutes to another node. stock has Prometheus's handlers, and plain
-// serves the nodes that do not ask for frames.
-func (a *API) ownTargets(stock, plain http.Handler) http.HandlerFunc {
-	framed := http.StripPrefix("/api/v1", a.whenReady(a.inTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
+// ownTargets serves one of targetRoutes to another node. stock has Prometheus's handlers.
+func (a *API) ownTargets(stock http.Handler) http.Handler {
+	return http.StripPrefix("/api/v1", a.whenReady(a.inTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
 		// The header goes out first, so that the caller can tell a busy node from a dead one.
 		w.Header().Set("Content-Type", targetlist.ContentType)
 		w.WriteHeader(http.StatusOK)
@@ -37,13 +35,6 @@ func (a *API) ownTargets(stock, plain http.Handler) http.HandlerFunc {
 			_ = frames.Send(w) // The caller reports a stream that lacks this end.
 		}
 	})))
-	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(headerTargetFrames) == "" {
-			plain.ServeHTTP(w, r)
-			return
-		}
-		framed.ServeHTTP(w, r)
-	}
 }
 
 // sendTargetFrames sends one frame for each batch of this node's targets. It modifies r.

@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -66,7 +67,12 @@ func respondWith(texts map[string]string) http.HandlerFunc {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		_, _ = io.WriteString(w, `{"status":"success","data":`+text+`}`)
+		w.Header().Set("Content-Type", targetlist.ContentType)
+		var frames targetlist.FrameWriter
+		frames.WriteHeader(http.StatusOK)
+		_, _ = io.WriteString(&frames, `{"status":"success","data":`+text+`}`)
+		_ = frames.Send(w)
+		_ = frames.Send(w) // Ends the stream.
 	}
 }
 

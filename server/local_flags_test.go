@@ -24,8 +24,8 @@ func TestWarnsAboutUnequalFlags(t *testing.T) {
 		return s
 	}
 	warnings := func(change func(*Config)) []string {
-		olderRelease := peers.Status{ID: "c", Role: peers.RoleFollower}
-		return cluster.SettingsWarnings([]peers.Status{member("a", func(*Config) {}), member("b", change), olderRelease})
+		unreported := peers.Status{ID: "c", Role: peers.RoleFollower}
+		return cluster.SettingsWarnings([]peers.Status{member("a", func(*Config) {}), member("b", change), unreported})
 	}
 	require.Empty(t, warnings(func(c *Config) { c.Query.MaxConcurrency++ }))
 	for want, change := range map[string]func(*Config){

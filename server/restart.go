@@ -15,7 +15,7 @@ import (
 var repairAttr = attribute.NewKey[bool]("repairs")
 
 // openRestartGate lets other nodes request a restart of c. It must be called before c starts,
-// because a node without restart.Field is taken for one of an older release.
+// so that every report of the node has restart.Field.
 func (s *Server) openRestartGate(c *cluster.Node) {
 	s.restartGate = restart.NewGate(restartableNode{c, s.pushed}, s.cfg.Restart, s.logger)
 	restart.Field.Publish(c, s.restartGate.State)

@@ -122,21 +122,13 @@ func (p deltaPeer) AskPeer(ctx context.Context, id, method, uri string, header h
 }
 
 func TestDeltasThroughAnyNodeAndLeader(t *testing.T) {
-	for name, setUp := range map[string]func(*deltaCluster){
-		"same release": func(*deltaCluster) {},
-		"older leader": func(c *deltaCluster) { c.handlers[0] = http.NotFoundHandler() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := newDeltaCluster(t, entry.Settings{}, nil)
-			setUp(c)
-			for i, leader := range []int32{0, 0, 1, 1, 0, 0} {
-				c.elect(leader)
-				c.send(t, i%3, int64(i), 2).accepted(t)
-				c.send(t, (i+1)%3, int64(i/2), 2).accepted(t) // A retry.
-			}
-			require.Equal(t, []string{"0 2", "1 4", "2 6", "3 8", "4 10", "5 12"}, c.sums(t))
-		})
+	c := newDeltaCluster(t, entry.Settings{}, nil)
+	for i, leader := range []int32{0, 0, 1, 1, 0, 0} {
+		c.elect(leader)
+		c.send(t, i%3, int64(i), 2).accepted(t)
+		c.send(t, (i+1)%3, int64(i/2), 2).accepted(t) // A retry.
 	}
+	require.Equal(t, []string{"0 2", "1 4", "2 6", "3 8", "4 10", "5 12"}, c.sums(t))
 }
 
 // The leader is paused after it has read the sum. The sum has changed when the leader resumes.

@@ -19,17 +19,15 @@ import (
 
 func TestExemplarsOutOfOrder(t *testing.T) {
 	for name, tc := range map[string]struct {
-		level  uint32
 		window time.Duration
 		code   int
 		stored []float64
 	}{
-		"window":      {entry.LevelExemplarWindow, time.Second, 204, []float64{10, 20, 30, 40, 50}},
-		"no window":   {entry.LevelExemplarWindow, 0, 400, []float64{30, 40, 50}},
-		"older level": {entry.LevelExemplarWindow - 1, time.Second, 400, []float64{30, 40, 50}},
+		"window":    {time.Second, 204, []float64{10, 20, 30, 40, 50}},
+		"no window": {0, 400, []float64{30, 40, 50}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			settings := entry.Settings{MinVersion: tc.level, OutOfOrderWindow: tc.window, MaxExemplars: 10}
+			settings := entry.Settings{MinVersion: entry.Level, OutOfOrderWindow: tc.window, MaxExemplars: 10}
 			node := solo.New(t, settings, storage.Options{})
 			r := newReceiver(t, func(c *remotewrite.Config) { c.FSM, c.Proposer = node.FSM, node })
 			r.Node = node

@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	// deltasPath receives forwarded requests on the cluster port. It is below /api/v1/ so that 0.4.0
-	// responds with 404, whereas a node that is still starting returns an error.
+	// deltasPath receives forwarded requests on the cluster port.
 	deltasPath = "/api/v1/otlp/deltas"
 	// leaderRetryDelay is the pause between two attempts to reach the leader.
 	leaderRetryDelay = 50 * time.Millisecond
@@ -28,7 +27,6 @@ const (
 var (
 	errNotLeader  = errors.New("the leader has changed")
 	errNoResponse = errors.New("no response from the leader")
-	errOldLeader  = errors.New("the leader does not accept forwarded deltas")
 )
 
 // peerNetwork is the part of *cluster.Node that forwarding needs.
@@ -75,11 +73,7 @@ func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *expor
 	e.leaderOnly = leader == o.cfg.NodeID
 	if !e.leaderOnly {
 		e.finishDecoding()
-		// Under a leader of an older release, this node adds the deltas. The sums are still right
-		// unless another node receives the same series at the same moment.
-		if err := o.forward(w, r, e, leader); !errors.Is(err, errOldLeader) {
-			return err
-		}
+		return o.forward(w, r, e, leader)
 	}
 	if e.done == nil {
 		if err := o.beginDecoding(e.request, r); err != nil {
@@ -110,8 +104,6 @@ func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export,
 		return fmt.Errorf("%w %s: %w", errNoResponse, leader, err)
 	case resp.StatusCode == http.StatusMisdirectedRequest:
 		return errNotLeader
-	case resp.StatusCode == http.StatusNotFound:
-		return errOldLeader
 	}
 	for _, name := range []string{"Content-Type", "Retry-After", headerIndex} {
 		if value := resp.Header.Get(name); value != "" {

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -29,7 +28,6 @@ var (
 	inEffectField     = attribute.NewField[string]("configuration_in_effect")
 	reloadFailedField = attribute.NewField[bool]("reload_failed")
 	machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
-	fileHashField     = attribute.NewField[string]("config_hash")
 )
 
 // Status returns the status of a cluster. members must have been polled for this call, as by
@@ -67,11 +65,7 @@ func (c comparison) node(m peers.Status) rollout.Node {
 		return n
 	}
 	var pending string
-	if slices.ContainsFunc(c.members, isOlderRelease) {
-		n.Differences = c.compareFiles(m)
-	} else {
-		n.Differences, n.Own, pending = c.compareItems(m)
-	}
+	n.Differences, n.Own, pending = c.compareItems(m)
 	n.Differences = append(n.Differences, c.differingSettings(m)...)
 	switch {
 	case reloadFailedField.Get(m).Or(false):
@@ -103,26 +97,6 @@ func explainInheritance(differences []rollout.Difference) string {
 		text = "for " + strings.Join(names, ", ") + ", " + text
 	}
 	return "; " + text
-}
-
-func isOlderRelease(m peers.Status) bool {
-	return m.Role != peers.RoleUnreachable && m.Level < entry.LevelAgreedConfig
-}
-
-// compareFiles compares the hashes of whole files, which is all that older releases report.
-func (c comparison) compareFiles(m peers.Status) []rollout.Difference {
-	hashes := tally.Tally[string]{Voters: len(c.members)}
-	for _, other := range c.members {
-		if hash, ok := fileHashField.Get(other).LastKnown(); ok {
-			hashes.Votes = append(hashes.Votes, hash)
-		}
-	}
-	own := fileHashField.Get(m).Or("")
-	isOwn := func(hash string) bool { return hash == own }
-	if hashes.Holds(isOwn) || hashes.Count(isOwn) == len(hashes.Votes) {
-		return nil
-	}
-	return []rollout.Difference{{Name: fileHashField.Name()}}
 }
 
 // isCurrent reports whether the view has the report that m announced when it was polled.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
@@ -36,7 +35,7 @@ func files(rules string, jobs ...string) rollout.Config {
 func newCluster() *cluster {
 	c := &cluster{view: rollout.View{Self: "n1", Voters: []string{"n1", "n2", "n3"}, Members: map[string]rollout.Member{}}}
 	for _, id := range c.view.Voters {
-		report := peers.Report{Level: entry.LevelAgreedConfig, Told: map[string]json.RawMessage{}}
+		report := peers.Report{Told: map[string]json.RawMessage{}}
 		c.members = append(c.members, peers.Status{ID: id, Role: peers.RoleFollower, Report: report})
 	}
 	c.load(files("r", "api", "a"), 0, 1, 2)
@@ -143,11 +142,6 @@ func TestStatus(t *testing.T) {
 				c.set("settings", map[string]int{"retention_percentage": 80, "retention_size_bytes": i}, i)
 			}
 		}, [3]string{}},
-		"older release with other files": {func(c *cluster) {
-			c.members[2].Level--
-			c.set("config_hash", "new", 0, 1)
-			c.set("config_hash", "old", 2)
-		}, [3]string{2: "differs: differs in config_hash"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster()

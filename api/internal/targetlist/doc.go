@@ -6,8 +6,7 @@
 //
 // Prometheus's handlers build a whole response in memory, and cannot be paused. So a node calls them
 // once for each small Batch of its targets, and sends each response as a frame. The node that serves
-// the client copies the targets from these responses without decoding their labels. Nodes of 0.5.0
-// and earlier send one plain response, which is merged like a single large batch.
+// the client copies the targets from these responses without decoding their labels.
 //
 // A target that has moved to another node keeps the result of its last scrape. If its former node
 // is gone, the cause of a failed scrape is unknown until the next one. The list of metadata lacks a

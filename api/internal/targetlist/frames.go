@@ -23,7 +23,7 @@ const ContentType = "application/vnd.deucalion.target-frames"
 const (
 	frameHeaderBytes = 6
 	maxResponseBytes = 256 << 20
-	readChunkBytes   = 64 << 10
+	maxErrorBytes    = 64 << 10
 )
 
 var errTooLarge = errors.New("response is larger than 256 MiB; request one scrape pool at a time")
@@ -60,7 +60,8 @@ func (w *FrameWriter) Send(out io.Writer) error {
 	return err
 }
 
-// Reader returns the API responses in a node's HTTP response, which need not be a stream of frames.
+// Reader returns the API responses in a node's HTTP response. That is a stream of frames, or a
+// single error if the node has refused the request.
 type Reader struct {
 	Response *http.Response
 	// Reserve is called before memory for a body is allocated.
@@ -79,7 +80,7 @@ func (r *Reader) Next() (status int, body []byte, err error) {
 		return r.readFrame()
 	}
 	r.ended = true
-	body, err = r.readPlain()
+	body, err = io.ReadAll(io.LimitReader(r.Response.Body, maxErrorBytes))
 	return r.Response.StatusCode, body, err
 }
 
@@ -104,23 +105,4 @@ func (r *Reader) readFrame() (status int, body []byte, err error) {
 	}
 	body, err = snappy.Decode(nil, r.block.Bytes())
 	return int(binary.BigEndian.Uint16(header[:])), body, err
-}
-
-func (r *Reader) readPlain() ([]byte, error) {
-	var chunks [][]byte
-	for range maxResponseBytes / readChunkBytes {
-		r.block.Reset()
-		size, err := io.Copy(&r.block, io.LimitReader(r.Response.Body, readChunkBytes))
-		if err != nil {
-			return nil, err
-		}
-		if err := r.Reserve(2 * int(size)); err != nil { // Joining the chunks copies them.
-			return nil, err
-		}
-		chunks = append(chunks, bytes.Clone(r.block.Bytes()))
-		if size < readChunkBytes {
-			return bytes.Join(chunks, nil), nil
-		}
-	}
-	return nil, errTooLarge
 }

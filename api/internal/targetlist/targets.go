@@ -63,7 +63,7 @@ func (t *Targets) Add(response []byte) (more bool, err error) {
 	return true, err
 }
 
-// addTarget applies the parameters that Prometheus lacks, because older nodes ignore them.
+// addTarget filters by health again, because the health can change after Split has selected a target.
 func (t *Targets) addTarget(s *scanner, active bool) {
 	var name, url, health []byte
 	fields := s.object(func(key []byte) {
@@ -82,12 +82,9 @@ func (t *Targets) addTarget(s *scanner, active bool) {
 		return
 	}
 	p := t.pool(name)
-	switch {
-	case active && t.filter.CountsOnly:
-		t.counts.activeIn(string(name))[scrape.TargetHealth(health)]++
-	case active:
+	if active {
 		p.active = append(p.active, &activeTarget{fields: fields, url: url, from: t})
-	case !t.filter.CountsOnly:
+	} else {
 		p.dropped = append(p.dropped, fields)
 	}
 }

@@ -54,7 +54,7 @@ type Report struct {
 	Next     int64        `json:"next"`
 	Rules    []RuleReport `json:"rules"`
 	Warnings []string     `json:"warnings"`
-	// State is the parameter "state" for the next slice. Nodes up to 0.5.0 return none.
+	// State is the parameter "state" for the next slice.
 	State string `json:"state,omitempty"`
 	// Repair covers this slice and, if the request had a state, the earlier ones.
 	Repair *Repair `json:"repair,omitempty"`

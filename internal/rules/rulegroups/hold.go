@@ -7,7 +7,7 @@ package rulegroups
 // it reads pushed series during an outage.
 type Hold string
 
-// FullyHeld means that the rule is neither evaluated nor sent. 0.7.0 also has the value "partial".
+// FullyHeld means that the rule is neither evaluated nor sent.
 const FullyHeld Hold = "full"
 
 // HeldRule identifies the rules of a group that have the same name and expression.

@@ -70,8 +70,8 @@ func TestInvalidGroups(t *testing.T) {
 	}
 }
 
-// The stored form is in logs, snapshots and backups, so it can only gain fields that older nodes
-// may ignore.
+// The stored form is in logs, snapshots and backups, so it can only gain fields that the previous
+// release may ignore.
 func TestStoredForm(t *testing.T) {
 	g, err := load(`
 name: g

@@ -17,7 +17,7 @@ var (
 	records = kv.BindJSONMap[record](kv.StoredRuleGroups)
 )
 
-// record is the stored form of a group. Older nodes ignore GroupLabels, and evaluate the same rules.
+// record is the stored form of a group. GroupLabels does not change the rules that are evaluated.
 type record struct {
 	Group
 	GroupLabels groupLabels `json:"group_labels,omitzero"`

@@ -45,7 +45,6 @@ var (
 type Cluster interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)
-	RequireFormatLevel(level uint32) error
 }
 
 // State is the part of *fsm.FSM that a Store uses. The methods are documented there.
@@ -55,8 +54,8 @@ type State interface {
 	Applied() (index, term uint64)
 }
 
-// Store changes the stored rule groups. After an error other than ErrInvalid, ErrNotFound and
-// cluster.ErrLevel, a change may or may not take effect. Safe for concurrent use.
+// Store changes the stored rule groups. After an error other than ErrInvalid and ErrNotFound, a
+// change may or may not take effect. Safe for concurrent use.
 type Store struct {
 	// Logger gets a line for each deleted group. It may be replaced before the first change.
 	Logger *slog.Logger
@@ -158,11 +157,6 @@ func (s *Store) attempt(ctx context.Context, plan func() (rulegroups.Change, err
 	c, err := plan()
 	if err != nil {
 		return err
-	}
-	if len(c.Set) > 0 {
-		if err := s.cluster.RequireFormatLevel(kv.LevelStoredRuleGroups); err != nil {
-			return fmt.Errorf("cannot store rule groups until all nodes are upgraded: %w", err)
-		}
 	}
 	if err := s.checkTotalExpansion(c); err != nil {
 		return fmt.Errorf("%w: together with the stored groups, %w", ErrInvalid, err)

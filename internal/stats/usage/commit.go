@@ -113,10 +113,10 @@ func (t *Tracker) catchUp(ctx context.Context) error {
 	return t.opts.State.Wait(ctx, index)
 }
 
-// commitStart sets kv.UsageSince once the format level rules out nodes that record nothing.
+// commitStart sets kv.UsageSince if this node is the leader and no earlier leader has set it.
 func (t *Tracker) commitStart(ctx context.Context) error {
 	c := t.opts.Cluster
-	isDue := !kv.UsageSince.Exists(t.opts.State) && c.IsLeader() && c.RequireFormatLevel(kv.LevelUsage) == nil
+	isDue := !kv.UsageSince.Exists(t.opts.State) && c.IsLeader()
 	if !isDue {
 		return nil
 	}

@@ -117,7 +117,7 @@ func (t *Tracker) addRecent(ctx context.Context, s *Snapshot, ask func(context.C
 	all.Wait()
 	for i, node := range nodes {
 		if errs[i] != nil {
-			s.gaps = append(s.gaps, fmt.Sprintf("node %s did not report its usage; it may be down or run version 0.4 or older (%v)", ids[i], errs[i]))
+			s.gaps = append(s.gaps, fmt.Sprintf("node %s did not report its usage; it may be down (%v)", ids[i], errs[i]))
 		}
 		s.remoteWrite = s.remoteWrite || node.RemoteWrite
 		for key, at := range node.LastUses {
@@ -136,7 +136,7 @@ func (t *Tracker) addCommitted(s *Snapshot) {
 	}
 	since, started, err := kv.UsageSince.Get(t.opts.State)
 	if !started || err != nil {
-		s.gaps = append(s.gaps, "recording starts only once all nodes are up and run a version after 0.4")
+		s.gaps = append(s.gaps, "the leader has not started the recording yet")
 		return
 	}
 	discardedUntil := s.lastUses[discardedKey] + resolution

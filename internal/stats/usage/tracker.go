@@ -67,7 +67,6 @@ const (
 type Cluster interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)
-	RequireFormatLevel(level uint32) error
 	IsLeader() bool
 	Servers() []string
 }

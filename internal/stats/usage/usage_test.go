@@ -35,8 +35,8 @@ var errFake = errors.New("injected failure")
 
 // fake is a cluster and its state, with the metrics a and b.
 type fake struct {
-	noQuorum, mixed, slow atomic.Bool
-	writes, lookups       atomic.Int64
+	noQuorum, follows, slow atomic.Bool
+	writes, lookups         atomic.Int64
 
 	mu     sync.Mutex
 	values kv.Snapshot
@@ -52,8 +52,7 @@ func failIf(b *atomic.Bool) error {
 }
 
 func (f *fake) ReadIndex(context.Context) (uint64, error) { return 0, failIf(&f.noQuorum) }
-func (f *fake) RequireFormatLevel(uint32) error           { return failIf(&f.mixed) }
-func (*fake) IsLeader() bool                              { return true }
+func (f *fake) IsLeader() bool                            { return !f.follows.Load() }
 func (*fake) Servers() []string                           { return []string{"n1"} }
 func (*fake) Wait(ctx context.Context, _ uint64) error    { return ctx.Err() }
 func (*fake) SeriesByMetric() map[string]int              { return map[string]int{"a": 2, "b": 1} }
@@ -190,19 +189,19 @@ func TestSlowLookupsDoNotDelayCommits(t *testing.T) {
 	})
 }
 
-func TestUpgradeAndQuorumLoss(t *testing.T) {
+func TestStartAndQuorumLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
-		f.mixed.Store(true)
+		f.follows.Store(true)
 		node := f.start(t)
 		time.Sleep(time.Minute)
 		r, _ := f.report(t, Filter{})
 		require.Nil(t, r.Since)
 		require.Nil(t, r.Records[0].LastUse)
-		require.Contains(t, r.Warnings[0], "version after 0.4")
+		require.Contains(t, r.Warnings[0], "not started the recording")
 
-		upgraded := time.Now().Unix()
-		f.mixed.Store(false)
+		elected := time.Now().Unix()
+		f.follows.Store(false)
 		time.Sleep(time.Second)
 		f.noQuorum.Store(true)
 		read(node, "__name__", "a")
@@ -215,7 +214,7 @@ func TestUpgradeAndQuorumLoss(t *testing.T) {
 		time.Sleep(2 * maxPause)
 		r, names = f.report(t, Filter{NeverUsed: true})
 		require.Equal(t, []string{"b"}, names)
-		require.Equal(t, upgraded, *r.Since)
+		require.Equal(t, elected, *r.Since)
 	})
 }
 

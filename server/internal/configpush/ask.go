@@ -32,7 +32,7 @@ func askAll[T any](ctx context.Context, c *cluster.Node, name string, request an
 	return parallel.Map(ids, func(id string) answer[T] {
 		for ; ; cluster.Sleep(ctx, pollInterval) {
 			value, err := ask[T](ctx, c, id, name, request)
-			isFinal := err == nil || errors.Is(err, wire.ErrDead) || errors.Is(err, wire.ErrNoHandler)
+			isFinal := err == nil || errors.Is(err, wire.ErrDead)
 			if isFinal || ctx.Err() != nil {
 				return answer[T]{id, value, err}
 			}

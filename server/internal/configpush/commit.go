@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -41,8 +40,6 @@ func (s *Service) commit(ctx context.Context, r commitRequest) (commitResponse, 
 			response, err = ask[commitResponse](ctx, s.cluster, leader, callCommit, r)
 		}
 		switch {
-		case errors.Is(err, wire.ErrNoHandler):
-			return response, fmt.Errorf("%w: the leader, node %s, runs a release without pushed configuration; upgrade it first", bundle.ErrInvalid, leader)
 		case response.Conflict != "":
 			return response, fmt.Errorf("%w%s", bundle.ErrConflict, response.Conflict)
 		case err == nil:

@@ -33,8 +33,6 @@ func (s *Service) loadRound(ctx context.Context, r loadRequest) (results []bundl
 		switch {
 		case errors.Is(a.err, wire.ErrDead):
 			result.State = bundle.Away
-		case errors.Is(a.err, wire.ErrNoHandler):
-			result.State = bundle.UsesFiles
 		case a.err != nil:
 			result.State, result.Error = bundle.Failed, "did not confirm the version: "+a.err.Error()
 		}

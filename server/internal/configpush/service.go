@@ -6,9 +6,6 @@
 //
 // Without a quorum, a node can take files for itself alone (Override). They never enter the log, so
 // only another push can make them the cluster's version.
-//
-// It needs no log format level of its own. Older releases store the versions without reading them,
-// and a push reports such a node as one that reads its own files.
 package configpush
 
 import (
@@ -154,7 +151,7 @@ func (s *Service) check(ctx context.Context, files bundle.Bundle) Verdict {
 	checkedBy := 0
 	for _, a := range askAll[Verdict](ctx, s.cluster, callCheck, files) {
 		switch {
-		case errors.Is(a.err, wire.ErrDead), errors.Is(a.err, wire.ErrNoHandler):
+		case errors.Is(a.err, wire.ErrDead):
 		case a.err != nil:
 			unchecked.add(a.id, "could not check the files: "+a.err.Error())
 		case a.value.Unchecked != "":

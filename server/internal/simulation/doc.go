@@ -79,8 +79,8 @@
 //   - TestRetentionChanges shortens the retention time, the bucket's retention and the policy, alone
 //     and stacked, and adds and wipes nodes that have default settings. Queries must follow each
 //     change, a revert within the undo window must return every sample, and a later one none.
-//   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
-//     already have a retention policy and get changes of rule groups.
+//   - TestRollingUpgrade raises the log format level of one node at a time, under faults, with
+//     a new retention policy and changes of rule groups.
 //   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a
 //     straggler. It compares the series, stale markers and notifications with a model of one
 //     Prometheus that is reloaded once.

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -98,10 +97,6 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 	}
 	p.mu.Unlock()
 	err := p.w.machines[rng.IntN(len(p.w.machines))].use(func(on *process) error {
-		if on.fsm.Settings().MinVersion < entry.LevelHADedup {
-			// The log format level does not support replicas yet. Any error causes a retry.
-			return errCorrupt
-		}
 		ctx, cancel := context.WithTimeout(context.Background(), clientTimeout)
 		defer cancel()
 		b := on.fsm.NewBatch()

@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
@@ -156,7 +155,7 @@ func (e *ruleEditor) write(m *machine, version int) error {
 		e.acknowledged = version
 		e.writes++
 		return nil
-	case !errors.Is(err, errDown) && !errors.Is(err, cluster.ErrLevel):
+	case !errors.Is(err, errDown):
 		e.unknown[version] = true
 	}
 	return err

@@ -14,15 +14,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// TestRollingUpgrade upgrades a cluster from the last level without retention policies and stored
-// rule groups. Each upgraded node gets the policy file at once, and clients keep posting groups.
-// Neither may take effect while an old node is a member, even if it is down, because that node could
-// not apply the log. Both must take effect once it is upgraded. The old nodes run today's code at a
-// lower level; test/upgrade uses the released binary.
+// TestRollingUpgrade upgrades a cluster from the level of the previous release. Each upgraded node
+// gets a policy file at once, and clients keep posting rule groups. The level must not rise while an
+// old node is a member, even if it is down, because that node could not apply the log. The old nodes
+// run today's code at a lower level; test/upgrade uses the released binary.
 func TestRollingUpgrade(t *testing.T) {
 	for seed := range seeds(t) {
 		inWorld(t, seed, 3*len(upgradeFaults), (*world).runUpgrade)
@@ -39,7 +37,7 @@ var upgradeFaults = []func(s *injection, last *machine){
 }
 
 func (w *world) runUpgrade() {
-	w.firstLevel = min(entry.LevelRetentionRules, entry.LevelRuleGroups) - 1
+	w.firstLevel = entry.LevelPreviousRelease
 	r, stop := w.startPolicyRun()
 	defer stop()
 	w.awaitHealthy()
@@ -54,20 +52,19 @@ func (w *world) runUpgrade() {
 		m.stop()
 		m.formatLevel = 0
 		m.loadPolicy(policy, usualRetention)
-		if m == last {
+		if step == 1 { // A majority has the policy.
 			r.mu.Lock()
 			r.possible = append(r.possible, *m.policy.Load())
 			r.mu.Unlock()
 		}
 		m.start()
 		w.injectUpgradeFaults(w.rng(13, step), editor, last)
+		want := entry.LevelPreviousRelease
 		if m == last {
-			break
+			want = entry.Level
 		}
-		require.ErrorIs(w, editor.write(m, 1), cluster.ErrLevel)
-		require.Zero(w, editor.writes, "a group was stored although an old node is a member")
 		w.must(func(_ context.Context, p *process) error {
-			require.Empty(w, p.fsm.RetentionPolicy())
+			require.EqualValues(w, want, p.fsm.Settings().MinVersion)
 			return nil
 		})
 	}
