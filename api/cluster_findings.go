@@ -34,9 +34,6 @@ const (
 	linkRemedy   = "check the network between the nodes, or run deucalion transfer-leader --id with a node that reaches all others"
 )
 
-// Diagnose returns the findings for the response of a server that is too old to report them.
-func Diagnose(s *ClusterStatus) []health.Finding { return diagnose(s, "", "") }
-
 // diagnose returns everything that is wrong with the cluster, most severe first, and never nil. It
 // is the only place that decides so: deucalion peers and the web UI print the result. islandNotice
 // is that of the responding node self, and says more than the node's report.

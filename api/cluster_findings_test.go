@@ -144,12 +144,12 @@ func TestDiagnose(t *testing.T) {
 
 func TestWarningsKeepTheirTextAndLeaveOutInformation(t *testing.T) {
 	s := statusWith(t, `"files_warnings":["a; b; c","d"]`, "", `"version":"0.8.0"`)
-	require.Equal(t, s.FilesWarnings, health.Warnings(Diagnose(s)))
+	require.Equal(t, s.FilesWarnings, health.Warnings(diagnose(s, "", "")))
 }
 
 func TestStartingNodeReportsTheLostQuorumOnce(t *testing.T) {
 	const down = `"role":"unreachable","alive":false`
 	s := statusWith(t, `"leader":""`, down, down)
 	s.StartupWarning = "node n2: " + peers.QuorumOf(s.Nodes).Warning() + "; peer n1 cannot be reached"
-	require.Equal(t, []string{s.StartupWarning}, health.Warnings(Diagnose(s)))
+	require.Equal(t, []string{s.StartupWarning}, health.Warnings(diagnose(s, "", "")))
 }

@@ -73,6 +73,7 @@ var withdrawn = []string{
 	"metric deucalion_remote_storage_rewinds_total",
 	"metric deucalion_scrape_coverage_check_failures_total",
 	"metric deucalion_scrape_probes_total",
+	"route GET /admin/tsdb/export: complete",
 }
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
