@@ -33,7 +33,6 @@ func (n *Node) openLog(isNew bool) (err error) {
 	}
 	n.machine.Log = n.log.Stores().Log
 	n.logReader = n.log.Reader()
-	n.Reader = n.logReader
 	return nil
 }
 
@@ -42,7 +41,7 @@ func (n *Node) preflight() *membership.Preflight {
 	return &membership.Preflight{
 		ID: n.id, Started: n.started, Dir: c.Dir, RaftDir: n.raftDir(), ListenAddress: c.ListenAddress, AdvertiseAddress: c.AdvertiseAddress,
 		Peers: c.Peers, BootstrapExpect: c.BootstrapExpect, Keyless: c.keyless, Orchestrated: c.Siblings != nil,
-		Dialer: c.dialer(), Identity: n.identity, Life: n.life, Log: n.log.Stores(), Snapshots: n.snapshots, Recovery: n.recovery,
+		Dialer: c.dialer(), Settings: n.fsm.Settings(), Identity: n.identity, Life: n.life, Snapshots: n.snapshots, Recovery: n.recovery,
 	}
 }
 
@@ -94,7 +93,7 @@ func (n *Node) buildRequestPath() {
 	})
 	n.requests = request.New(request.Config{
 		ID: n.id, Dir: c.Dir, Timeouts: n.timeouts(), MaxInFlightBytes: c.MaxInFlightBytes, MaxStaleness: c.MaxStaleness,
-		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Levels: n.levels, Progress: n.progress,
+		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Progress: n.progress,
 		Recovery: n.recovery, Space: n.log.Space, Logger: n.logger, Registerer: c.Registerer,
 	})
 }
@@ -119,7 +118,7 @@ func (n *Node) buildUpkeep(usageFailures prometheus.Counter) {
 		LogSegmentBytes: int64(c.LogSegmentBytes), TrailingLogBytes: c.TrailingLogBytes,
 		SnapshotLogBytes: c.SnapshotLogBytes, SnapshotEntries: c.SnapshotEntries, SnapshotAge: c.SnapshotAge,
 		SnapshotMaxRate: c.SnapshotMaxRate, DiskSpace: c.Hooks.Room, BeforeSnapshot: c.Hooks.Snapshot,
-		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Levels: n.levels, Reporter: n.status, Requests: n.requests,
+		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Reporter: n.status, Requests: n.requests,
 		Log: n.log, Snapshots: n.snapshots, Clock: n.clock, Disk: n.disk, Freshness: n.freshness, Recovery: n.recovery,
 		Machine: n.machine, Logger: n.logger, Registerer: c.Registerer, UsageFailures: usageFailures,
 	})
@@ -143,7 +142,7 @@ func (n *Node) buildMembership(place membership.Placement) {
 		Peers: c.Peers, Siblings: c.Siblings, BootstrapExpect: c.BootstrapExpect, BootstrapExpectSet: c.bootstrapExpectSet,
 		EphemeralDir: c.EphemeralDir, RecoveryWait: c.RecoveryWait, Loopback: c.loopback,
 		Identity: n.identity, Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader,
-		Leadership: n.leadership, Levels: n.levels, Reporter: n.status, Requests: n.requests, Settings: n.settings,
+		Leadership: n.leadership, Reporter: n.status, Requests: n.requests, Settings: n.settings,
 		Failover: n.failover, Freshness: n.freshness, Recovery: n.recovery, Conditions: n.conditions,
 		CatchUp: n.upkeep.CatchUp, LostData: n.log.LostData, Logger: n.logger, Registerer: c.Registerer,
 	})

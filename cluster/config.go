@@ -163,7 +163,7 @@ type Config struct {
 
 	// Settings returns the replicated settings as this node is configured, including Bucket and
 	// BucketRetention. The leader replicates the values that a majority of all voters agrees on.
-	// ClusterID is kept and MinVersion is never lowered. nil leaves the settings unchanged.
+	// ClusterID and MinVersion are ignored. nil leaves the settings unchanged.
 	Settings func() entry.Settings
 	// Retention returns this node's vote for Node.AgreedRetention. nil keeps everything.
 	Retention func() Retention

@@ -43,6 +43,8 @@ type testNode struct {
 
 	*imports.Importer
 	*digest.Comparer
+
+	beforeStart func() // Runs between Open and Start. May be nil.
 }
 
 func testLogger(t testing.TB, id string) *slog.Logger {
@@ -127,6 +129,9 @@ func (n *testNode) start() {
 	}
 	n.Comparer = digest.New(digest.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
 	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
+	if n.beforeStart != nil {
+		n.beforeStart()
+	}
 	require.NoError(n.t, n.Node.Start())
 	n.down = false
 	if n.proxy != nil {

@@ -258,27 +258,6 @@ func TestGrowthWithPerNodeLabel(t *testing.T) {
 	})
 }
 
-func TestUpgradedVotersKeepTheirVotes(t *testing.T) {
-	simulate(t, func(t *sim) {
-		old, next := entry.Settings{MaxExemplars: 1}, entry.Settings{MaxExemplars: 2}
-		configs := map[string]*configurable{"n0": {settings: old}, "n1": {settings: old}, "n2": {settings: next}}
-		nodes := formCluster(t, func(c *cluster.Config) { c.Settings = configs[c.NodeID].get },
-			func(int) uint32 { return entry.LevelInheritance - 1 })
-		for _, n := range nodes {
-			n.stop()
-			n.level = 0
-			n.start()
-			n.waitReady()
-		}
-		waitLevel(t, nodes)
-		time.Sleep(5 * time.Second)
-		require.Equal(t, old, nodes[0].voted())
-		configs["n1"].set(next)
-		time.Sleep(5 * time.Second)
-		require.Equal(t, next, nodes[0].voted())
-	})
-}
-
 func TestTypoOnTheOnlyHolderDropsNothing(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var first atomic.Int64

@@ -44,7 +44,7 @@ func TestFencedWriteFailsAfterItsTerm(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			var changes kv.Changes
-			kv.BindJSONMap[struct{}](kv.NodeCapacity).Set(&changes, n.ID(), struct{}{})
+			kv.BindJSONMap[struct{}](kv.Migrations).Set(&changes, n.ID(), struct{}{})
 			return n.Put(ctx, term, changes)
 		}
 		terms := make(chan uint64, 64)

@@ -15,8 +15,7 @@ import (
 )
 
 const (
-	// previousLevel is not entry.LevelPreviousRelease, because that may equal entry.Level.
-	previousLevel = entry.LevelOldestHeld
+	previousLevel = entry.LevelPreviousRelease
 	undoWindow    = 5 * time.Minute
 )
 
@@ -35,7 +34,7 @@ func (n *testNode) awaitLevel(level uint32, within time.Duration) {
 	require.Eventually(n.t, func() bool { return n.clusterLevel() == level }, within, time.Second)
 }
 
-// startPreviousRelease starts three nodes of an earlier release, which have undoWindow once they are
+// startPreviousRelease starts three nodes of the previous release, which have undoWindow once they are
 // upgraded.
 func startPreviousRelease(t *sim, change func(*cluster.Config)) []*testNode {
 	nodes := formCluster(t, func(cfg *cluster.Config) {
@@ -53,7 +52,7 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 		nodes[1].restartAt(entry.Level)
 		_, err := nodes[0].ConfirmUpgrade(t.Context())
 		require.ErrorIs(t, err, cluster.ErrRejected)
-		require.ErrorContains(t, err, "node n2 (version v1) supports level 16 and must be upgraded")
+		require.ErrorContains(t, err, "node n2 (version v1) supports level 20 and must be upgraded")
 		require.Nil(t, nodes[0].HeldUpgrade())
 
 		nodes[2].restartAt(entry.Level)
@@ -65,7 +64,6 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 			require.EqualValues(t, entry.Level, held.Level)
 			require.WithinDuration(t, upgraded.Add(undoWindow), held.Until, 10*time.Second)
 			require.EqualValues(t, held.Until.Unix(), n.metric("deucalion_cluster_format_level_held_until_timestamp_seconds"))
-			require.ErrorContains(t, n.RequireFormatLevel(entry.Level), "run deucalion confirm-upgrade")
 		}
 
 		_, followers := leaderOf(t, nodes)
@@ -80,7 +78,7 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 			result, err := followers[1].ConfirmUpgrade(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, raises, result.Raised)
-			require.NoError(t, followers[1].RequireFormatLevel(entry.Level))
+			require.EqualValues(t, entry.Level, followers[1].clusterLevel())
 			require.Nil(t, followers[1].HeldUpgrade())
 		}
 	})
@@ -133,15 +131,13 @@ func TestDowngradedMemberRestartsUndoWindow(t *testing.T) {
 	})
 }
 
-func TestLevelIsNotHeldWithoutAWayBack(t *testing.T) {
-	for name, level := range map[string]uint32{"new cluster": entry.Level, "older release": previousLevel - 1} {
+func TestNewClusterStartsAtTheLevelOfItsFounders(t *testing.T) {
+	for name, oldest := range map[string]uint32{"this release": entry.Level, "one of the previous release": previousLevel} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *sim) {
-				n := startNodeAt(t, cluster.Config{NodeID: "n0", UpgradeUndoWindow: undoWindow}, level)
-				n.waitReady()
-				n.awaitLevel(level, 5*time.Second)
-				n.restartAt(entry.Level)
-				n.awaitLevel(entry.Level, 5*time.Second)
+				for _, n := range startClusterAt(t, func(i int) uint32 { return []uint32{entry.Level, entry.Level, oldest}[i] }) {
+					require.Equal(t, oldest, n.clusterLevel())
+				}
 			})
 		})
 	}
@@ -157,7 +153,7 @@ func TestUpgradeWithoutNewLevelIsNotHeld(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, n := range nodes {
 			require.Nil(t, n.HeldUpgrade())
-			require.NoError(t, n.RequireFormatLevel(entry.Level))
+			require.EqualValues(t, entry.Level, n.clusterLevel())
 		}
 		result, err := nodes[0].ConfirmUpgrade(t.Context())
 		require.NoError(t, err)

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // requireMachines checks that all running nodes group the members as in want, which has a letter
@@ -65,14 +64,6 @@ func TestRebootDoesNotSplitAMachine(t *testing.T) {
 		nodes[1].start()
 		requireMachines(t, nodes, "aaa")
 		nodes[2].start()
-		requireMachines(t, nodes, "aaa")
-	})
-}
-
-func TestMachinesAreNotSplitBesideAnOlderRelease(t *testing.T) {
-	simulate(t, func(t *sim) {
-		nodes := formCluster(t, func(c *cluster.Config) { c.SetLoopback(c.NodeID) },
-			func(i int) uint32 { return entry.LevelAgreedConfig - uint32(i%2) })
 		requireMachines(t, nodes, "aaa")
 	})
 }

@@ -34,11 +34,6 @@ import (
 // Node is a facade. It creates the components below, starts and stops them in order, and forwards most
 // calls to one of them. The package comment says what each one owns.
 type Node struct {
-	// Reader is embedded only because released versions exposed it and its fields.
-	//
-	// Deprecated: Use the methods AppliedEntry, FirstLogIndex, AllApplied and IsCompacted of Node.
-	*raftlog.Reader
-
 	cfg     Config
 	id      string
 	started time.Time

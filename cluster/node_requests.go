@@ -17,7 +17,7 @@ import (
 // Elections, lost connections and other transient errors are retried until ctx is done, or for 10 s
 // if it has no deadline. The error then wraps ErrNoLeader, and the entry may or may not be in the
 // log. After ErrOverloaded or ErrDiskFull, the entry was not proposed. The other errors are
-// ErrTooLarge, ErrBadEntry, ErrLevel, ErrStopped and ErrFSMFailed.
+// ErrTooLarge, ErrBadEntry, ErrStopped and ErrFSMFailed.
 func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return n.requests.Propose(ctx, entry)
 }

@@ -16,11 +16,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
-// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too
-// low for the entry b. The error names the members that must be upgraded, or the command that
-// raises a held level.
-func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.Check(b) }
-
 // RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
 // has no entry kind of its own.
 func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.Require(level) }
@@ -55,7 +50,7 @@ func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
 }
 
 // ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
-// log format level. The error wraps ErrRejected if a member is down or runs an older release.
+// log format level. The error wraps ErrRejected if a member is down or is not upgraded.
 func (n *Node) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	return n.settings.ConfirmUpgrade(ctx)
 }

@@ -18,6 +18,11 @@ func (n *Node) AppliedEntry(index uint64) ([]byte, error) { return n.logReader.A
 // AppendedAt returns when a leader appended an entry, or false if it is not in this node's log.
 func (n *Node) AppendedAt(index uint64) (time.Time, bool) { return n.logReader.AppendedAt(index) }
 
+// ContainsAfter reports whether the local log has an entry after index whose payload matches.
+func (n *Node) ContainsAfter(index uint64, match func(payload []byte) bool) (bool, error) {
+	return n.logReader.ContainsAfter(index, match)
+}
+
 // FirstLogIndex returns the first index in this node's log, or 0 if the log is empty or unreadable.
 func (n *Node) FirstLogIndex() uint64 { return n.logReader.FirstLogIndex() }
 

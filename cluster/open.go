@@ -63,6 +63,10 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 			_ = n.abort()
 		}
 	}()
+	checks := n.preflight()
+	if err := checks.CheckReleases(); err != nil {
+		return nil, err
+	}
 	n.disk.Measure()
 	directoryID, err := raftnode.LoadDirectoryID(dir, n.logger)
 	if err != nil {
@@ -71,7 +75,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err := n.openLog(isNew); err != nil {
 		return nil, err
 	}
-	checks := n.preflight()
+	checks.Log = n.log.Stores()
 	if err := checks.CheckFlags(); err != nil {
 		return nil, err
 	}

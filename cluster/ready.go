@@ -20,6 +20,7 @@ var ErrLagging = errors.New("catching up")
 //
 //   - It has caught up at least once with a commit index that the leader had after this node
 //     started.
+//   - The cluster has a log format level at which it serves.
 //   - A quorum of the voters responds, and its Staleness is at most Config.MaxStaleness.
 //   - Its FSM is running, and its clock is correct.
 //   - It has enough free disk space, or no quorum of the other voters has.
@@ -35,8 +36,10 @@ func (n *Node) Ready() error {
 }
 
 // HasCaughtUp reports whether this node has completed its startup: it has caught up with a leader at
-// least once, and has compared its clock with those of the other nodes.
-func (n *Node) HasCaughtUp() bool { return raftnode.HasCaughtUp(n.freshness, n.clock) }
+// least once, at a log format level that serves, and has compared its clock with the other nodes'.
+func (n *Node) HasCaughtUp() bool {
+	return raftnode.HasCaughtUp(n.freshness, n.clock) && n.fsm.Settings().CanServe()
+}
 
 // Stopping reports whether this node is shutting down or was removed from the cluster.
 func (n *Node) Stopping() bool { return n.life.IsDraining() || n.life.Removal() != nil }
@@ -65,6 +68,9 @@ func (n *Node) checkReady() error {
 	staleness, caughtUp := n.freshness.Age()
 	if !caughtUp {
 		return errors.New(n.membership.WaitingFor())
+	}
+	if err := n.membership.CheckLevel(); err != nil {
+		return err
 	}
 	// Until then, a change of the membership would make this node look like a wiped voter.
 	m := n.recovery.Get()

@@ -73,6 +73,9 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 		n.logger.Warn("Skipping the snapshot before shutdown because this node is still the leader; the next start will replay the log")
 		return
 	}
+	if !n.fsm.Settings().CanServe() {
+		return // The release that wrote the data may have to open it again.
+	}
 	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
 	defer cancel()
 	index, _ := n.snapshots.Newest()

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/histogram"
@@ -24,6 +23,7 @@ import (
 // appendOp holds the state of applying one append entry.
 type appendOp struct {
 	f      *FSM
+	legacy legacyRules
 	app    storage.Appender
 	result *Result
 	owner  *table.Owner    // Owner of the entry's series, or nil.
@@ -34,13 +34,11 @@ type appendOp struct {
 
 	scrape        *scrapeOp // Nil unless the entry is a scrape whose series are recorded.
 	createsSeries bool      // Whether a stale marker creates its series.
-	movesBound    bool      // Whether each sample raises minValidTime for the next. See entry.LevelWholeWrites.
 	loneMarkers   []byte    // The series that stale markers have created. See kv.LoneMarkers.
 	outOfOrder    []uint64  // The series that have received an out-of-order sample.
 
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
-	families    bool        // Whether HA deduplication elects per family. See entry.LevelFamilies.
 	page        *table.Page // The page that storeNewest has used last.
 	tookOver    bool        // Whether a series has changed its replica or ended.
 	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
@@ -74,9 +72,10 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.defineSeries(e, r)
 		return nil
 	}
-	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
+	a := &appendOp{f: f, legacy: f.legacy(), result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
 	defer func() { clear(a.fresh) }() // The buffer must not keep labels alive.
-	plain, known := e.OnlyKnownFloats(), false
+	byPairs := e.Replica != "" && a.legacy.electsPerSeries
+	plain, known := e.OnlyKnownFloats() && !byPairs, false
 	if plain {
 		known = hasAllSeries(f.table.Load(), e.Known.Floats)
 	} else {
@@ -88,7 +87,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		return nil
 	}
 	a.scrape = f.beginScrape(e.Claim.Slot)
-	a.createsSeries = a.scrape != nil || f.storesLoneMarkers(e) || f.Settings().MinVersion < entry.LevelEndedSeries
+	a.createsSeries = a.scrape != nil || f.storesLoneMarkers(e) || a.legacy.markersCreateSeries
 	if err := a.storeSamples(e, plain); err != nil {
 		return err
 	}
@@ -97,7 +96,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if a.scrape != nil {
 		a.recordScrape(e)
 	}
-	if f.Settings().MinVersion >= entry.LevelLoneMarkers {
+	if !a.legacy.dropsLoneMarkers {
 		a.recordLoneMarkers()
 	}
 	f.metadata.merge(e.Metadata)
@@ -117,27 +116,25 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	return f.store.MaybeFreeze()
 }
 
-// storeSamples applies and commits the samples of the entry. plain is e.OnlyKnownFloats().
+// storeSamples applies and commits the samples of the entry. plain selects applyFloats.
 func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	a.app = a.f.store.Appender()
 	if e.Replica != "" {
 		a.registerSender(e)
 	}
-	level := a.f.settings.Load().MinVersion
-	a.families, a.movesBound = level >= entry.LevelFamilies, level < entry.LevelWholeWrites
 	elections, maxT := &a.f.table.Load().Elections, a.f.maxT.Load()
 	electing := e.Replica != "" || !elections.IsEmpty()
 	if electing {
 		elections.Lock()
 		defer elections.Unlock()
-		elections.SetStrict(a.hasStrictElections())
+		elections.SetStrict(!a.legacy.laxElections)
 	}
 	if plain {
 		err = a.applyFloats(e.Known.Floats)
 	} else {
 		err = a.applySamples(e)
 	}
-	if err == nil && electing && a.families {
+	if err == nil && electing && !a.legacy.electsPerSeries {
 		err = a.sweepElections(maxT)
 	}
 	if a.f.maxT.Load() > maxT {
@@ -249,7 +246,7 @@ func (a *appendOp) applySample(u pendingSample) error {
 			return err
 		}
 	}
-	if a.sender.Replica != 0 && a.families {
+	if a.sender.Replica != 0 && !a.legacy.electsPerSeries {
 		return a.elect(u, s)
 	}
 	if s != nil && a.sender.Replica != 0 {
@@ -341,17 +338,16 @@ func (a *appendOp) advanceMaxTime(t int64) {
 		return
 	}
 	a.f.maxT.Store(t)
-	if a.movesBound {
+	if a.legacy.splitsWrites {
 		a.f.minValidTime = a.f.lowestValidTime()
 	}
 }
 
 // applyExemplars adds the entry's exemplars to the ring buffer and counts the rejected ones.
 func (a *appendOp) applyExemplars(e *entry.Append) {
-	settings := a.f.settings.Load()
-	var window time.Duration
-	if settings.MinVersion >= entry.LevelExemplarWindow {
-		window = settings.OutOfOrderWindow
+	window := a.f.settings.Load().OutOfOrderWindow
+	if a.legacy.lacksExemplarWindow {
+		window = 0
 	}
 	add := func(ls labels.Labels, x record.RefExemplar) {
 		added := exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}
@@ -369,10 +365,9 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 		}
 		add(ls, x)
 	}
-	lone := a.f.Settings().MinVersion >= entry.LevelLoneExemplars
 	for _, x := range e.Fresh.Exemplars {
 		ls := labels.EmptyLabels()
-		if s := a.fresh[x.Ref]; s.s != nil || lone && !s.invalid {
+		if s := a.fresh[x.Ref]; s.s != nil || !s.invalid && !a.legacy.dropsLoneExemplars {
 			ls = s.Labels
 		}
 		add(ls, x)

@@ -6,7 +6,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -52,20 +51,10 @@ func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
 // sticky elections, each of them is elected for some of the series.
 func (a *appendOp) recordStandby(replica string) {
 	n := len(a.dedup.deduplicated)
-	if a.families {
+	if !a.legacy.electsPerSeries {
 		n = a.dedup.secondary
 	}
 	a.f.table.Load().Senders.SetStandby(replica, 2*n > int(a.pos))
-}
-
-// deduplicate applies the rule of package pairs, below entry.LevelFamilies. It reports whether a
-// replica's sample is dropped because the other replica's sample covers the same scrape. It may also
-// store an earlier standby sample to fill a gap.
-func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
-	p := s.Pair(true)
-	before, last := p.Holder, s.LastT().Load()
-	down := u.x.H == nil && u.x.FH == nil && u.x.V == 0 && s.Labels.Get(model.MetricNameLabel) == "up"
-	return a.applyVerdict(u, s, before, last, p.Next(u.x, down, a.sender, last))
 }
 
 // deduplicateForgotten reports whether a replica's sample is dropped because the other replica had
@@ -87,41 +76,9 @@ func (a *appendOp) deduplicateForgotten(u pendingSample, s *table.Series) (bool,
 	return covered, err
 }
 
-// applyVerdict carries out the deduplication verdict v for a sample and reports whether the sample
-// is dropped. If it is not, the caller must still admit it. before is the elected replica before
-// the verdict, and last is the newest timestamp of the series.
-func (a *appendOp) applyVerdict(u pendingSample, s *table.Series, before pairs.Replica, last int64, v pairs.Verdict) (bool, error) {
-	p := s.Pair(true)
-	a.f.table.Load().Senders.MoveSeries(before, p.Holder)
-	if before != 0 && p.Holder != 0 && before != p.Holder {
-		a.f.metrics.replicaChanges.Inc()
-	}
-	if b := v.Bridge; b != nil && b.T >= a.f.minValidTime {
-		_, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, last, b.Sample)
-		if err != nil {
-			return false, err
-		}
-		if effect {
-			a.storeSample(s, last, b.Sample, b.By)
-			a.recordExtra(s.ID, b.Sample)
-		}
-	}
-	if v.Hole > 0 {
-		before, after, err := a.f.store.Around(s.Labels, u.x.T, v.Hole*3/2)
-		if err != nil {
-			return false, err
-		}
-		v.Twin = !pairs.FillsGap(u.x.T, v.Hole, before, after)
-	}
-	if v.Twin {
-		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
-	}
-	return v.Twin, nil
-}
-
 // updatePair updates the deduplication state of a series after x was stored as its newest sample.
 func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
-	if a.families && by != 0 {
+	if !a.legacy.electsPerSeries && by != 0 {
 		return // The election has released the sample.
 	}
 	a.f.table.Load().Leave(s)

@@ -73,11 +73,11 @@ func loggedTimes(t *testing.T, f *FSM, entries [][]byte) string {
 	return strings.Join(out, " ")
 }
 
-// Below entry.LevelFamilies, a standby sample survives a snapshot, is removed by a delete, and
+// Below levelFamilies, a standby sample survives a snapshot, is removed by a delete, and
 // is sent to remote-write endpoints once it is stored.
 func TestReplicas(t *testing.T) {
 	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelFamilies - 1, ReplicaLabels: "replica"}))
 	out := sendAs(t, f, l, name("x"), "a0 b10 a15 b25 a30 b40")
 	require.Equal(t, 1, out.Floats, "a deduplicated sample counts as accepted")
 	require.Equal(t, "0 15 30", timesOf(t, f))

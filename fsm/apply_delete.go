@@ -38,10 +38,10 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	}
 	f.edits.add(edit)
 	f.dropStandbySamples(x)
-	if f.Settings().MinVersion >= entry.LevelEndedSeries {
+	if !f.legacy().keepsEmptiedSeries {
 		f.dropEmptiedSeries(x)
 	}
-	if f.Settings().MinVersion >= entry.LevelErasure {
+	if !f.legacy().deleteKeepsLabels {
 		f.dropOtherLabels(x)
 	}
 	return nil

@@ -26,12 +26,12 @@ func TestDeleteDropsEmptiedSeries(t *testing.T) {
 	}
 	put(t, f, l, name("other"), base, 1)
 	bytes := f.LabelBytes()
-	level(entry.LevelEndedSeries - 1)
+	level(levelEndedSeries - 1)
 	del("old", storage.NoTime, base+1)
 	require.EqualValues(t, 11, f.SeriesCount(), "the previous format level keeps the series")
 
 	put(t, f, l, requestSeries(9), base+2000, 1)
-	level(entry.LevelEndedSeries)
+	level(levelEndedSeries)
 	del("part", base+1000, base+3000)
 	require.EqualValues(t, 11, f.SeriesCount(), "a partial delete keeps the series, because they may have earlier samples")
 	put(t, f, l, requestSeries(9), base+5000, 1)
@@ -55,7 +55,7 @@ func TestDeleteDropsEmptiedSeries(t *testing.T) {
 // size writes stale markers for series that were never stored.
 func TestStaleMarkerCreatesNoSeries(t *testing.T) {
 	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelEndedSeries}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelEndedSeries}))
 	put(t, f, l, name("known"), base, 1)
 	behind := newFSM(t, "")
 	l.catchUp(behind)

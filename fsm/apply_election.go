@@ -9,19 +9,14 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// This file carries out the decisions of package election, from entry.LevelFamilies on. Its
-// functions run with the lock of the tracker held.
-
-func (a *appendOp) hasStrictElections() bool {
-	return a.f.settings.Load().MinVersion >= entry.LevelStrictElections
-}
+// This file carries out the decisions of package election. Its functions run with the lock of the
+// tracker held.
 
 // elect deduplicates a valid sample from an HA replica. s is nil for a new series.
 func (a *appendOp) elect(u pendingSample, s *table.Series) error {
@@ -309,12 +304,12 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 			return false, err
 		}
 	}
-	if !s.Member().MayBeCounter(x) || (x.H != nil || x.FH != nil) && !a.hasStrictElections() {
+	if !s.Member().MayBeCounter(x) || (x.H != nil || x.FH != nil) && a.legacy.laxElections {
 		return true, nil
 	}
 	// A counter must not go back because the replicas read it at different times. A fall to less
 	// than half is a reset.
-	if a.hasStrictElections() && (!hasBefore || !hasAfter) { // The gap is longer than one sample.
+	if !a.legacy.laxElections && (!hasBefore || !hasAfter) { // The gap is longer than one sample.
 		farBefore, farAfter, err := a.f.store.Around(s.Labels, x.T, election.CounterHorizon(every))
 		if err != nil {
 			return false, err

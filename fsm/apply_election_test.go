@@ -385,10 +385,10 @@ func TestElectionAfterLevelChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, l := newSingleNode(t)
-			settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
+			settings := entry.Settings{MinVersion: levelFamilies - 1, ReplicaLabels: "replica"}
 			l.apply(t, entry.EncodeSettings(settings))
 			play(t, f, l, c.before)
-			settings.MinVersion = entry.LevelFamilies
+			settings.MinVersion = levelFamilies
 			l.apply(t, entry.EncodeSettings(settings))
 			require.Zero(t, play(t, f, l, c.after))
 			require.Equal(t, c.want, seen(t, f, "low", 0))
@@ -427,7 +427,7 @@ func TestElectionIsDeterministic(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		f, l := newSingleNode(t)
 		g := newFSM(t, "")
-		settings := entry.Settings{MinVersion: entry.LevelFamilies - 1, ReplicaLabels: "replica"}
+		settings := entry.Settings{MinVersion: levelFamilies - 1, ReplicaLabels: "replica"}
 		l.apply(t, entry.EncodeSettings(settings))
 		now := base
 		for step := range 3000 {
@@ -512,7 +512,7 @@ func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
 		"lower":                    {entry.Level, 990, histogram.UnknownCounterReset, true},
 		"higher":                   {entry.Level, 1010, histogram.UnknownCounterReset, false},
 		"higher gauge":             {entry.Level, 1010, histogram.GaugeType, true},
-		"higher at an older level": {entry.LevelStrictElections - 1, 1010, histogram.UnknownCounterReset, true},
+		"higher at an older level": {levelStrictElections - 1, 1010, histogram.UnknownCounterReset, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, l := newSingleNode(t)
@@ -535,7 +535,7 @@ func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
 	}
 }
 
-// Nodes that support only entry.LevelFamilies apply the same log, so it must keep its meaning.
+// Nodes that support only levelFamilies apply the same log, so it must keep its meaning.
 func TestStrictElectionsNeedTheirLevel(t *testing.T) {
 	for name, c := range map[string]struct{ script, series, below, strict string }{
 		"a restarted replica is ahead": {
@@ -576,7 +576,7 @@ func TestStrictElectionsNeedTheirLevel(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for level, want := range map[uint32]string{entry.LevelStrictElections - 1: c.below, entry.LevelStrictElections: c.strict} {
+			for level, want := range map[uint32]string{levelStrictElections - 1: c.below, levelStrictElections: c.strict} {
 				f, l := newSingleNode(t)
 				l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level, OutOfOrderWindow: time.Hour, ReplicaLabels: "replica"}))
 				restored := newFSM(t, "")

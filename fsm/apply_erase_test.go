@@ -43,12 +43,12 @@ func TestDeleteDropsLabelsOfHeldSamples(t *testing.T) {
 func TestDeletesOfEarlierLevelsCanBeErased(t *testing.T) {
 	const secret = "jane.doe@example"
 	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelErasure - 1, MaxExemplars: 10}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelErasure - 1, MaxExemplars: 10}))
 	require.True(t, f.Ring.Add(labels.FromStrings("user", secret), exemplar.Exemplar{Ts: base}))
 	l.apply(t, deleteWhere("user", secret))
 	require.Equal(t, 1, f.Ring.View().Len(), "a released level keeps its rules")
 
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelErasure, MaxExemplars: 10}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelErasure, MaxExemplars: 10}))
 	l.apply(t, deleteWhere("user", ".+"))
 	require.Zero(t, f.Ring.View().Len())
 	last := f.LastDelete()

@@ -131,7 +131,7 @@ func isPolicyCleanup(id string) bool { return strings.HasPrefix(id, policyCleanu
 func (f *FSM) deleteHidden(index uint64, before int64) error {
 	s := f.RetentionState()
 	r, deferred := s.Deferred()
-	// Before entry.LevelUndoWindow, a deferred cutoff did not respect the retention of a bucket.
+	// A cutoff that a KindGracePeriod entry has deferred does not respect the retention of a bucket.
 	ignoresBucket := f.Settings().Bucket && s.Times.Bucket == 0
 	if deferred && !ignoresBucket {
 		// Raise the cutoff first, because the blocks that it drops need no rewrite.

@@ -39,17 +39,13 @@ func hasAllSeries(t *table.Table, xs []record.RefSample) bool {
 func (a *appendOp) applyFloats(xs []record.RefSample) error {
 	t := a.f.table.Load()
 	usual := a.tryFloat
-	switch {
-	case a.sender.Replica == 0:
-	case a.families:
+	if a.sender.Replica != 0 {
 		a.f.positionBuf = slices.Grow(a.f.positionBuf[:0], len(xs))
 		usual, a.dedup.deduplicated = a.tryElectedFloat, a.f.positionBuf
-	default:
-		usual = a.tryReplicaFloat
 	}
 	var p *table.Page
 	for i := range xs {
-		if i%prefetchBatch == 0 && a.families && a.sender.Replica != 0 {
+		if i%prefetchBatch == 0 && a.sender.Replica != 0 {
 			a.prefetchMembers(xs[i:min(i+prefetchBatch, len(xs))])
 		}
 		x := &xs[i]
@@ -87,32 +83,4 @@ func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done
 func (a *appendOp) isSimpleAppend(p *table.Page, id uint64, x *record.RefSample) bool {
 	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) &&
 		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == table.Float && p.Owner(id) == a.owner
-}
-
-// tryReplicaFloat is like tryFloat for a sample from an HA replica, below entry.LevelFamilies. Zero
-// values take the slow path, because only the metric name shows whether a zero means that the
-// target is down.
-func (a *appendOp) tryReplicaFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
-	if x.V == 0 || !p.Paired(id) || !a.isSimpleAppend(p, id, x) {
-		return false, nil
-	}
-	pair, last := p.Pair(id), p.LastT(id).Load()
-	before, sample := pair.Holder, storage.Sample{T: x.T, V: x.V}
-	v := pair.Next(sample, false, a.sender, last)
-	switch {
-	case v.Bridge != nil || pair.Holder != before || before == 0 || !v.Twin && !a.app.Float(*p.Ref(id), x.T, x.V):
-		u, s := pendingSample{a.pos, p.Series(id), nil, sample}, p.Series(id)
-		out, err := a.applyVerdict(u, s, before, last, v)
-		if !out && err == nil {
-			err = a.admit(u, s)
-		}
-		return true, err
-	case v.Twin:
-		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
-	default:
-		pair.Stored(sample, a.sender.Replica, last)
-		p.LastT(id).Store(x.T)
-		a.advanceMaxTime(x.T)
-	}
-	return true, nil
 }

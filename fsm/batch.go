@@ -70,7 +70,7 @@ const maxPooledSeries = 2048
 func (f *FSM) NewBatch() *Batch {
 	b := f.batches.Get().(*Batch)
 	b.f, b.erasuresAtStart = f, f.erasures.Load()
-	b.keepStarts = f.opts.StartTimestamps && f.settings.Load().MinVersion >= entry.LevelStartTimestamps
+	b.keepStarts = f.opts.StartTimestamps
 	return b
 }
 

@@ -48,7 +48,6 @@ const (
 
 var (
 	errUnknownIDs = errors.New("series IDs were dropped repeatedly while committing the batch")
-	errNoState    = errors.New("scrape discarded: this node has not applied any log entry yet")
 	errSlotTaken  = errors.New("another node has already scraped the target in this interval")
 )
 
@@ -60,18 +59,6 @@ var (
 // The exception is ErrBehind, which means that everything except the new series was committed.
 // After Commit, only Samples and Release may be called.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
-	if err := b.checkLevelKnown(ctx, p); err != nil {
-		return Outcome{}, err
-	}
-	switch level, slot := b.f.Settings().MinVersion, &b.entry.Claim.Slot; {
-	case level < entry.LevelSlots:
-		*slot = entry.ScrapeSlot{}
-	case level < entry.LevelScrapedSeries:
-		slot.Job, slot.TrackTimestamps = "", false
-		fallthrough
-	case level < entry.LevelLateScrapes:
-		slot.Late, slot.Untracked = 0, ""
-	}
 	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err
 	}
@@ -159,32 +146,17 @@ func (b *Batch) commitEntry(ctx context.Context, p Proposer, e *entry.Append, ro
 }
 
 // mustSplit reports whether e, whose encoding has the given size, cannot be one entry. That takes
-// millions of samples, except below entry.LevelWholeWrites. There the labels of new series count too,
+// millions of samples, except while an upgrade is held. The labels of new series then count too,
 // and the newest sample of one series could make the oldest of the next too old.
 func (b *Batch) mustSplit(e *entry.Append, size int) bool {
-	settings := b.f.Settings()
 	switch {
 	case size > entry.MaxBytes:
 		return true
-	case settings.MinVersion >= entry.LevelWholeWrites:
+	case !b.f.legacy().splitsWrites:
 		return false
 	}
 	mint, maxt := e.TimeRange()
-	return mint < horizon(maxt, storage.NoTime, settings.OutOfOrderWindow)
-}
-
-// checkLevelKnown rejects a scrape on a restarted node that has not applied any log entry yet. Such
-// a node does not know whether the cluster's format level supports scrape slots, and without its
-// slot the scrape could duplicate one by the target's previous owner.
-func (b *Batch) checkLevelKnown(ctx context.Context, p Proposer) error {
-	if applied, _ := b.f.Applied(); applied > 0 || b.entry.Claim.Slot.Target == 0 {
-		return nil
-	}
-	committed, err := p.ReadIndex(ctx)
-	if applied, _ := b.f.Applied(); err == nil && committed > 0 && applied == 0 {
-		return errNoState
-	}
-	return err
+	return mint < horizon(maxt, storage.NoTime, b.f.Settings().OutOfOrderWindow)
 }
 
 // propose proposes an entry of the batch. It returns an error if the entry was rejected as a whole,

@@ -107,15 +107,13 @@ func (b *Batch) seriesLimitAdvice() string {
 		fmt.Fprintf(&text, ": %s; drop it at the source and delete the series", cause)
 	}
 	l := b.f.SeriesLimit()
-	switch closest := l.closest(b.rejection.size); {
+	switch {
 	case l.hasLowMemoryNode():
 		fmt.Fprintf(&text, ", or give node %s more memory, because it is running low", l.Short)
-	case closest == bySeries:
-		fmt.Fprintf(&text, ", or raise the limit of %d, which is set by --storage.max-series or the memory of node %s", l.Series, l.Node)
-	case closest == byBytes:
+	case l.closest(b.rejection.size) == byBytes:
 		fmt.Fprintf(&text, ", or give node %s more memory, because it can hold only about %d series", l.BytesNode, l.BytesSeries)
 	default:
-		fmt.Fprintf(&text, ", or give node %s more memory, because it can hold only %d MB of labels", l.LabelNode, l.LabelBytes>>20)
+		fmt.Fprintf(&text, ", or raise the limit of %d, which is set by --storage.max-series or the memory of node %s", l.Series, l.Node)
 	}
 	return text.String()
 }

@@ -12,15 +12,14 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// applyCutoff raises the retention cutoff to t, and drops old metadata. Below
-// entry.LevelWholeBacklog, it also drops idle series, even if remote write still needs them.
+// applyCutoff raises the retention cutoff to t, and drops old metadata.
 func (f *FSM) applyCutoff(t int64) {
 	f.store.SetCutoff(t)
 	f.erasures.Add(1)
 	f.minValidTime = f.lowestValidTime()
 	f.metadata.expire(f.maxT.Load())
 	expireSlots(&f.values, f.minValidTime)
-	dropsSeries := f.Settings().MinVersion < entry.LevelWholeBacklog
+	dropsSeries := f.legacy().cutoffDropsSeries
 	isIdle := func(_ labels.Labels, lastT int64) bool { return dropsSeries && lastT < f.minValidTime }
 	dropped := f.table.Load().Drop(isIdle) // It also compacts the HA elections.
 	f.afterSeriesDropped(dropped)
@@ -41,7 +40,7 @@ func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
 
 // recordLastImport records the log index of an import for applyGuardedCutoff.
 func (f *FSM) recordLastImport(index uint64) {
-	if f.Settings().MinVersion >= entry.LevelOwnership {
+	if !f.legacy().lacksOwnership {
 		var changes kv.Changes
 		kv.LastImport.Set(&changes, index)
 		f.values.apply(changes)

@@ -19,7 +19,7 @@ func TestLowerCutoff(t *testing.T) {
 	f, l := newSingleNode(t)
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOwnership}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelOwnership}))
 	f.values.put(map[string][]byte{HistoryBlocks: {0}, HistoryKept: fmt.Append(nil, base)})
 	put(t, f, l, seriesLabels(0), base, 1)
 	put(t, f, l, seriesLabels(0), base+2*minute, 2)
@@ -50,7 +50,7 @@ func TestGuardedCutoffYieldsToImport(t *testing.T) {
 	f, l := newSingleNode(t)
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOwnership}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelOwnership}))
 	before, _ := f.Applied()
 	imported := l.apply(t, importEntry(t, f, files, [3]int64{0, 0, 7})).Index
 

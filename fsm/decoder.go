@@ -31,7 +31,7 @@ func (d decoder) check(b []byte) error {
 	if err != nil {
 		return err
 	}
-	if k == entry.KindAppend { // Every level supports it.
+	if k == entry.KindAppend {
 		buf := checkBuffers.Get().(*entry.Append)
 		defer checkBuffers.Put(buf)
 		defer buf.Reset()
@@ -44,9 +44,9 @@ func (d decoder) check(b []byte) error {
 	return err
 }
 
-// decode is like entry.Decode, but rejects entry kinds above the decoder's level.
+// decode is like entry.Decode, but takes an unknown kind for that of a newer release.
 func (d decoder) decode(k entry.Kind, p []byte, buf *entry.Append) (any, error) {
-	if l := k.Level(); l == 0 || l > d.level {
+	if !k.IsKnown() {
 		return nil, fmt.Errorf("%w, %w: kind %d; this node must be upgraded", entry.ErrFormat, entry.ErrNewer, k)
 	}
 	return entry.Decode(k, p, buf)

@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -14,39 +15,34 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// The levels are stored on disk and sent between nodes, so they must not change.
-func TestLevels(t *testing.T) {
+// The level is stored on disk and sent between nodes. A new one needs a recording in test/upgrade.
+func TestLevel(t *testing.T) {
 	require.EqualValues(t, 21, entry.Level)
-	for k, want := range map[entry.Kind]uint32{
-		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1,
-		entry.KindNoop: 1, entry.KindSettings: 1,
-		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCompatibleSnapshot: 7,
-		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindForget: 10, entry.KindExpiry: 12,
-		entry.KindGracePeriod: 14, entry.KindPurge: 14, entry.KindRetention: 15, entry.KindErase: 17, entry.KindErase + 1: 0, 255: 0,
-	} {
-		require.Equal(t, want, k.Level(), k)
-		require.Equal(t, want, entry.KindOf([]byte{entryVersion, byte(k)}).Level())
+	require.Zero(t, rulesAt(entry.Level), "the newest level must have no legacy rule")
+}
+
+// The rules of a released level never change, or a replay would give other samples.
+func TestReleasedLevelsKeepTheirRules(t *testing.T) {
+	firstWithout := map[string]uint32{
+		"dropsLoneExemplars": 5, "markersCreateSeries": 6, "keepsEmptiedSeries": 6, "scrapesLackSlots": 6, "lacksHistory": 6,
+		"lacksTermHashes": 6, "lacksOwnership": 9, "electsPerSeries": 11, "laxElections": 12, "dropsLoneMarkers": 13,
+		"lacksScrapedSeries": 13, "rulesByTimestamps": 16, "deleteKeepsLabels": 17, "lacksExemplarWindow": 18, "mayLackPushedSeries": 19,
+		"cutoffDropsSeries": 20, "jobsShareSlots": 20, "marksRejected": 20, "splitsWrites": 21,
 	}
-	require.Zero(t, entry.KindOf(nil).Level())
+	for level := range uint32(entry.Level + 1) {
+		for rule, applies := range reflect.ValueOf(rulesAt(level)).Fields() {
+			require.Equal(t, level < firstWithout[rule.Name], applies.Bool(), "%s at level %d", rule.Name, level)
+		}
+	}
 }
 
 func olderFSM(t *testing.T, level uint32) *FSM {
 	return openFSM(t, Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Level: level}, "")
 }
 
-// An older binary stops with an explanatory error at an entry that it does not support.
+// An older binary stops with an explanatory error at a level that it does not support.
 func TestOlderLevelStops(t *testing.T) {
-	for name, entry := range map[string][]byte{
-		"kind":     entry.EncodeDigest(entry.Digest{ID: "a"}),
-		"settings": entry.EncodeSettings(entry.Settings{MinVersion: 2}),
-	} {
-		f := olderFSM(t, 1)
-		r := f.Apply(1, 1, entry)
-		require.Contains(t, r.Err, "upgrade", name)
-		require.Error(t, f.Err(), name)
-		now := olderFSM(t, 2)
-		require.Empty(t, now.Apply(1, 1, entry).Err, name)
-	}
+	require.Empty(t, olderFSM(t, 2).Apply(1, 1, entry.EncodeSettings(entry.Settings{MinVersion: 2})).Err)
 	f := olderFSM(t, 1)
 	f.Apply(1, 1, entry.EncodeSettings(entry.Settings{MinVersion: 2}))
 	require.ErrorIs(t, f.Err(), entry.ErrNewer)
@@ -89,6 +85,6 @@ func TestCheckPassesEveryKind(t *testing.T) {
 		seen[entry.KindOf(b)] = true
 	}
 	for k := range entry.Kind(255) {
-		require.Equal(t, k.Level() > 0, seen[k], "golden entry of kind %s", k)
+		require.Equal(t, k.IsKnown(), seen[k], "golden entry of kind %s", k)
 	}
 }

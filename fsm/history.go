@@ -67,7 +67,7 @@ func DecodeChange(key string, value []byte) (c Change, err error) {
 // be called before the change takes effect, so that a reader who sees the effect also sees the
 // record.
 func (f *FSM) recordChange(index uint64, payload []byte) {
-	if f.Settings().MinVersion < entry.LevelHistory || !kv.HistoryBlocks.Exists(f) {
+	if f.legacy().lacksHistory || !kv.HistoryBlocks.Exists(f) {
 		return
 	}
 	changes := map[string][]byte{ChangeKey(index): slices.Clone(payload)}

@@ -23,7 +23,7 @@ func TestDeletesAreRecordedAsHistoryChanges(t *testing.T) {
 		ms := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "a", value)}
 		l.apply(t, entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{ms}, Mint: 3, Maxt: 9}))
 	}
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelHistory}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelHistory}))
 	remove("x")
 	require.Empty(t, f.Values(HistoryChange), "nothing must be recorded without a bucket")
 	f.values.put(map[string][]byte{HistoryBlocks: {0}})

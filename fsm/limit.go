@@ -20,11 +20,10 @@ import (
 // are not affected. Only the proposer enforces the limit, and Apply never does, so nodes need not
 // agree on it.
 type SeriesLimit struct {
-	// Series limits the number of series, and LabelBytes the total size of their labels. 0 means no
-	// limit.
-	Series, LabelBytes int64
-	// Node and LabelNode are the nodes whose capacities set Series and LabelBytes, respectively.
-	Node, LabelNode string
+	// Series limits the number of series. 0 means no limit.
+	Series int64
+	// Node is the node whose capacity sets Series.
+	Node string
 	// Short is the ID of a node that is currently low on memory, or empty. While it is set, only
 	// rule output and the series that report on a scrape are created.
 	Short string
@@ -63,12 +62,11 @@ func (s seriesSize) plus(x seriesSize) seriesSize {
 	return seriesSize{s.series + x.series, s.labelBytes + x.labelBytes}
 }
 
-// dimension is one of the three limits in a SeriesLimit.
+// dimension is one of the two limits in a SeriesLimit.
 type dimension int
 
 const (
 	bySeries dimension = iota
-	byLabelBytes
 	byBytes
 	numDimensions
 )
@@ -76,10 +74,7 @@ const (
 // usageOf returns s as a fraction of one limit, or 0 if that limit is not set.
 func (l *SeriesLimit) usageOf(d dimension, s seriesSize) float64 {
 	used, limit := s.series, l.Series
-	switch d {
-	case byLabelBytes:
-		used, limit = s.labelBytes, l.LabelBytes
-	case byBytes:
+	if d == byBytes {
 		used, limit = NominalBytes(s.series, s.labelBytes), l.Bytes
 	}
 	if limit == 0 {
@@ -145,7 +140,7 @@ func (f *FSM) LimitSeries(l SeriesLimit) {
 func (f *FSM) logExhausted(l *SeriesLimit) {
 	node := l.Short
 	if size := f.tableSize(); !l.hasLowMemoryNode() && l.usage(size) >= fairshare.Ordinary.Ceiling() {
-		node = [numDimensions]string{bySeries: l.Node, byLabelBytes: l.LabelNode, byBytes: l.BytesNode}[l.closest(size)]
+		node = [numDimensions]string{bySeries: l.Node, byBytes: l.BytesNode}[l.closest(size)]
 	}
 	if node == "" {
 		return

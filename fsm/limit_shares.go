@@ -47,7 +47,7 @@ func (s *shareTracker) memoryBytes() int64 {
 func (s *shareTracker) update(t *table.Table, l *SeriesLimit, total seriesSize) {
 	drops := t.Drops()
 	tableChanged := t != s.table || drops != s.drops
-	limitChanged := l.Series != s.limit.Series || l.LabelBytes != s.limit.LabelBytes || l.Bytes != s.limit.Bytes
+	limitChanged := l.Series != s.limit.Series || l.Bytes != s.limit.Bytes
 	otherLimitIsCloser := l.usageOf(s.dimension, total) < l.usage(total)-dimensionSlack
 	if tableChanged || limitChanged || otherLimitIsCloser {
 		*s = shareTracker{

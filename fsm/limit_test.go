@@ -66,9 +66,9 @@ func TestSeriesLimit(t *testing.T) {
 	require.Empty(t, put(t, f, l, requestSeries(20), base, 1).Refused)
 	f.LimitSeries(SeriesLimit{Short: "n3"})
 	require.Contains(t, put(t, f, l, requestSeries(99), base, 1).Advice, "n3")
-	f.LimitSeries(SeriesLimit{LabelBytes: f.LabelBytes() + 1000})
+	f.LimitSeries(SeriesLimit{Bytes: NominalBytes(f.SeriesCount()+2, f.LabelBytes()+1000)})
 	require.Empty(t, put(t, f, l, requestSeries(22), base, 1).Refused)
-	require.NotEmpty(t, put(t, f, l, name(strings.Repeat("x", 1000)), base, 1).Refused, "a single large series can exceed the label limit")
+	require.NotEmpty(t, put(t, f, l, name(strings.Repeat("x", 10_000)), base, 1).Refused, "a single large series can exceed the limit")
 }
 
 func TestOutgrownNodeIsLogged(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// From entry.LevelLoneMarkers on, a stale marker creates its series, because the samples before it
-// may still arrive, or may belong to a series that was forgotten. Such a series has ended, and must
-// not take the place of a live one for an hour, so it is forgotten early. That is done in batches,
-// because it scans the table and makes admission look up the samples up to the marker's time.
+// A stale marker creates its series, because the samples before it may still arrive, or may belong to
+// a series that was forgotten. Such a series has ended, and must not take the place of a live one for
+// an hour, so it is forgotten early. That is done in batches, because it scans the table and makes
+// admission look up the samples up to the marker's time.
 
 const (
 	// Series that only have a marker are forgotten once they exceed 1/loneMarkerDivisor of the table.
@@ -34,7 +34,7 @@ const (
 // replica end only that replica's samples, and an owner marks only series that it owns. For
 // scrapes, see isMarkerDue.
 func (f *FSM) storesLoneMarkers(e *entry.Append) bool {
-	return f.Settings().MinVersion >= entry.LevelLoneMarkers && e.Replica == "" && e.Claim.Owner == "" && e.Claim.Slot.Target == 0
+	return !f.legacy().dropsLoneMarkers && e.Replica == "" && e.Claim.Owner == "" && e.Claim.Slot.Target == 0
 }
 
 // addLoneMarker records that a stale marker at t has created s.

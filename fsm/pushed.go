@@ -21,8 +21,7 @@ import (
 // A series is pushed if a client has written its newest sample. The records of the targets cannot
 // tell, because they omit series with exposed timestamps.
 //
-// No entry's effect depends on this fact, and digests omit it, so it needs no log format level. A
-// snapshot of an older release lacks it until each series gets its next sample.
+// No entry's effect depends on this fact, and digests omit it, so it needs no log format level.
 
 const pushedPageIDs = 1024
 
@@ -91,7 +90,7 @@ func (p *pushedSeries) ids() idset.Set {
 	return ids.Set()
 }
 
-// encode returns the set for a snapshot: a byte that only 0.7.0 uses, and then the runs of IDs. It must
+// encode returns the set for a snapshot: an unused byte, and then the runs of IDs. It must
 // be called from the apply goroutine.
 func (p *pushedSeries) encode() []byte {
 	if !p.used.Load() {
@@ -119,8 +118,7 @@ func (p *pushedSeries) updateUsedLocked() { p.used.Store(len(p.pages) > 0) }
 // recordPushed updates the set after the samples of e were stored.
 func (a *appendOp) recordPushed(e *entry.Append) {
 	p, t := &a.f.pushed, a.f.table.Load()
-	scrapesHaveSlots := a.f.settings.Load().MinVersion >= entry.LevelSlots
-	fromClient := scrapesHaveSlots && e.Claim.Owner == "" && e.Claim.Slot.Target == 0
+	fromClient := !a.legacy.scrapesLackSlots && e.Claim.Owner == "" && e.Claim.Slot.Target == 0
 	if !fromClient && len(p.pages) == 0 {
 		return
 	}

@@ -17,10 +17,8 @@ func (f *FSM) HasClientSamples(log LogSearcher) (bool, error) {
 		return true, nil
 	}
 	known, _ := f.Applied()
-	if f.Settings().MinVersion < entry.LevelLabelSegments {
-		// The snapshot may be from a release that does not record pushed series. The log keeps some
-		// entries from before a snapshot, so they can still tell.
-		known = 0
+	if f.legacy().mayLackPushedSeries {
+		known = 0 // The log keeps some entries from before a snapshot, so they can still tell.
 	}
 	var e entry.Append
 	return log.ContainsAfter(known, func(b []byte) bool {

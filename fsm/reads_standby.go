@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
@@ -62,7 +61,7 @@ func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*l
 	}
 	return t.Elections.Preview(ctx, election.Selector{
 		SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window,
-		RulesByName: f.Settings().MinVersion >= entry.LevelRulesByName,
+		RulesByName: !f.legacy().rulesByTimestamps,
 	})
 }
 

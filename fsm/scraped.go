@@ -22,10 +22,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A scrape loop marks as stale only the series that it has scraped itself. From
-// entry.LevelScrapedSeries on, the key-value store therefore records the series of each target, so
-// that any node can write the markers. The proposer adds them to the entry, where remote write
-// finds them like any other sample, and Apply skips those that are not due.
+// A scrape loop marks as stale only the series that it has scraped itself. The key-value store
+// therefore records the series of each target, so that any node can write the markers. The proposer
+// adds them to the entry, where remote write finds them like any other sample, and Apply skips those
+// that are not due.
 
 // scrapedTarget is the record of a target. It exists while the target has series.
 // Its encoding takes about 150 bytes.
@@ -152,7 +152,7 @@ type scrapeOp struct {
 
 // beginScrape returns nil if the entry is not a scrape whose series are recorded.
 func (f *FSM) beginScrape(s entry.ScrapeSlot) *scrapeOp {
-	if s.Job == "" || f.Settings().MinVersion < entry.LevelScrapedSeries {
+	if s.Job == "" || f.legacy().lacksScrapedSeries {
 		return nil
 	}
 	op := &scrapeOp{slot: s, key: scrapedTargetKey(s)}
@@ -260,7 +260,7 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 // must not be tracked. A stale marker for it would block the target's next samples too.
 func (a *appendOp) ignoresRejected(pos uint32) bool {
 	_, rejected := slices.BinarySearchFunc(a.result.Refused, pos, func(r Rejection, pos uint32) int { return cmp.Compare(r.Pos, pos) })
-	return rejected && a.f.Settings().MinVersion >= entry.LevelJobSlots
+	return rejected && !a.legacy.marksRejected
 }
 
 func (x scrapedTarget) save(c *kv.Changes) {

@@ -17,18 +17,7 @@ func (f *FSM) applySettings(s entry.Settings) error {
 	if old := f.settings.Load(); old.ClusterID != "" {
 		s.ClusterID = old.ClusterID
 	}
-	if f.Settings().MinVersion < entry.LevelTerms && s.MinVersion >= entry.LevelTerms {
-		f.terms.reset(initialTermSum, nil)
-	}
-	if f.Settings().MinVersion < entry.LevelOwnership && s.MinVersion >= entry.LevelOwnership {
-		f.savePastDeletes()
-	}
-	if f.Settings().MinVersion < entry.LevelFamilies && s.MinVersion >= entry.LevelFamilies {
-		f.table.Load().ConvertPairs(f.maxT.Load())
-	}
-	if f.Settings().MinVersion < entry.LevelJobSlots && s.MinVersion >= entry.LevelJobSlots {
-		f.moveSlotsToJobs()
-	}
+	f.convertState(s)
 	f.settings.Store(&s)
 	f.Ring.Resize(s.MaxExemplars)
 	f.minValidTime = f.lowestValidTime()

@@ -53,29 +53,10 @@ var scrapeSpans = kv.BindMap(kv.ScrapeSlots, kv.Codec[[]scrapeSpan]{
 
 // spansKey returns the key of the spans that s competes with.
 func (f *FSM) spansKey(s entry.ScrapeSlot) kv.Key[[]scrapeSpan] {
-	if f.settings.Load().MinVersion < entry.LevelJobSlots {
+	if f.legacy().jobsShareSlots {
 		return scrapeSpans.Key(kv.HexID(s.Target))
 	}
 	return scrapeSpans.Key(jobTargetID(s))
-}
-
-// moveSlotsToJobs converts the spans for entry.LevelJobSlots, because a target may be changing its
-// node just then. Spans do not name their job, so a target of several jobs starts without any.
-func (f *FSM) moveSlotsToJobs() {
-	byTarget := map[string][]entry.ScrapeSlot{}
-	for _, s := range f.ScrapedTargets() {
-		id := kv.HexID(s.Target)
-		byTarget[id] = append(byTarget[id], s)
-	}
-	var changes kv.Changes
-	for _, spans := range scrapeSpans.List(f) {
-		scrapeSpans.Delete(&changes, spans.ID)
-		jobs := byTarget[spans.ID]
-		if len(jobs) == 1 {
-			scrapeSpans.Key(jobTargetID(jobs[0])).Set(&changes, spans.Value)
-		}
-	}
-	f.values.apply(changes)
 }
 
 // isSlotTaken reports whether another process has already scraped the target in the interval of s.

@@ -65,20 +65,17 @@ func TestOneScrapePerInterval(t *testing.T) {
 }
 
 func TestLateScrapeTakesItsOwnInterval(t *testing.T) {
-	for _, level := range []uint32{entry.LevelLateScrapes - 1, entry.LevelLateScrapes} {
-		f, l := newSingleNode(t)
-		l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level}))
-		slot := func(at int64) entry.ScrapeSlot {
-			return entry.ScrapeSlot{Target: 7, Job: "j", By: 1, At: base + at, Late: at % 10_000, Every: 10_000}
-		}
-		commit(t, f, l, func(b *Batch) {
-			b.SetWriteOptions(entry.WriteOptions{Slot: slot(8000)})
-			b.Series(name("up"))
-			b.Add(storage.Sample{T: base + 8000, V: 1})
-		})
-		require.True(t, f.ScrapedSince(slot(0)))
-		require.Equal(t, level < entry.LevelLateScrapes, f.ScrapedSince(slot(10_000)), "level %d", level)
+	f, l := newFSMAtLevel(t, entry.Level)
+	slot := func(at int64) entry.ScrapeSlot {
+		return entry.ScrapeSlot{Target: 7, Job: "j", By: 1, At: base + at, Late: at % 10_000, Every: 10_000}
 	}
+	commit(t, f, l, func(b *Batch) {
+		b.SetWriteOptions(entry.WriteOptions{Slot: slot(8000)})
+		b.Series(name("up"))
+		b.Add(storage.Sample{T: base + 8000, V: 1})
+	})
+	require.True(t, f.ScrapedSince(slot(0)))
+	require.False(t, f.ScrapedSince(slot(10_000)))
 }
 
 // Two nodes scrape a target in the same interval before either learns of the other. A LogReader
@@ -99,31 +96,6 @@ func TestLogReaderOmitsDuplicateScrape(t *testing.T) {
 	require.Equal(t, 1, rejected)
 }
 
-func TestNoSlotsBelowFormatLevel(t *testing.T) {
-	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots - 1}))
-	commit(t, f, l, func(b *Batch) {
-		b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: 1, At: base, Every: 1000}})
-		b.Series(name("ms"))
-		b.Add(storage.Sample{T: base, V: 1})
-	})
-	require.Empty(t, f.Values(""), "slots must not be recorded while older nodes cannot read them")
-}
-
-// A node with an empty state cannot know whether the cluster's format level supports slots.
-func TestNoScrapeFromEmptyState(t *testing.T) {
-	leader, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
-	b := newFSM(t, "").NewBatch()
-	defer b.Release()
-	b.SetWriteOptions(entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 7, By: 1, At: base, Every: 1000}})
-	b.Series(name("ms"))
-	b.Add(storage.Sample{T: base, V: 1})
-	_, err := b.Commit(t.Context(), l)
-	require.ErrorIs(t, err, errNoState)
-	require.Empty(t, dump(t, leader))
-}
-
 func jobSlot(job string, target uint64, at int64) entry.ScrapeSlot {
 	slot := slotAt(target, at)
 	slot.Job, slot.By = job, slot.By+1 // ScrapedSince asks as process 0.
@@ -131,7 +103,7 @@ func jobSlot(job string, target uint64, at int64) entry.ScrapeSlot {
 }
 
 func TestEachJobHasItsOwnSlots(t *testing.T) {
-	for level, want := range map[uint32]string{entry.LevelJobSlots - 1: "", entry.LevelJobSlots: "1=1"} {
+	for level, want := range map[uint32]string{levelJobSlots - 1: "", levelJobSlots: "1=1"} {
 		s := newScrapeTest(t)
 		s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level}))
 		s.scrape(jobSlot("a", 1, 0), "x")
@@ -148,7 +120,7 @@ func TestSlotsSurviveTheRiseOfTheLevel(t *testing.T) {
 	s.scrape(jobSlot("b", 2, 0), "y")
 	s.scrape(jobSlot("a", 2, 10), "x")
 	s.scrape(jobSlot("a", 1, 10), "moving")
-	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelJobSlots}))
+	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelJobSlots}))
 	s.scrape(jobSlot("a", 1, 11), "moving")
 	s.scrape(jobSlot("b", 2, 11), "y")
 	s.expect("moving", "10=1")
@@ -158,7 +130,7 @@ func TestSlotsSurviveTheRiseOfTheLevel(t *testing.T) {
 
 func TestTargetMovesToAnotherJob(t *testing.T) {
 	s := newScrapeTest(t)
-	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelJobSlots}))
+	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelJobSlots}))
 	s.scrape(jobSlot("old", 1, 0), "kept", "dropped")
 	s.scrape(jobSlot("new", 1, 9), "kept")
 	s.scrape(jobSlot("old", 1, 10)) // The leader ends the target of the old job.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -129,26 +128,16 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 	if err := os.Mkdir(blocks, 0o777); err != nil {
 		return err
 	}
-	m := snapshot.Manifest{Index: s.state.Header.Index, Term: s.state.Header.Term, CatchUp: &s.catchUp}
-	segmented := s.state.Header.Settings.MinVersion >= entry.LevelLabelSegments
-	if segmented {
-		s.samples.UseSeriesIDs(s.table.IDFinder())
-	}
+	m := snapshot.Manifest{Version: snapshot.Version, Index: s.state.Header.Index, Term: s.state.Header.Term, CatchUp: &s.catchUp}
+	s.samples.UseSeriesIDs(s.table.IDFinder())
 	if m.Blocks, err = s.samples.Persist(ctx, blocks); err != nil {
 		return fmt.Errorf("write blocks: %w", err)
 	}
 	state := s.state
-	state.Owners, state.Pairs = s.table.Owners(), s.table.Pairs()
-	if segmented {
-		state.SeriesSource = s.table
-		if m.Labels, err = s.writeLabels(ctx, &state, dir, previous); err != nil {
-			return fmt.Errorf("write labels: %w", err)
-		}
-	} else {
-		// Done as late as possible, because it allocates memory for each series.
-		state.Series, _ = s.table.List()
+	state.SeriesSource, state.Owners, state.Pairs = s.table, s.table.Owners(), s.table.Pairs()
+	if m.Labels, err = s.writeLabels(ctx, &state, dir, previous); err != nil {
+		return fmt.Errorf("write labels: %w", err)
 	}
-	m.Version = state.Version()
 	if m.State, err = state.WriteContext(ctx, dir); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}

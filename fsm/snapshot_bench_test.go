@@ -72,7 +72,7 @@ func persistAfter(t testing.TB, f *FSM, previous string) string {
 // and without label segments.
 func BenchmarkManySeries(b *testing.B) {
 	const series = benchTargets * seriesPerTarget
-	for _, level := range []uint32{entry.LevelLabelSegments - 1, entry.LevelLabelSegments} {
+	for _, level := range []uint32{levelLabelSegments - 1, levelLabelSegments} {
 		b.Run(fmt.Sprint("level=", level), func(b *testing.B) {
 			f := newFSM(b, "")
 			l := newLog(f)

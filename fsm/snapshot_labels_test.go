@@ -56,7 +56,7 @@ func requireRestores(t *testing.T, f *FSM, dir string) {
 
 func TestSnapshotWithoutNewSeriesWritesNoLabels(t *testing.T) {
 	const targets = 3
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	scrapeTargets(t, f, l, 0, targets, base)
 	first := persist(t, f)
 	scrapeTargets(t, f, l, 0, targets, base+30_000)
@@ -67,28 +67,9 @@ func TestSnapshotWithoutNewSeriesWritesNoLabels(t *testing.T) {
 	requireRestores(t, f, second)
 }
 
-// Until the level rises, an older node may have to catch up, or replace this one.
-func TestSnapshotBelowSegmentLevel(t *testing.T) {
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments-1)
-	writeUsers(t, f, l, 0, 10, base)
-	own := persist(t, f)
-	assembled, _ := catchUp(t, own, nil)
-	for _, dir := range []string{own, assembled} {
-		m, err := snapshot.ReadManifest(dir)
-		require.NoError(t, err)
-		require.LessOrEqual(t, m.Version, uint32(5))
-		require.NoDirExists(t, filepath.Join(dir, snapshot.LabelsName))
-		memtable, err := os.ReadFile(filepath.Join(m.Blocks[0].Dir(filepath.Join(dir, snapshot.BlocksName)), "memtable"))
-		require.NoError(t, err)
-		require.EqualValues(t, 1, memtable[0], "format version")
-	}
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelLabelSegments}))
-	requireRestores(t, f, persistAfter(t, f, own))
-}
-
 func TestSegmentsUnderChurn(t *testing.T) {
 	const live, step, rounds = 400, 20, 60
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	var dir string
 	var written, size int64
 	for round := range rounds {
@@ -117,7 +98,7 @@ func TestSegmentsForgetDroppedSeries(t *testing.T) {
 		"age":     func(t *testing.T, f *FSM, l *raftLog) { writeUsers(t, f, l, 1, 2, base+(25*time.Hour).Milliseconds()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+			f, l := newFSMAtLevel(t, levelLabelSegments)
 			writeUsers(t, f, l, 0, 100, base)
 			writeUsers(t, f, l, 1, 100, base+10)
 			dir := persist(t, f)
@@ -135,7 +116,7 @@ func TestSegmentsForgetDroppedSeries(t *testing.T) {
 
 // Corruption in place affects all hard links of a file.
 func TestCorruptSegmentSparesOneSnapshot(t *testing.T) {
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	writeUsers(t, f, l, 0, 200, base)
 	older := persist(t, f)
 	newer := persistAfter(t, f, older)
@@ -157,7 +138,7 @@ func TestCorruptSegmentSparesOneSnapshot(t *testing.T) {
 
 // A catch-up fetches only one copy of each segment.
 func TestMissingSpareIsNoCorruption(t *testing.T) {
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	writeUsers(t, f, l, 0, 200, base)
 	fetched := persist(t, f)
 	require.NoError(t, os.Remove(filepath.Join(fetched, segmentsOf(t, fetched)[0].Path+".spare")))
@@ -167,9 +148,9 @@ func TestMissingSpareIsNoCorruption(t *testing.T) {
 }
 
 func TestSegmentsOfAnotherLogAreNotLinked(t *testing.T) {
-	other, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	other, l := newFSMAtLevel(t, levelLabelSegments)
 	writeUsers(t, other, l, 0, 10, base)
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	writeUsers(t, f, l, 1, 11, base)
 	requireRestores(t, f, persistAfter(t, f, persist(t, other)))
 	require.Zero(t, testutil.ToFloat64(f.metrics.corruptSegments))
@@ -182,7 +163,7 @@ func TestSegmentsOfAnotherLogAreNotLinked(t *testing.T) {
 
 // Series that come and go while a snapshot is written must not change it.
 func TestSeriesReplacedDuringSnapshot(t *testing.T) {
-	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	f, l := newFSMAtLevel(t, levelLabelSegments)
 	writeUsers(t, f, l, 0, 100, base)
 	writeUsers(t, f, l, 2, 100, base+10)
 	want := describeState(t, f)
@@ -199,7 +180,7 @@ func TestSeriesReplacedDuringSnapshot(t *testing.T) {
 // The follower's memtable has the only copy of samples whose series the leader no longer knows.
 func TestCatchUpKeepsMemtableOfDroppedSeries(t *testing.T) {
 	for _, corrupt := range []bool{false, true} {
-		leader, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+		leader, l := newFSMAtLevel(t, levelLabelSegments)
 		follower := newFSM(t, "")
 		writeUsers(t, leader, l, 0, 100, base)
 		leader.Storage().Freeze()

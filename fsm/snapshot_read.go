@@ -4,12 +4,10 @@
 package fsm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -29,28 +27,18 @@ const seriesPerTick = 1000
 // readSnapshot loads the snapshot in dir without changing the state. The caller must close samples
 // if they are not nil, even after an error.
 //
-// The memtable is loaded last, and shares the labels of the series table. In a snapshot without
-// label segments, however, both files contain the labels and take about equally long to load, so
-// they are loaded in parallel if there is memory for a second copy of the labels.
+// The memtable is loaded last, and shares the labels of the series table.
 func (f *FSM) readSnapshot(
 	ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables,
 ) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
-	if isStart := f.SeriesCount() == 0; isStart && len(m.Labels) > 0 {
+	if isStart := f.SeriesCount() == 0; isStart {
 		defer memory.BeginLoad()()
 	}
-	blocks := filepath.Join(dir, snapshot.BlocksName)
-	if len(m.Labels) > 0 || m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
-		if t, st, err = f.readState(ctx, dir, m, streamed); err == nil {
-			samples, err = f.store.LoadContext(ctx, blocks, m.Blocks, labelInterner(t), labelsByID(t))
-		}
-		return t, st, samples, err
+	if t, st, err = f.readState(ctx, dir, m, streamed); err != nil {
+		return nil, nil, nil, err
 	}
-	var loadErr error
-	var loading sync.WaitGroup
-	loading.Go(func() { samples, loadErr = f.store.LoadContext(ctx, blocks, m.Blocks, nil, nil) })
-	t, st, err = f.readState(ctx, dir, m, streamed)
-	loading.Wait()
-	return t, st, samples, cmp.Or(loadErr, err)
+	samples, err = f.store.LoadContext(ctx, filepath.Join(dir, snapshot.BlocksName), m.Blocks, labelInterner(t), labelsByID(t))
+	return t, st, samples, err
 }
 
 // labelInterner returns a function that returns the table's own copy of a label set, or its argument

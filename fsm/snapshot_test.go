@@ -138,7 +138,7 @@ func TestSnapshotGoldenState(t *testing.T) {
 	dir := persist(t, f)
 	b, err := os.ReadFile(filepath.Join(dir, snapshot.StateName))
 	require.NoError(t, err)
-	golden(t, "state-2", b)
+	golden(t, "state-6", b)
 
 	var tags []byte
 	for rest := b; len(rest) > 0; {
@@ -146,19 +146,34 @@ func TestSnapshotGoldenState(t *testing.T) {
 		tags = append(tags, rest[0])
 		rest = rest[5+n:]
 	}
-	require.Equal(t, []byte{1, 2, 3, 4, 4, 5}, tags, "header, series, exemplars, metadata twice, end")
+	require.Equal(t, []byte{1, 10, 3, 4, 4, 5}, tags, "header, rows, exemplars, metadata twice, end")
 
 	b, err = os.ReadFile(filepath.Join(persist(t, newFSM(t, "")), snapshot.ManifestName))
 	require.NoError(t, err)
-	golden(t, "manifest-empty-catch-up", b)
+	golden(t, "manifest-6", b)
 
-	// Earlier releases wrote the same manifest, without the state for a catch-up.
+	// Earlier releases wrote the same manifest with a lower version, at first without the state for a
+	// catch-up.
 	m, err := snapshot.ParseManifest(b)
 	require.NoError(t, err)
-	m.CatchUp = nil
-	earlier, err := snapshot.ParseManifest(readGolden(t, "manifest-empty"))
-	require.NoError(t, err)
-	require.Equal(t, m, earlier)
+	m.Version = 3
+	for _, file := range []string{"manifest-empty-catch-up", "manifest-empty"} {
+		earlier, err := snapshot.ParseManifest(readGolden(t, file))
+		require.NoError(t, err)
+		require.Equal(t, m, earlier)
+		m.CatchUp = nil
+	}
+
+	old := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(old, snapshot.StateName), readGolden(t, "state-2"), 0o666))
+	read := func(dir string) *snapshot.State {
+		var series []snapshot.Series
+		s, err := snapshot.ReadState(dir, func(s snapshot.Series) { series = append(series, s) })
+		require.NoError(t, err)
+		s.Series = series
+		return s
+	}
+	require.Equal(t, read(dir), read(old))
 }
 
 // corruptCopy returns a copy of a snapshot in which change has modified one file. If change returns
@@ -422,13 +437,13 @@ func TestSnapshotFormats(t *testing.T) {
 	sendAs(t, paired, l, name("paired"), "a1300 b1305 a1315 b1320") // Replica b is the standby.
 	segmented, l := formatFSM(t)
 	settings := segmented.Settings()
-	settings.MinVersion = entry.LevelLabelSegments
+	settings.MinVersion = levelLabelSegments
 	l.apply(t, entry.EncodeSettings(settings))
 	// A forgotten series keeps its labels in the memtable file.
 	put(t, segmented, l, name("forgotten"), base+20*60_000, 1)
 	l.apply(t, entry.EncodeForget(entry.Forget{Before: math.MaxInt64, Metric: "forgotten"}))
 	elected, l := formatFSM(t)
-	settings.MinVersion = entry.LevelFamilies
+	settings.MinVersion = levelFamilies
 	l.apply(t, entry.EncodeSettings(settings))
 	// A failover, a partial scrape, and a series that only the standby sends.
 	play(t, elected, l, steady(1200, 1230, "low,inf,total", "low,inf,total")+steady(1245, 1260, "", "low,inf,total")+
@@ -466,8 +481,16 @@ func TestSnapshotFormats(t *testing.T) {
 			r := g.Apply(index+1, 1, goldenAppend().Encode())
 			require.Empty(t, r.Err)
 			g.Publish(index+1, 1)
-			h := newFSM(t, persist(t, g))
-			require.Equal(t, stateText(t, g), stateText(t, h))
+			own := persist(t, g)
+			require.Equal(t, stateText(t, g), stateText(t, newFSM(t, own)))
+
+			// After a full stop, either side of a catch-up may still have the old snapshot.
+			fromOld, _ := catchUp(t, dir, nil)
+			require.Equal(t, want, stateText(t, newFSM(t, fromOld)))
+			if v > 1 { // Version 1 lacks the positions of blocks.
+				ontoOld, _ := catchUp(t, own, openBase(t, dir))
+				require.Equal(t, stateText(t, g), stateText(t, newFSM(t, ontoOld)))
+			}
 		})
 	}
 }

@@ -19,8 +19,7 @@ import (
 func (f *FSM) Terms() snapshot.Terms { return *f.terms.list.Load() }
 
 // termHashes keeps a running hash of all applied entries, and records its value at the start of
-// each term. Older versions do not compute the hash, so all nodes start it at the entry that raises
-// the format level to entry.LevelTerms.
+// each term. All nodes start it at the same settings entry. See convertState.
 type termHashes struct {
 	sum  uint64                         // 0 until hashing starts. Used only by the apply goroutine.
 	list atomic.Pointer[snapshot.Terms] // Copied on write.

@@ -66,7 +66,7 @@ func (w *twin) drawSamples() []genSample {
 
 func (w *twin) drawSample(series int, t int64) storage.Sample {
 	x := storage.Sample{T: t}
-	if w.model.settings.MinVersion >= entry.LevelStartTimestamps && (series%3 == 0 || w.chance(5)) {
+	if w.model.settings.MinVersion >= levelStartTimestamps && (series%3 == 0 || w.chance(5)) {
 		x.ST = oneOf(w, []int64{0, t - minute, w.now / (90 * minute) * 90 * minute, 1})
 	}
 	v := between(w, int64(0), 4)

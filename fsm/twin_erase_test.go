@@ -29,7 +29,7 @@ func TestTwinErasure(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
 			w.startAbsentees(seed)
-			w.level, w.events, w.model.events = entry.LevelLabelSegments, events, events
+			w.level, w.events, w.model.events = levelLabelSegments, events, events
 			w.run(entries)
 		})
 	}

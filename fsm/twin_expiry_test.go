@@ -72,7 +72,7 @@ func (w *twin) drawPolicy() (p expiry.Policy) {
 }
 
 // TestTwinGracePeriods is TestTwin with frequent changes of the retention, which have undo windows. It
-// runs with the entries of entry.LevelGracePeriod, and with those that record the retention times.
+// runs with the entries of levelGracePeriod, and with those that record the retention times.
 func TestTwinGracePeriods(t *testing.T) {
 	for _, recordsTimes := range []bool{false, true} {
 		w := newTwin(t, testseed.List(t, 1)[0])

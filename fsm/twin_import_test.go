@@ -202,7 +202,7 @@ func (l chunkSample) Type() chunkenc.ValueType {
 // addBlocks imports the samples that the model does not have yet.
 func (m *twinModel) addBlocks(blocks []map[int]map[int64]storage.Sample) {
 	m.events["blocks imported"]++
-	if m.settings.MinVersion >= entry.LevelOwnership {
+	if m.settings.MinVersion >= levelOwnership {
 		m.lastImport = uint64(m.index)
 		m.values[kv.LastImport.Name()] = binary.AppendUvarint(nil, m.lastImport)
 	}

@@ -31,7 +31,7 @@ func TestTwinMarkers(t *testing.T) {
 	for _, seed := range testseed.List(t, runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
-			w.level = entry.LevelScrapedSeries
+			w.level = levelScrapedSeries
 			w.run(max(envInt("DEUCALION_TWIN_ENTRIES", 0), minMarkerEntries))
 			t.Log(w.events)
 		})
@@ -66,7 +66,7 @@ type modelTarget struct {
 func (m *twinModel) beginAppend(e *entry.Append) {
 	slot := e.Claim.Slot
 	m.scrape, m.slot, m.lone, m.unended = nil, slot, map[int]int64{}, nil
-	m.storesLone = m.settings.MinVersion >= entry.LevelLoneMarkers && (slot.Job != "" || slot.Target == 0)
+	m.storesLone = m.settings.MinVersion >= levelLoneMarkers && (slot.Job != "" || slot.Target == 0)
 	if slot.Job == "" {
 		return
 	}

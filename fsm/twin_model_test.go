@@ -280,7 +280,7 @@ func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Re
 		return NotOwner
 	case valueText(x) == "stale" && m.table[s] == nil && m.storesLone:
 		m.lone[s] = x.T
-	case valueText(x) == "stale" && m.table[s] == nil && m.settings.MinVersion >= entry.LevelEndedSeries:
+	case valueText(x) == "stale" && m.table[s] == nil && m.settings.MinVersion >= levelEndedSeries:
 		m.events["stale marker for an unknown series"]++
 		return Accepted
 	}
@@ -351,7 +351,7 @@ func (m *twinModel) delete(d entry.Delete) {
 		}
 	}
 	m.exemplars = slices.DeleteFunc(m.exemplars, func(x modelExemplar) bool {
-		deleted := m.settings.MinVersion >= entry.LevelErasure && d.Mint <= x.Ts && x.Ts <= d.Maxt && matches(x.series)
+		deleted := m.settings.MinVersion >= levelErasure && d.Mint <= x.Ts && x.Ts <= d.Maxt && matches(x.series)
 		if deleted {
 			m.events["exemplar deleted"]++
 		}
@@ -363,7 +363,7 @@ func (m *twinModel) delete(d entry.Delete) {
 			row.pair.Spare = pairs.StandbySample{}
 			m.events["standby sample deleted"]++
 		}
-		if m.settings.MinVersion >= entry.LevelEndedSeries && d.Mint <= floor && row.lastT <= d.Maxt && matches(s) {
+		if m.settings.MinVersion >= levelEndedSeries && d.Mint <= floor && row.lastT <= d.Maxt && matches(s) {
 			m.drop(s)
 			delete(m.lastT, s)
 			m.storedTo = max(m.storedTo, floor-1)
@@ -403,7 +403,7 @@ func (m *twinModel) retain(cutoff int64) {
 	}
 	floor := m.minValidTime()
 	for s, row := range m.table {
-		if row.lastT < floor && m.settings.MinVersion < entry.LevelWholeBacklog {
+		if row.lastT < floor && m.settings.MinVersion < levelWholeBacklog {
 			m.drop(s)
 			m.storedTo = max(m.storedTo, floor-1)
 			m.events["series dropped"]++
@@ -467,7 +467,7 @@ func (m *twinModel) applySettings(s entry.Settings) {
 // newest exemplar of its series or lie within the out-of-order window.
 func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 	switch {
-	case s < 0 || m.table[s] == nil && m.settings.MinVersion < entry.LevelLoneExemplars:
+	case s < 0 || m.table[s] == nil && m.settings.MinVersion < levelLoneExemplars:
 		m.events["exemplar of a dropped series"]++
 		return
 	case m.settings.MaxExemplars == 0 || len(r.Labels.Get("trace"))+len("trace") > exemplar.ExemplarMaxLabelSetLength:
@@ -486,7 +486,7 @@ func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 	}
 	if newest != nil && compareExemplars(x, *newest) < 0 {
 		age := newest.Ts - x.Ts
-		hasWindow := m.settings.MinVersion >= entry.LevelExemplarWindow
+		hasWindow := m.settings.MinVersion >= levelExemplarWindow
 		if !hasWindow || age == 0 || age >= m.settings.OutOfOrderWindow.Milliseconds() {
 			return
 		}

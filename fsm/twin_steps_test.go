@@ -44,9 +44,9 @@ func (w *twin) step() {
 		w.apply(entry.EncodeClockBack(t), nil, false)
 	case k < 23:
 		w.stepLowerCutoff()
-	case k >= 70 && k < 78 && w.model.settings.MinVersion >= entry.LevelErasure:
+	case k >= 70 && k < 78 && w.model.settings.MinVersion >= levelErasure:
 		w.stepErase()
-	case k >= 98 && w.model.settings.MinVersion >= entry.LevelForget:
+	case k >= 98 && w.model.settings.MinVersion >= levelForget:
 		w.stepForget()
 	case k >= 93 && k < 98, k >= 80 && w.gracePeriods:
 		w.stepExpiry()
@@ -168,13 +168,13 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.events["nonexistent ID used"]++
 	}
 	w.addExtras(e)
-	if level := w.model.settings.MinVersion; level >= entry.LevelHADedup && level <= twinLevel && w.chance(60) {
+	if level := w.model.settings.MinVersion; level >= levelHADedup && level <= twinLevel && w.chance(60) {
 		e.Replica = oneOf(w, []string{"a", "a", "b", "b", "c"})
 	}
 	if w.chance(40) {
 		e.Claim = w.drawWriteOptions()
 	}
-	if w.model.settings.MinVersion >= entry.LevelScrapedSeries && w.chance(60) {
+	if w.model.settings.MinVersion >= levelScrapedSeries && w.chance(60) {
 		e.Claim = entry.WriteOptions{Slot: entry.ScrapeSlot{
 			Target: between(w, uint64(1), 3), By: 1, At: w.now - oneOf(w, []int64{0, 0, 0, 20 * minute}), Every: twinInterval,
 			Job: "job", TrackTimestamps: w.chance(50),

@@ -35,7 +35,7 @@ import (
 // twinLevel is the newest log format level that the model implements. The next one changes HA
 // deduplication, which TestElectionIsDeterministic covers. Later kinds of entries have the same
 // effect at any level.
-const twinLevel = entry.LevelFamilies - 1
+const twinLevel = levelFamilies - 1
 
 // TestTwin is a model-based test. It applies the same random log to a simple model and to several
 // state machines, which freeze, flush, compact, clean up tombstones, crash, restart and install
@@ -209,7 +209,7 @@ type twin struct {
 	absenceRNG *rand.Rand
 
 	gracePeriods bool // Whether changes of the retention policy have them.
-	recordsTimes bool // Whether the retention entries are those of entry.LevelUndoWindow.
+	recordsTimes bool // Whether the retention entries are those of levelUndoWindow.
 }
 
 func newTwin(t *testing.T, seed uint64) *twin {

@@ -130,7 +130,7 @@ func TestDefinedSeriesWithoutSamples(t *testing.T) {
 // upgrade is confirmed.
 func TestLongRequest(t *testing.T) {
 	const series, steps, step = 10, 36, 5 * 60_000
-	for _, level := range []uint32{entry.LevelWholeWrites - 1, entry.LevelWholeWrites} {
+	for _, level := range []uint32{levelWholeWrites - 1, levelWholeWrites} {
 		for _, histograms := range []bool{false, true} {
 			f, l := newSingleNode(t)
 			l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level, OutOfOrderWindow: time.Hour}))
@@ -153,7 +153,7 @@ func TestLongRequest(t *testing.T) {
 			})
 			require.Equal(t, map[Reason]int{TooOld: 1}, out.Refused, "level %d", level)
 			require.Equal(t, 2+series*steps, countSamples(t, openQuerier(t, f)), "level %d", level)
-			if level == entry.LevelWholeWrites {
+			if level == levelWholeWrites {
 				require.Equal(t, before+1, l.len())
 			}
 			late := put(t, f, l, name("late"), base, 1)
@@ -165,7 +165,7 @@ func TestLongRequest(t *testing.T) {
 // The rules of a released level never change: there, an entry's samples move the bound.
 func TestLongEntryOfOlderLevel(t *testing.T) {
 	f, l := newSingleNode(t)
-	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelWholeWrites - 1}))
+	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelWholeWrites - 1}))
 	e := entry.Append{Series: []record.RefSeries{{Ref: 0, Labels: name("a")}, {Ref: 1, Labels: name("b")}}}
 	e.Fresh.Add(0, storage.Sample{T: base + 2*minHorizon})
 	e.Fresh.Add(1, storage.Sample{T: base})

@@ -27,17 +27,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-var (
-	// capacityAttr is the node attribute with a node's current capacity.
-	capacityAttr = attribute.NewKey[NodeCapacity]("capacity")
-	// storedCapacity holds the capacities that a leader of an older release has stored.
-	storedCapacity = kv.BindJSONMap[NodeCapacity](kv.NodeCapacity)
-)
+// capacityAttr is the node attribute with a node's current capacity.
+var capacityAttr = attribute.NewKey[NodeCapacity]("capacity")
 
 const (
-	updateInterval  = 500 * time.Millisecond
-	steadyInterval  = time.Second // Replaces updateInterval while no series are added.
-	cleanupInterval = 5 * time.Second
+	updateInterval = 500 * time.Millisecond
+	steadyInterval = time.Second // Replaces updateInterval while no series are added.
 	// downGrace is how long a member that is down still limits the cluster. It covers a restart.
 	downGrace = 30 * time.Second
 )
@@ -91,7 +86,6 @@ func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Register
 		offenders := f.Offenders()
 		return offenders, len(offenders) > 0
 	})
-	n.AddLeaderTask(cluster.LeaderTask{Name: "capacity", Every: cleanupInterval, Do: lim.deleteStored})
 	n.AddLeaderTask(cluster.LeaderTask{Name: "forget_series", Every: forgetInterval, Do: newForgetter(n, f).run})
 	return func() { n.Go(lim.run) }
 }
@@ -113,9 +107,9 @@ func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
 		func() float64 {
 			l := lim.fsm.SeriesLimit()
 			if l.Bytes == 0 {
-				return orInf(l.LabelBytes)
+				return math.Inf(1)
 			}
-			return min(orInf(l.LabelBytes), float64(max(1, l.Bytes-fsm.NominalBytes(lim.fsm.SeriesCount(), 0))))
+			return float64(max(1, l.Bytes-fsm.NominalBytes(lim.fsm.SeriesCount(), 0)))
 		})
 	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects the new series of all jobs.",
 		func() float64 {
@@ -180,27 +174,14 @@ func (c NodeCapacity) lower(l *fsm.SeriesLimit, id string) {
 		l.Bytes, l.BytesNode, l.BytesSeries = c.Bytes, id, c.Series
 	}
 	if c.Bytes > 0 {
-		c.Series, c.LabelBytes = c.MaxSeries, 0
+		c.Series = c.MaxSeries
 	}
 	if below(c.Series, l.Series) {
 		l.Series, l.Node = c.Series, id
 	}
-	if below(c.LabelBytes, l.LabelBytes) {
-		l.LabelBytes, l.LabelNode = c.LabelBytes, id
-	}
 	if c.Short {
 		l.Short = id
 	}
-}
-
-// deleteStored is the leader task that deletes the capacities that older releases have stored.
-// Followers of those releases would otherwise keep applying them to members that are down.
-func (lim *limiter) deleteStored(ctx context.Context) error {
-	var changes kv.Changes
-	for _, id := range storedCapacity.IDs(lim.fsm) {
-		storedCapacity.Delete(&changes, id)
-	}
-	return lim.cluster.Put(ctx, kv.Unfenced, changes)
 }
 
 func orInf(n int64) float64 {

@@ -112,8 +112,8 @@ func TestSmallestNodeCounts(t *testing.T) {
 			lim.update()
 			return c.f.SeriesLimit()
 		}
-		all := map[string]NodeCapacity{"n2": {Series: 70, LabelBytes: 9}, "n3": {Series: 80, Short: true}}
-		want := fsm.SeriesLimit{Series: 70, Node: "n2", LabelBytes: 9, LabelNode: "n2", Short: "n3"}
+		all := map[string]NodeCapacity{"n2": {Series: 70}, "n3": {Series: 80, Short: true}}
+		want := fsm.SeriesLimit{Series: 70, Node: "n2", Short: "n3"}
 		require.Equal(t, want, limitWith(all))
 		want.Short = ""
 		require.Equal(t, want, limitWith(nil), "a restart must not lift the limit")
@@ -126,15 +126,6 @@ func TestSmallestNodeCounts(t *testing.T) {
 		l := limitWith(map[string]NodeCapacity{"n3": {Series: 10, LabelBytes: 10, Bytes: 6000}})
 		require.Equal(t, fsm.SeriesLimit{Series: 90, Node: "n1", Bytes: 6000, BytesNode: "n3", BytesSeries: 10}, l,
 			"estimates must not be enforced")
-
-		var changes kv.Changes
-		storedCapacity.Set(&changes, "n3", all["n3"])
-		require.NoError(t, c.Put(t.Context(), kv.Unfenced, changes))
-		require.NoError(t, lim.deleteStored(t.Context()))
-		require.Empty(t, storedCapacity.IDs(c.f))
-		written := c.index
-		require.NoError(t, lim.deleteStored(t.Context()))
-		require.Equal(t, written, c.index)
 	})
 }
 

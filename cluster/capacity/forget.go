@@ -68,7 +68,7 @@ func newForgetter(n node, f *fsm.FSM) *forgetter {
 
 func (fg *forgetter) run(ctx context.Context) error {
 	maxTime := fg.fsm.MaxTime()
-	if maxTime == storage.NoTime || fg.fsm.Settings().MinVersion < entry.LevelForget {
+	if maxTime == storage.NoTime {
 		return nil
 	}
 	sure, _ := fg.cluster.Newest() // A sample from the future must not make the present look idle.

@@ -23,13 +23,13 @@ const (
 // NodeCapacity is the series capacity of one node.
 type NodeCapacity struct {
 	// Series is the maximum number of series, and LabelBytes the maximum size of their labels. 0
-	// means no limit. If Bytes is set, they are estimates that only older releases enforce.
+	// means no limit. If Bytes is set, they are estimates, and not enforced.
 	Series     int64 `json:"series,omitempty"`
 	LabelBytes int64 `json:"label_bytes,omitempty"`
 	// Short is set while the node has no memory for the new series of any job.
 	Short bool `json:"short,omitempty"`
 	// Bytes is the maximum size of all series, as computed by fsm.NominalBytes. It is 0 if memory
-	// does not limit the series, and in reports from older releases.
+	// does not limit the series.
 	Bytes int64 `json:"bytes,omitempty"`
 	// MaxSeries is the value of --storage.max-series, if that is a number and Bytes is set.
 	MaxSeries int64 `json:"max_series,omitempty"`

@@ -23,7 +23,7 @@ func (c NodeCapacity) level(size tableSize) float64 {
 	c.lower(&l, "")
 	fraction := func(used, limit int64) float64 { return float64(used) / orInf(limit) }
 	bytes := fsm.NominalBytes(size.series, size.labelBytes)
-	return max(fraction(size.series, l.Series), fraction(size.labelBytes, l.LabelBytes), fraction(bytes, l.Bytes))
+	return max(fraction(size.series, l.Series), fraction(bytes, l.Bytes))
 }
 
 func (c NodeCapacity) isOutgrown(size tableSize) bool {

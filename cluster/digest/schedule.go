@@ -30,7 +30,7 @@ func (c *Comparer) schedule(ctx context.Context) error {
 	if err := c.storeFindings(ctx); err != nil {
 		return err
 	}
-	if !c.isScheduled() || c.Cluster.CheckFormatLevel(entry.EncodeDigest(entry.Digest{})) != nil {
+	if !c.isScheduled() {
 		return nil
 	}
 	p := c.progress()

@@ -81,7 +81,7 @@ func (s Source) Touch(ctx context.Context, path string, size int64) error {
 }
 
 // Release ends the lease on the set, unless another node is fetching it too. It takes the same
-// arguments as Touch, because a source of 0.7.0 or earlier renews the lease instead.
+// arguments as Touch.
 func (s Source) Release(ctx context.Context, path string, size int64) error {
 	q := s.query(path, size)
 	q.Set(releaseParam, "true")

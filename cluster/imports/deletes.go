@@ -108,9 +108,7 @@ func (m *Importer) guardAgainstDeletes(ctx context.Context, x *entry.Import) err
 	if err != nil {
 		return err
 	}
-	if m.fsm.Settings().MinVersion >= entry.LevelErasure {
-		x.DeletesChecked = checked
-	}
+	x.DeletesChecked = checked
 	var dirs []string
 	for _, b := range x.Blocks {
 		dirs = append(dirs, b.Dir(m.path(x.ID)))

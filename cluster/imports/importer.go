@@ -161,7 +161,7 @@ func (m *Importer) touch(id string) {
 //
 // An import may take any time, but fails if it makes no progress for progress.StallTimeout.
 //
-// It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull,
+// It can fail with ErrRejected, ErrBusy, cluster.ErrDiskFull,
 // cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
 // are returned together with the report. Samples for the bucket are stored before the entry, so they
 // can remain after a failure. The error then says so.
@@ -180,9 +180,6 @@ func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, e
 }
 
 func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
-	if err := m.cluster.CheckFormatLevel(entry.EncodeImport(entry.Import{})); err != nil {
-		return nil, err
-	}
 	if !m.runMu.TryLock() {
 		return nil, ErrBusy
 	}

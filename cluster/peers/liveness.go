@@ -89,7 +89,6 @@ func (t *Table) updateLocked(m *member) {
 	if l == m.announced {
 		return
 	}
-	// Older releases have no run ID, and do not announce a graceful shutdown.
 	if p := m.report.Process; l == Exited && p.Run != "" && !p.Stopping && p.Run != m.crashedRun {
 		m.crashedAt, m.crashedRun = time.Now(), p.Run
 	}

@@ -52,8 +52,7 @@ type Report struct {
 	ClockOff    bool    `json:"clock_off,omitempty"`
 
 	Times
-	// Fitness, Process and Candidacy are only for use within this module. They are zero in the
-	// reports of releases that lack them.
+	// Fitness, Process and Candidacy are only for use within this module.
 	Fitness   fitness.Report `json:"fitness,omitzero"`
 	Process   Process        `json:"process,omitzero"`
 	Candidacy Candidacy      `json:"candidacy,omitzero"`

@@ -21,7 +21,7 @@ const minRetryDelay = 2 * time.Millisecond
 // forgetAfter is how long the Table keeps the last report of a removed node.
 const forgetAfter = time.Hour
 
-// watchRequest extends a poll. Older releases ignore the additional fields and respond at once.
+// watchRequest extends a poll.
 type watchRequest struct {
 	PollRequest
 	From string `json:"from,omitempty"`
@@ -31,7 +31,7 @@ type watchRequest struct {
 	Hold    time.Duration `json:"hold,omitempty"`
 	// Relay lists the nodes whose reports the sender cannot get itself.
 	Relay []string `json:"relay,omitempty"`
-	// Sequence permits further responses after the first. 0.7.0 and earlier always send one.
+	// Sequence permits further responses after the first.
 	Sequence bool `json:"sequence,omitempty"`
 }
 

@@ -25,7 +25,7 @@ func (rc *controller) checkClock(ctx context.Context) error {
 	safeUntil, _ := rc.cluster.Newest()
 	now := safeUntil.Add(-peers.MaxAhead)
 	ahead := time.UnixMilli(rc.fsm.MaxLocalTimestamp()).Sub(now)
-	if ahead <= maxClockLead || rc.fsm.Settings().MinVersion < entry.KindClockBack.Level() {
+	if ahead <= maxClockLead {
 		return nil
 	}
 	rc.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept",

@@ -44,10 +44,7 @@ type fakeCluster struct {
 	lost     prometheus.Counter
 }
 
-func simulate(t *testing.T, test func(*fakeCluster)) { simulateAt(t, entry.Level, test) }
-
-// simulateAt is like simulate for a cluster at the given log format level.
-func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
+func simulate(t *testing.T, test func(*fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}}, "")
 		require.NoError(t, err)
@@ -56,7 +53,7 @@ func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
 		c.lost = registerMetrics(c.registry, f, func() int64 { return 0 })
 		c.uploadedTo(math.MaxInt64)
 		c.policies = map[string]expiry.Policy{}
-		_, err = c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: level}))
+		_, err = c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 		require.NoError(t, err)
 		c.elect()
 		test(c)

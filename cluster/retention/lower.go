@@ -34,9 +34,8 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 // a leader change between the two entries does not lose the record.
 func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
 	bytes := v.settings().Size.AtLeast
-	supported := rc.fsm.Settings().MinVersion >= entry.LevelOwnership
 	hasLimit := bytes > 0 && bytes != settingsvote.Unlimited
-	if !supported || !hasLimit {
+	if !hasLimit {
 		return nil
 	}
 	record := sizeLimit{Cutoff: bySize, Bytes: bytes}
@@ -45,7 +44,7 @@ func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64
 		if recorded {
 			return nil
 		}
-		// Older releases did not record which limit set the cutoff.
+		// Without a record, it is unknown which limit has set the cutoff.
 		probablySetBySize := rc.fsm.Storage().BlocksSize() > bytes/2
 		if probablySetBySize {
 			record.Cutoff = rc.fsm.Cutoff()
@@ -75,8 +74,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 		return nil
 	}
 	sizeExceeded := v.sizeCutoff() != storage.NoTime
-	supported := rc.fsm.Settings().MinVersion >= entry.KindLowerCutoff.Level()
-	if sizeExceeded || !supported {
+	if sizeExceeded {
 		return nil
 	}
 	want := storage.NoTime

@@ -156,18 +156,6 @@ func TestForgottenFlagDropsNothing(t *testing.T) {
 	})
 }
 
-func TestPolicyWaitsForTheUpgrade(t *testing.T) {
-	simulateAt(t, entry.LevelRetentionRules-1, func(c *fakeCluster) {
-		c.write(9*day, 0)
-		c.votes = three(c.withPolicy(shortRule))
-		c.run(time.Minute)
-		c.requireOldest(9*day, "an old node could not apply the entry")
-		c.setWindow(0) // This raises the level.
-		c.run(0)
-		c.requireOldest(2*day, "all nodes are upgraded")
-	})
-}
-
 func TestPolicyAndWrongClocks(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.write(9*day, -3*day)

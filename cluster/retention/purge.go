@@ -31,9 +31,6 @@ type purged struct {
 // purgeFirst removes expired samples while the nodes are short of space. It returns the cutoff that
 // the size limit may apply, which is storage.NoTime as long as expired samples are left.
 func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64, error) {
-	if rc.fsm.Settings().MinVersion < entry.KindPurge.Level() {
-		return v.sizeCutoff(), nil
-	}
 	s := rc.shortage(v, u)
 	before, bySize := s.decide()
 	if before == storage.NoTime {
@@ -101,12 +98,7 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 
 	_, leaderPurged := rc.fsm.FinishedPurge()
 	for _, r := range v.requesters() {
-		ends := r.BlockEnds
-		if len(ends) == 0 { // An older release. Its cutoff is the only known end of one of its blocks.
-			ends = append(slices.Clone(s.blockEnds), r.Cutoff)
-			slices.Sort(ends)
-		}
-		s.needs = append(s.needs, need{r.Cutoff, ends})
+		s.needs = append(s.needs, need{r.Cutoff, r.BlockEnds})
 		// A low follower is behind, and also needs space for the blocks that it has missed.
 		leaderCutoff, leaderExceeds := rc.fsm.Storage().CutoffForSize(r.MaxBytes)
 		needsSnapshot := r.critical || r.applied+1 < rc.cluster.FirstLogIndex()

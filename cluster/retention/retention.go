@@ -201,8 +201,7 @@ func (rc *controller) advance(ctx context.Context, want int64, u uploads) error 
 // committed in between. The next run of the task then takes the import into account.
 func (rc *controller) raise(ctx context.Context, to int64, u uploads) error {
 	hasBucket := u.hold != math.MaxInt64
-	supportsGuard := rc.fsm.Settings().MinVersion >= entry.KindGuardedCutoff.Level()
-	if !hasBucket || !supportsGuard {
+	if !hasBucket {
 		return rc.proposeCutoff(ctx, entry.EncodeCutoff(to))
 	}
 	return rc.proposeCutoff(ctx, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: to, Seen: u.index}))

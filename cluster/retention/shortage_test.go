@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,8 +20,13 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// request lets the first voter ask for space, and runs the leader for ten minutes.
+// request lets the first voter ask for space, and runs the leader for ten minutes. By default, the
+// blocks of that voter end at its cutoff, and where the leader's do.
 func (c *fakeCluster) request(r blockspace.Request) {
+	if r.BlockEnds == nil {
+		r.BlockEnds = append(blockspace.EndsOf(c.f.Storage().BlockMetas(), c.f.Cutoff()), r.Cutoff)
+		slices.Sort(r.BlockEnds)
+	}
 	text, err := json.Marshal(r)
 	require.NoError(c, err)
 	c.votes[0].Report.Told = map[string]json.RawMessage{blockspace.RequestAttr.Name(): text}

@@ -8,7 +8,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -106,9 +105,6 @@ func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
 
 // recordStall replicates the stall for the next leader and for the metrics of all nodes.
 func (rc *controller) recordStall(ctx context.Context) error {
-	if rc.fsm.Settings().MinVersion < entry.LevelHistory {
-		return nil
-	}
 	if rc.stall.Duration < recordAfter && !rc.stall.SizeWaiting {
 		return store(ctx, rc, stallKey, nil)
 	}

@@ -150,16 +150,24 @@ func TestStalledUploadsKeepThePreviousRetention(t *testing.T) {
 	})
 }
 
+// withUnrecordedHistory is like withHistory, as a release leaves it that records no retention times.
+func (c *fakeCluster) withUnrecordedHistory(kept time.Duration) {
+	for d := 12 * day; d >= 0; d -= day {
+		c.write(d, d)
+	}
+	if kept > 0 {
+		_, err := c.Propose(c.Context(), entry.EncodeCutoff(c.ago(kept)))
+		require.NoError(c, err)
+	}
+	c.compact()
+}
+
 func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 	for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40), voter(5*day, 0)} {
-		simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
-			c.withHistory(right)
-			vote := DelayUntilUpgraded(c.f, func() cluster.Retention { return voter(5*day, 0).Retention }, c.leader.logger)
-			require.Equal(t, right.Retention.Time, vote().Time)
-			c.configure(voter(vote().Time, 0))
-			c.configure(voter(5*day, 0)) // The followers apply the new level before the leader.
-			c.setWindow(0)               // This raises the level.
-			c.configure(voter(vote().Time, 0))
+		simulate(t, func(c *fakeCluster) {
+			c.withUnrecordedHistory(right.Retention.Time)
+			c.elect()
+			c.configure(voter(5*day, 0))
 			c.requireOldest(5*day, "all nodes are upgraded")
 			if right.Retention.Time == 5*day {
 				require.Nil(t, c.f.RetentionState().Grace, "nothing has changed")
@@ -172,16 +180,12 @@ func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 }
 
 func TestOutageInTheUpgradeIsNoChange(t *testing.T) {
-	simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
-		usual := voter(5*day, 0)
-		c.withHistory(usual)
+	simulate(t, func(c *fakeCluster) {
+		c.withUnrecordedHistory(5 * day)
 		time.Sleep(day)
-		vote := DelayUntilUpgraded(c.f, func() cluster.Retention { return usual.Retention }, c.leader.logger)
-		require.Equal(t, usual.Retention, vote())
 		c.elect()
 		c.write(-day, -day)
-		require.Equal(t, usual.Retention, vote())
-		c.setWindow(0) // This raises the level.
+		c.votes = three(voter(5*day, 0))
 		c.run(0)
 		require.Nil(t, c.f.RetentionState().Grace)
 	})
@@ -209,13 +213,13 @@ func TestBucketIsShortenedInTheUpgrade(t *testing.T) {
 		"shortened objstore.retention from 30d to 3d": archiving(2*day, 3*day),
 		"": archiving(2*day, 30*day),
 	} {
-		simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
-			_, err := c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelUndoWindow - 1, Bucket: true, BucketRetention: 30 * day}))
+		simulate(t, func(c *fakeCluster) {
+			_, err := c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level, Bucket: true, BucketRetention: 30 * day}))
 			require.NoError(t, err)
 			c.uploadedTo(c.ago(0))
-			c.withHistory(archiving(2*day, 30*day))
+			c.withUnrecordedHistory(2 * day)
 			c.elect()
-			c.setWindow(0) // This raises the level.
+			c.setWindow(0) // The settings no longer show the earlier bucket.
 			c.votes = three(v)
 			c.run(0)
 			require.Equal(t, want, strings.Join(c.f.RetentionState().Reductions(), "; "))

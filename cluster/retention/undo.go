@@ -22,10 +22,6 @@ const maxWindowSkew = 24 * time.Hour
 // updateState replicates the retention policy and times of a majority, and advances their cutoffs.
 // Without a majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
 func (rc *controller) updateState(ctx context.Context, v votes) error {
-	level := rc.fsm.Settings().MinVersion
-	if level < entry.LevelRetentionRules {
-		return nil
-	}
 	have := rc.fsm.RetentionState()
 	p, active, fetchErr := rc.agreedPolicy(ctx, v, have.Policy)
 	rc.logPause(v, have.Policy, active)
@@ -33,7 +29,7 @@ func (rc *controller) updateState(ctx context.Context, v votes) error {
 	if !times.Known() {
 		return fetchErr
 	}
-	newTimes := level >= entry.LevelUndoWindow && times != have.Times
+	newTimes := times != have.Times
 	newPolicy := p.Hash() != have.Policy.Hash()
 	changed := newTimes || newPolicy
 	firstTimes := newTimes && !have.Times.Known()
@@ -70,10 +66,8 @@ func (rc *controller) nextState(have expiry.State, p expiry.Policy, t expiry.Tim
 	// A node that has lost its flags shortens the window together with the retention.
 	window := max(have.Times.UndoWindow, t.UndoWindow)
 	previous := slices.Clone(have.Previous())
-	supportsUndo := rc.fsm.Settings().MinVersion >= entry.LevelGracePeriod
 	opensWindow := changed && window > 0
 	switch {
-	case !supportsUndo:
 	case opensWindow:
 		previous = have.ReplacedBy(p, t, latest.Add(window).UnixMilli())
 	case confirmed:
@@ -139,17 +133,8 @@ func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.
 			}
 		}
 	}
-	var e []byte
 	continues := !changed && next.Grace != nil
-	switch {
-	case have.Times.Known():
-		e = entry.EncodeRetention(entry.Retention{State: next, Continues: continues})
-	case next.Grace != nil:
-		e = entry.EncodeGracePeriod(entry.GracePeriod{State: next, Continues: continues})
-	default:
-		e = entry.EncodeExpiry(entry.Expiry{Policy: next.Policy})
-	}
-	_, err := rc.cluster.ProposeAsLeader(ctx, e)
+	_, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeRetention(entry.Retention{State: next, Continues: continues}))
 	return err
 }
 
@@ -164,7 +149,7 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 		return expiry.Forever, expiry.Forever
 	}
 	if !s.Times.Known() {
-		// The voters stop delaying a shorter time as soon as the log format level rises.
+		// Until the state records the times, only the samples show that one was shortened.
 		s.Times, _ = v.settings().Times(s.Times, s.Policy)
 		earlier := rc.unrecordedTimes(s.Times).Local
 		keepsEarlierTime := s.Times.UndoWindow > 0 && awaitsUndoWindow(rc.fsm, earlier)
@@ -215,8 +200,6 @@ func (rc *controller) logChange(old, next expiry.State) {
 		// If that hides samples in turn, each node warns once it has counted them.
 		rc.logger.Info("The retention settings were reverted within the undo window")
 	case len(changes) == 0:
-	case rc.fsm.Settings().MinVersion < entry.LevelGracePeriod:
-		logger.Warn(event + ", and expired samples cannot be recovered because not all nodes are upgraded")
 	case max(old.Times.UndoWindow, next.Times.UndoWindow) == 0:
 		logger.Warn(event + ", and expired samples cannot be recovered because --storage.retention.undo-window is 0")
 	case len(previous) > 0:

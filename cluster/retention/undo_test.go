@@ -87,14 +87,6 @@ func TestRevert(t *testing.T) {
 	}
 }
 
-func TestNoGracePeriodBeforeTheUpgrade(t *testing.T) {
-	simulateAt(t, entry.LevelGracePeriod-1, func(c *fakeCluster) {
-		c.write(3*day, 0)
-		require.Contains(t, c.warningsOf(three(exceeding(c.withPolicy(shortRule), c.ago(day)))), "not all nodes are upgraded")
-		require.Zero(t, c.entries[entry.KindGracePeriod]+c.entries[entry.KindPurge])
-	})
-}
-
 // finishPurge lets all nodes report that they need a size cutoff even after the latest purge, and
 // runs the leader.
 func (c *fakeCluster) finishPurge(cutoff int64) {

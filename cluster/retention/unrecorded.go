@@ -5,20 +5,15 @@ package retention
 
 import (
 	"cmp"
-	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A state from an older release or from a salvage does not record the retention times. Only its
+// A state from 0.4.0 or earlier, or from a salvage does not record the retention times. Only its
 // samples and uploads reveal that a retention flag was forgotten on that occasion.
 
 // cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.
@@ -36,7 +31,7 @@ func cutoffFollows(f *fsm.FSM, age time.Duration, newest int64) bool {
 func awaitsUndoWindow(f *fsm.FSM, earlier time.Duration) bool {
 	settings := f.Settings()
 	bucketHasAll := settings.Bucket && cmp.Or(settings.BucketRetention, expiry.Forever) >= earlier
-	return f.Level() >= entry.LevelUndoWindow && !bucketHasAll && !f.Storage().LowDisk()
+	return !bucketHasAll && !f.Storage().LowDisk()
 }
 
 // earlierAge returns the retention time under which f has kept its samples, if that is clearly longer
@@ -77,38 +72,4 @@ func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
 		t.Bucket = expiry.Forever
 	}
 	return t
-}
-
-// DelayUntilUpgraded wraps a cluster.Config.Retention, so that the node votes for a shorter retention
-// time only once the cluster supports the undo window. An older leader would drop the samples at once.
-func DelayUntilUpgraded(f *fsm.FSM, configured func() cluster.Retention, logger *slog.Logger) func() cluster.Retention {
-	var warn sync.Once
-	var unchanged atomic.Int64 // A retention time that the cutoff was seen to follow.
-	return func() cluster.Retention {
-		vote, level := configured(), f.Settings().MinVersion
-		awaitsUpgrade := level != 0 && level < entry.LevelUndoWindow
-		keepsForever, undoDisabled := vote.Time == 0, vote.UndoWindow < 0
-		if !awaitsUpgrade || keepsForever || undoDisabled {
-			return vote
-		}
-		if cutoffFollows(f, vote.Time, f.MaxTime()) {
-			unchanged.Store(int64(vote.Time))
-		}
-		if unchanged.Load() == int64(vote.Time) {
-			return vote
-		}
-		earlier := earlierAge(f, vote.Time, time.Now())
-		if earlier == vote.Time || !awaitsUndoWindow(f, earlier) {
-			return vote
-		}
-		warn.Do(func() {
-			logger.Warn("This node has older samples than its retention time allows, and keeps them until all nodes are upgraded; check --storage.tsdb.retention.time",
-				"retention", expiry.FormatRetention(vote.Time))
-		})
-		vote.Time = earlier
-		if earlier == expiry.Forever {
-			vote.Time = 0
-		}
-		return vote
-	}
 }

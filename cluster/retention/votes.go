@@ -51,13 +51,13 @@ func (v votes) tally() tally.Tally[cluster.RetentionVote] {
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
-// for the next interval after startup, a restart with different flags, an upgrade or an import, or
+// for the next interval after startup, a restart with different flags or an import, or
 // while the disks fill up.
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
 		cluster.Sleep(term, tick.Until(watchInterval))
-		now := fmt.Sprint(f.Settings().MinVersion, f.Settings().Bucket, len(f.RetentionState().Previous()))
+		now := fmt.Sprint(f.Settings().Bucket, len(f.RetentionState().Previous()))
 		if len(f.RetentionState().Hiding()) > 0 { // The cutoffs follow the newest sample, which an import can move.
 			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
 		}
@@ -123,8 +123,8 @@ func (v votes) disksLow() bool {
 	return v.tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" && !vote.Report.Reclaiming })
 }
 
-// noBucket reports whether a majority confirms that it has no bucket. Older releases do not report
-// that, but their leader creates the bucket catalog as soon as it has one.
+// noBucket reports whether a majority confirms that it has no bucket. A voter that abstains does not
+// report that, but a leader creates the bucket catalog as soon as it has one.
 func (v votes) noBucket(hasCatalog bool) bool {
 	return v.tally().Holds(func(vote cluster.RetentionVote) bool {
 		if vote.Known {

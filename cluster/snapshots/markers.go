@@ -19,7 +19,7 @@ import (
 )
 
 // verifyAllName is a marker file in the data directory that makes the next Open verify every byte of
-// the suspects that it lists. Versions up to 0.7.0 ignore its content, and verify all blocks.
+// the suspects that it lists.
 const verifyAllName = "verify-all"
 
 // VerifyAll makes the next Open of the data directory dir verify every byte of every snapshot.

@@ -195,8 +195,8 @@ func (s *Store) load(name string, verify func(string) error) error {
 	}
 	if err == nil {
 		s.retained = append(s.retained, x)
-		// The log will be truncated on the strength of this snapshot, but versions up to 0.4.0 did
-		// not sync all of it, and neither does an operator's cp.
+		// The log will be truncated on the strength of this snapshot, but it may not be synced,
+		// such as after an operator's cp.
 		return durable.SyncTree(dir)
 	}
 	return s.quarantine(name, err)

@@ -34,7 +34,7 @@ var (
 
 // QuarantinedWork describes quarantined work.
 type QuarantinedWork struct {
-	ID    string    `json:"id,omitempty"` // Identifies the work for Lift. Older versions omit it.
+	ID    string    `json:"id,omitempty"` // Identifies the work for Lift.
 	Kind  string    `json:"kind"`
 	Name  string    `json:"name"`
 	Nodes []string  `json:"nodes"` // Nodes that crashed while running it.

@@ -6,7 +6,6 @@ package suspects
 import (
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -21,8 +20,7 @@ import (
 )
 
 const (
-	workPath  = "/active/work"
-	alivePath = "/active/alive"
+	workPath = "/active/work"
 
 	// announceTimeout is how long new work waits for a peer to acknowledge its announcement. A
 	// slower peer still gets announcements, but is not waited for until it responds in time again.
@@ -39,8 +37,7 @@ const (
 	// heartbeatInterval is the precision with which the next run can tell when this one crashed.
 	heartbeatInterval = time.Second
 
-	maxMessage     = 16 << 20
-	shutdownNotice = "orderly"
+	maxMessage = 16 << 20
 	// noMarks is message.Marks if no crash is marked.
 	noMarks = 1
 )
@@ -77,7 +74,7 @@ type message struct {
 	// Ends if the hashes differ.
 	Sum  uint64  `json:"sum,string"`
 	Ends []Crash `json:"ends,omitempty"`
-	// Marks is like Sum, for Crash.Witnessed and Crash.Cleared. It is 0 from older versions.
+	// Marks is like Sum, for Crash.Witnessed and Crash.Cleared.
 	Marks uint64 `json:"marks,string,omitempty"`
 	// Busy lists the announced work that the requesting node must wait for.
 	Busy []uint64 `json:"busy,omitempty"`
@@ -194,21 +191,6 @@ func (q *Quarantine) retryPeers() {
 	}
 }
 
-// serveAlive holds the response open, and writes shutdownNotice when this node shuts down cleanly.
-// Only older releases request it.
-func (q *Quarantine) serveAlive(w http.ResponseWriter, r *http.Request) {
-	rc := http.NewResponseController(w)
-	_ = rc.SetReadDeadline(time.Time{})
-	if rc.Flush() != nil {
-		return
-	}
-	select {
-	case <-q.ctx.Done():
-		_, _ = io.WriteString(w, shutdownNotice)
-	case <-r.Context().Done():
-	}
-}
-
 // announce sends this node's new work to all peers and learns which of it must wait. It includes
 // peers that appear to be dead, because they may only have been briefly partitioned.
 func (q *Quarantine) announce(ctx context.Context) {
@@ -287,7 +269,7 @@ func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadlin
 // serveWork handles a peer's announcement and responds with this node's own.
 func (q *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
 	if q.ctx.Err() != nil { // Send nothing after the shutdown notice.
-		http.Error(w, shutdownNotice, http.StatusServiceUnavailable)
+		http.Error(w, "the node is shutting down", http.StatusServiceUnavailable)
 		return
 	}
 	peerjson.Handler(maxMessage, func(request message) message {
@@ -359,12 +341,10 @@ func (q *Quarantine) handleMessage(m *message) {
 		}
 	}
 	for _, e := range m.Ends {
-		// The member table of this node decides about the peers that it has met. Older releases take
-		// any broken connection for a crash.
+		// The member table of this node decides about the peers that it has met.
 		if p := q.peers[e.Node]; e.Guessed && p != nil && p.run == e.Run && !p.hasCrashed() {
 			continue
 		}
-		e.Witnessed = e.Witnessed || e.Guessed && m.Marks == 0 // Older versions do not set it.
 		q.addLocked(e)
 	}
 	q.markReplacedLocked(m)

@@ -170,7 +170,6 @@ func New(o Options) *Quarantine {
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
 	s.loadCrashes()
 	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
-	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
 	o.Cluster.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
 	lastCrashField.Publish(o.Cluster, func() *inflight.Crash { return o.Last })
 	quarantinedField.Publish(o.Cluster, s.List)

@@ -33,9 +33,8 @@ var ErrDead = errors.New("node is unreachable")
 type Pending[A any] struct {
 	Answer *A     `json:"answer,omitempty"`
 	Err    string `json:"err,omitempty"`
-	// Progress describes the pending work, with the ticks during this poll. Nodes of 0.7.0 and earlier
-	// omit it.
-	Progress *progress.Status `json:"progress,omitempty"`
+	// Progress describes the pending work, with the ticks during this poll.
+	Progress progress.Status `json:"progress,omitzero"`
 }
 
 // LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It
@@ -84,13 +83,8 @@ func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id
 	return result, ctx.Err()
 }
 
-// nextStatus adds the report of a poll of the node id to the status of its work. An older node sends
-// no report, so each of its responses counts as progress.
-func nextStatus(previous progress.Status, report *progress.Status, id string) progress.Status {
-	next := progress.Status{Ticks: 1}
-	if report != nil {
-		next = *report
-	}
+// nextStatus adds next, the report of a poll of the node id, to the status of its work.
+func nextStatus(previous, next progress.Status, id string) progress.Status {
 	next.Ticks += previous.Ticks
 	if next.Step != "" {
 		next.Step += " on node " + id
@@ -115,9 +109,8 @@ func HandleLongPoll[Q, A any](c *RPC, name string, h func(context.Context, Q) (A
 		case ctx.Err() == nil:
 			pending.Err = err.Error()
 		default:
-			pending.Progress = &progress.Status{}
 			select {
-			case *pending.Progress = <-described:
+			case pending.Progress = <-described:
 			default:
 			}
 			pending.Progress.Ticks = tracker.Status().Ticks

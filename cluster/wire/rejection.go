@@ -82,8 +82,7 @@ func (c tlsConfigs) causeOf(err error, usageCause cause) cause {
 
 // TLS reports most rejections to the peer as "bad certificate". So that both logs name the cause,
 // the verifier follows its alert with trailerPrefix and a cause, and then closes the connection.
-// The trailer is not authenticated, so it only selects one of the fixed explanations. Older nodes
-// neither send nor read it.
+// The trailer is not authenticated, so it only selects one of the fixed explanations.
 const (
 	trailerPrefix = "deucalion-rejected:"
 	trailerSize   = len(trailerPrefix) + 1

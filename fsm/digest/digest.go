@@ -40,8 +40,7 @@ type Range struct {
 // excludes the pending tombstone cleanups, which reflect local progress, and the list of recent
 // deletes, which is shorter on a node that was restored from an old snapshot.
 //
-// Fields that were added in later versions are only hashed if they are set, so that older versions
-// compute the same hash.
+// The previous release must compute the same hash, so a new field may only be hashed if it is set.
 func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 	return StateWithSeries(ctx, s, slices.Values(s.Series), p)
 }
@@ -63,7 +62,7 @@ func StateWithSeries(ctx context.Context, s *snapshot.State, series iter.Seq[sna
 	if ls := c.Settings.ExternalLabels; !ls.IsEmpty() {
 		h.labels(ls)
 	}
-	if c.Settings.Bucket { // False below entry.LevelOwnership, so older releases compute the same hash.
+	if c.Settings.Bucket {
 		h.str("bucket")
 		h.i64(int64(c.Settings.BucketRetention))
 	}

@@ -153,7 +153,7 @@ func (h *hasher) sampleAt(it chunkenc.Iterator, vt chunkenc.ValueType) storage.S
 // the counter reset hint, and the spans and empty buckets of a histogram.
 func (h *hasher) value(x storage.Sample) {
 	h.i64(x.T)
-	if x.ST != 0 { // Samples without a start timestamp hash as in older versions.
+	if x.ST != 0 { // Backups store these hashes, so they must not change.
 		h.u64(hashStart)
 		h.i64(x.ST)
 	}

@@ -157,7 +157,7 @@ type Append struct {
 	Replica string
 	// Defines means that the entry has no samples, and creates its Series for a later entry that
 	// would be too large with their labels. DefinedAt precedes the samples of that entry. It needs
-	// LevelWholeWrites.
+	// log format level 21.
 	Defines   bool
 	DefinedAt int64
 }

@@ -10,7 +10,7 @@ type Cutoff int64
 
 // EncodeCutoff returns an entry that raises the retention cutoff to t, in milliseconds. Older
 // samples become invisible immediately. If t is storage.NoTime or not above the current cutoff, the
-// entry only drops outdated state, which below LevelWholeBacklog includes idle series.
+// entry only drops outdated state.
 func EncodeCutoff(t int64) []byte {
 	return seal(binary.AppendVarint(newEntry(KindCutoff), t))
 }

@@ -55,8 +55,8 @@ func decodeGracePeriod(p []byte) (x GracePeriod, err error) {
 	return x, Done(&d)
 }
 
-// Retention is an entry that replaces the whole retention state, including the retention times. From
-// LevelUndoWindow on, it takes the place of Expiry and GracePeriod.
+// Retention is an entry that replaces the whole retention state, including the retention times. It has
+// taken the place of Expiry and GracePeriod, which only old logs and states contain.
 type Retention struct {
 	State expiry.State
 	// Continues is as in GracePeriod.

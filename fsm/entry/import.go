@@ -25,7 +25,7 @@ type Import struct {
 	// term. It is used for imports that the leader starts itself.
 	Term uint64
 	// DeletesChecked is a log index up to which no delete matches the blocks, or 0. If set, the import
-	// only takes effect if no later delete precedes it. It requires LevelErasure.
+	// only takes effect if no later delete precedes it.
 	DeletesChecked uint64
 }
 

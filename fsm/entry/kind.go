@@ -37,41 +37,40 @@ const (
 	KindErase              Kind = 20
 )
 
-// kinds holds, for each known kind, its name (used as a metric label value), the level that
-// introduced it, and the decoder for its payload.
+// kinds holds, for each known kind, its name (used as a metric label value) and the decoder
+// for its payload.
 var kinds = [...]struct {
 	name   string
-	level  uint32
 	decode func(payload []byte) (any, error)
 }{
-	KindAppend: {"append", 1, nil}, // Decode handles appends itself.
-	KindDelete: {"delete", 1, untyped(decodeDelete)},
-	KindClean:  {"clean", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
-	KindCutoff: {"cutoff", 1, fromDecbuf(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
-	KindUserSnapshot: {"snapshot", 1, fromDecbuf(func(d *encoding.Decbuf) any {
+	KindAppend: {"append", nil}, // Decode handles appends itself.
+	KindDelete: {"delete", untyped(decodeDelete)},
+	KindClean:  {"clean", fromDecbuf(func(d *encoding.Decbuf) any { return Clean(ReadString(d)) })},
+	KindCutoff: {"cutoff", fromDecbuf(func(d *encoding.Decbuf) any { return Cutoff(d.Varint64()) })},
+	KindUserSnapshot: {"snapshot", fromDecbuf(func(d *encoding.Decbuf) any {
 		return UserSnapshot{ReadString(d), ReadString(d), false}
 	})},
-	KindNoop:     {"noop", 1, func([]byte) (any, error) { return nil, nil }},
-	KindSettings: {"settings", 1, untyped(decodeSettings)},
-	KindDigest:   {"digest", 2, untyped(decodeDigest)},
-	KindShipped:  {"shipped", 3, untyped(decodeShipped)},
-	KindImport:   {"import", 5, untyped(decodeImport)},
-	KindCompatibleSnapshot: {"common_snapshot", 7, fromDecbuf(func(d *encoding.Decbuf) any {
+	KindNoop:     {"noop", func([]byte) (any, error) { return nil, nil }},
+	KindSettings: {"settings", untyped(decodeSettings)},
+	KindDigest:   {"digest", untyped(decodeDigest)},
+	KindShipped:  {"shipped", untyped(decodeShipped)},
+	KindImport:   {"import", untyped(decodeImport)},
+	KindCompatibleSnapshot: {"common_snapshot", fromDecbuf(func(d *encoding.Decbuf) any {
 		return UserSnapshot{ReadString(d), ReadString(d), true}
 	})},
-	KindClockBack: {"clock_back", 6, fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
-	KindLowerCutoff: {"lower_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
+	KindClockBack: {"clock_back", fromDecbuf(func(d *encoding.Decbuf) any { return ClockBack(d.Varint64()) })},
+	KindLowerCutoff: {"lower_cutoff", fromDecbuf(func(d *encoding.Decbuf) any {
 		return LowerCutoff(d.Varint64())
 	})},
-	KindGuardedCutoff: {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
+	KindGuardedCutoff: {"guarded_cutoff", fromDecbuf(func(d *encoding.Decbuf) any {
 		return GuardedCutoff{d.Varint64(), d.Uvarint64()}
 	})},
-	KindForget:      {"forget", LevelForget, untyped(decodeForget)},
-	KindExpiry:      {"expiry", LevelRetentionRules, untyped(decodeExpiry)},
-	KindGracePeriod: {"grace_period", LevelGracePeriod, untyped(decodeGracePeriod)},
-	KindPurge:       {"purge", LevelGracePeriod, fromDecbuf(func(d *encoding.Decbuf) any { return Purge(d.Varint64()) })},
-	KindRetention:   {"retention", LevelUndoWindow, untyped(decodeRetention)},
-	KindErase:       {"erase", LevelErasure, fromDecbuf(func(d *encoding.Decbuf) any { return Erase{d.Uvarint64()} })},
+	KindForget:      {"forget", untyped(decodeForget)},
+	KindExpiry:      {"expiry", untyped(decodeExpiry)},
+	KindGracePeriod: {"grace_period", untyped(decodeGracePeriod)},
+	KindPurge:       {"purge", fromDecbuf(func(d *encoding.Decbuf) any { return Purge(d.Varint64()) })},
+	KindRetention:   {"retention", untyped(decodeRetention)},
+	KindErase:       {"erase", fromDecbuf(func(d *encoding.Decbuf) any { return Erase{d.Uvarint64()} })},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.
@@ -94,7 +93,7 @@ func Decode(k Kind, p []byte, a *Append) (x any, err error) {
 	switch {
 	case k == KindAppend:
 		return a, a.Decode(p)
-	case k.Level() == 0:
+	case !k.IsKnown():
 		return nil, fmt.Errorf("%w: no decoder for entries of kind %s", ErrFormat, k)
 	}
 	return kinds[k].decode(p)
@@ -102,20 +101,14 @@ func Decode(k Kind, p []byte, a *Append) (x any, err error) {
 
 // String returns the name of the kind, or "unknown".
 func (k Kind) String() string {
-	if k.Level() == 0 {
+	if !k.IsKnown() {
 		return "unknown"
 	}
 	return kinds[k].name
 }
 
-// Level returns the log format level that a node must support to apply an entry of this kind, or 0
-// if the kind is unknown.
-func (k Kind) Level() uint32 {
-	if int(k) >= len(kinds) {
-		return 0
-	}
-	return kinds[k].level
-}
+// IsKnown reports whether this binary can decode entries of this kind.
+func (k Kind) IsKnown() bool { return int(k) < len(kinds) && kinds[k].name != "" }
 
 // KindOf returns the kind of an encoded entry without verifying the entry. It returns 0 if b is too
 // short.

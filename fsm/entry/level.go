@@ -11,10 +11,14 @@ import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 // member supports the new level and the upgrade is confirmed.
 const Level = 21
 
-// LevelPreviousRelease is the level of the last release before this one. As long as a cluster is at
-// that level, its nodes must store nothing that the release cannot read, so that it can be downgraded.
-// It equals Level until this version adds a level.
+// LevelPreviousRelease is the level of the last release before this one, and the lowest at which a
+// cluster serves. As long as a cluster is at that level, its nodes must store nothing that the release
+// cannot read, so that it can be downgraded. It equals Level until this version adds a level.
 const LevelPreviousRelease = 20
+
+// CanServe reports whether a cluster with these settings may serve. Below that level, its nodes only
+// replicate and apply the log, until a leader raises it. So only package fsm knows the older levels.
+func (s Settings) CanServe() bool { return s.MinVersion >= LevelPreviousRelease }
 
 // LevelOldestHeld is the level of 0.6.0, the oldest release to which an upgrade can be undone. A
 // cluster keeps this level or any higher one until the upgrade is confirmed. Meanwhile its nodes must

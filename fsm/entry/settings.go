@@ -34,19 +34,17 @@ type Settings struct {
 	// ReplicaLabels is a newline-separated list of the label names that distinguish the replicas of
 	// an HA pair.
 	ReplicaLabels string `json:"replica_labels,omitzero"`
-	// Bucket reports whether the cluster keeps its history in object storage. It is false below
-	// LevelOwnership.
+	// Bucket reports whether the cluster keeps its history in object storage.
 	Bucket bool `json:"bucket,omitzero"`
 	// BucketRetention is the age at which a majority of all voters would expire blocks in object
-	// storage. 0 keeps them permanently, and is the value below LevelOwnership.
+	// storage. 0 keeps them permanently.
 	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
 }
 
 // ReplicaLabelNames returns the names of the replica labels, which proposers remove from incoming
-// series because they only identify the sending replica. It returns nil until all nodes support HA
-// deduplication (LevelHADedup).
+// series because they only identify the sending replica.
 func (s Settings) ReplicaLabelNames() []string {
-	if s.ReplicaLabels == "" || s.MinVersion < LevelHADedup {
+	if s.ReplicaLabels == "" {
 		return nil
 	}
 	return strings.Split(s.ReplicaLabels, "\n")

@@ -21,18 +21,18 @@ type ScrapeSlot struct {
 	Every  int64  // Scrape interval in milliseconds.
 
 	// Job is the name of the target's job. If it is set, the state machine records the target's
-	// series, so that any node can mark them as stale. It needs LevelScrapedSeries. From
-	// LevelJobSlots on, only the scrapes of the same job compete for an interval.
+	// series, so that any node can mark them as stale. Only the scrapes of the same job compete for
+	// an interval.
 	Job string
 	// TrackTimestamps also records the series whose samples have their own timestamps, like
 	// track_timestamps_staleness. It needs a Job.
 	TrackTimestamps bool
 
 	// Late is the time in milliseconds from the start of the interval to At. Without it, a scrape
-	// near the end of its interval would take the next one. It needs a Job and LevelLateScrapes.
+	// near the end of its interval would take the next one. It needs a Job.
 	Late int64
 	// Untracked lists the series whose own timestamp happens to equal At, as the big-endian results
-	// of labels.StableHash. It needs a Job and LevelLateScrapes.
+	// of labels.StableHash. It needs a Job.
 	Untracked string
 }
 

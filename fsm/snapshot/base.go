@@ -119,7 +119,7 @@ func (b *Base) BlockErrors() []error { return b.errs }
 // because the segments of the offered snapshot lack the series that have been dropped since.
 func (b *Base) link(ctx context.Context, dst string, f blocks.Files, dels []storage.Deletion) (blocks.Files, error) {
 	src := filepath.Join(b.dir, BlocksName)
-	if !f.IsMemtable() || b.manifest.Version < segmentsVersion {
+	if !f.IsMemtable() || !b.manifest.hasSegments() {
 		return storage.LinkBlock(ctx, src, dst, f, dels)
 	}
 	segments := NewLabelReader(b.dir)

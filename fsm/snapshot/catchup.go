@@ -65,7 +65,7 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 	}
 	c := &CatchUp{offer: offer, header: h, base: base}
 	if base != nil {
-		if c.Reason = whyUnusable(base.header, h, offer.Version); c.Reason != "" {
+		if c.Reason = whyUnusable(base.header, h); c.Reason != "" {
 			c.base = nil
 		}
 	}
@@ -92,9 +92,9 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 
 // whyUnusable returns the reason why a base with header b cannot be used for an offer with header
 // h, or "" if it can.
-func whyUnusable(b, h Header, version uint32) string {
+func whyUnusable(b, h Header) string {
 	switch {
-	case version < 2 || h.DeletesSince == nil:
+	case h.DeletesSince == nil:
 		return "the offered snapshot does not record the log positions of its blocks"
 	case b.Settings.ClusterID != h.Settings.ClusterID:
 		return "the local snapshot belongs to cluster " + b.Settings.ClusterID
@@ -123,22 +123,6 @@ func (c *CatchUp) covers(o blocks.Files) bool {
 	predatesBase := o.Pos > 0 && o.Pos <= b.Index()
 	overlapsOffered := func(lost blocks.Files) bool { return overlap(lost, o) }
 	return predatesBase && c.trustsPosition(o) && !slices.ContainsFunc(b.lost, overlapsOffered)
-}
-
-// trustsPosition reports whether the position of the offered block o can be compared with the index
-// of the base.
-//
-// A position that an earlier release has recorded can be too low, but only for appended samples and
-// not for imported ones. It therefore still holds for a block that is too old for any append after the
-// base. Otherwise each catch-up during an upgrade would download all blocks.
-func (c *CatchUp) trustsPosition(o blocks.Files) bool {
-	if c.offer.CatchUpState().SuspectUpTo <= c.base.Index() {
-		return true
-	}
-	base, offered := c.base.header, c.header
-	window := max(base.Settings.OutOfOrderWindow, offered.Settings.OutOfOrderWindow, checkedBeforeAbsence)
-	oldestAppend := earlier(min(base.MaxT, offered.MaxT), window)
-	return o.MaxTime <= oldestAppend
 }
 
 // earlier returns the timestamp d before t, without an overflow.
@@ -176,9 +160,7 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 		return err
 	}
 	m := c.offer
-	// The kept blocks may be of a newer version than the offer, but never refer to segments.
-	m.Version, m.Blocks = max(m.Version, segmentsVersion-1), nil
-	m.CatchUp = new(c.state())
+	m.Blocks, m.CatchUp = nil, new(c.state())
 	link := func(fs []blocks.Files, one func(blocks.Files) (blocks.Files, error)) error {
 		for _, f := range fs {
 			if err := progress.Advance(ctx); err != nil {

@@ -26,7 +26,7 @@ type Manifest struct {
 	Blocks  []blocks.Files `json:"blocks"`
 	// Clean requests a tombstone cleanup after the snapshot is restored. See CatchUp.Assemble.
 	Clean bool `json:"clean,omitempty"`
-	// CatchUp is nil in the manifests of 0.7.0 and earlier. Read it with CatchUpState.
+	// CatchUp is nil in old manifests. Read it with CatchUpState.
 	CatchUp *CatchUpState `json:"catch_up,omitempty"`
 }
 
@@ -34,21 +34,13 @@ type Manifest struct {
 // A node passes it on from the snapshot that it has restored to those that it takes.
 type CatchUpState struct {
 	// SuspectUpTo is the log index up to which a block may have samples regardless of its position.
-	// Versions up to 0.7.0 could record too low a position after a catch-up.
+	// See CatchUp.trustsPosition.
 	SuspectUpTo uint64 `json:"suspect_up_to,omitempty"`
 	// LastCleanup is an upper bound for the log index of the latest tombstone cleanup.
 	LastCleanup uint64 `json:"last_cleanup,omitempty"`
 	// Unchecked is the time range that a catch-up has assembled, and that no consistency check has
 	// found equal since. It is nil if there is none.
 	Unchecked *entry.TimeRange `json:"unchecked,omitempty"`
-}
-
-// CatchUpState returns m.CatchUp, or the worst case if the manifest does not record it.
-func (m Manifest) CatchUpState() CatchUpState {
-	if m.CatchUp == nil {
-		return CatchUpState{SuspectUpTo: m.Index, LastCleanup: m.Index}
-	}
-	return *m.CatchUp
 }
 
 // Bytes returns the total size of the files in the manifest.

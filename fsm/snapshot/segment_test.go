@@ -30,7 +30,7 @@ func writeSnapshot(t *testing.T, series seriesList, previous string) (string, Ma
 	require.NoError(t, err)
 	state, err := s.WriteContext(t.Context(), dir)
 	require.NoError(t, err)
-	m := Manifest{Version: s.Version(), State: state, Labels: segments}
+	m := Manifest{Version: Version, State: state, Labels: segments}
 	require.NoError(t, m.Write(dir))
 	return dir, m
 }

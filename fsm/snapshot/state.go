@@ -20,19 +20,15 @@ import (
 var ErrUnusable = errors.New("unusable snapshot")
 
 const (
-	// Version is the newest version of the snapshot format. The versions added:
+	// Version is the version of the snapshots that this node writes. The versions added:
 	//
 	//   - 1: the manifest, the state file and blocks.
 	//   - 2: the time range and log position of each block, and recent deletes in the header.
 	//   - 3: memtable files for the newest samples (see package storage/mem).
-	//   - 4: HA deduplication state. A snapshot without any is written as version 3.
-	//   - 5: HA deduplication state per metric family. A snapshot without any has an older version.
-	//   - 6: label segments, to which the state file and the memtable file refer by series ID. It is
-	//     written from entry.LevelLabelSegments on.
+	//   - 4: HA deduplication state.
+	//   - 5: HA deduplication state per metric family.
+	//   - 6: label segments, to which the state file and the memtable file refer by series ID.
 	Version = 6
-
-	// segmentsVersion is the first version with label segments.
-	segmentsVersion = 6
 
 	// ManifestName, StateName, LabelsName and BlocksName are the entries of a snapshot directory.
 	ManifestName = "manifest.json"
@@ -50,30 +46,16 @@ type State struct {
 	Owners    []Owner
 	Values    map[string][]byte // The replicated key-value store.
 	Pairs     []Pair            // Sorted by ID.
-	Elections [][]byte          // Replaces Pairs from entry.LevelFamilies on. See package election.
-	// Pushed is the encoded set of the series whose newest sample a client has written. Older releases
-	// neither read nor write it, so digests omit it.
+	Elections [][]byte          // Replaces Pairs from log format level 11 on. See package election.
+	// Pushed is the encoded set of the series whose newest sample a client has written. Digests
+	// omit it, because old snapshots lack it.
 	Pushed []byte
 
 	// If set, these take the place of Exemplars and Metadata.
 	ExemplarSource ExemplarSource
 	MetadataSource MetadataSource
-	// SeriesSource, if set, takes the place of Series in WriteContext, which then leaves the labels
-	// to WriteLabels.
+	// SeriesSource provides the series for WriteContext and WriteLabels, which ignore Series.
 	SeriesSource SeriesSource
-}
-
-// Version returns the oldest format version that s can be written as.
-func (s *State) Version() uint32 {
-	switch {
-	case s.SeriesSource != nil:
-		return segmentsVersion
-	case len(s.Elections) > 0:
-		return 5
-	case len(s.Pairs) > 0:
-		return 4
-	}
-	return 3
 }
 
 // Header holds the parts of the replicated state that are stored as JSON: everything except the
@@ -97,10 +79,9 @@ type Header struct {
 	Deletes      []Delete `json:"deletes,omitempty"`
 	// MetadataSince is the timestamp at which the young generation of metadata was started.
 	MetadataSince int64 `json:"metadata_since"`
-	// Shipped holds the log position of each remote-write endpoint. It is empty below format level
-	// 3.
+	// Shipped holds the log position of each remote-write endpoint.
 	Shipped map[string]uint64 `json:"shipped,omitempty"`
-	// Sum is a running hash of all applied entries. See Terms. Both are empty below format level 6.
+	// Sum is a running hash of all applied entries. See Terms.
 	Sum   uint64 `json:"sum,omitempty"`
 	Terms Terms  `json:"terms,omitempty"`
 	// StampedTo is the newest timestamp that a node has assigned to a sample from its own clock.

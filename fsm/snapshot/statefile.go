@@ -38,20 +38,18 @@ type section byte
 
 const (
 	stateHeader section = 1 // The Header as JSON.
-	stateSeries section = 2 // A batch of series. See putSeries.
+	stateSeries section = 2 // Up to version 5, a batch of series. See readSeries.
 	// A batch: a WAL series record, then an exemplar record that refers to it.
 	stateExemplars section = 3
 	// Encoded as in an append entry. Occurs twice: the old generation, then the young one.
 	stateMetadata section = 4
-	// Holds State.Pushed, because older releases ignore the content of this section, whereas they
-	// reject an unknown section and a large header.
-	stateEnd    section = 5
-	stateOwner  section = 6 // One Owner. Follows all series.
-	stateValues section = 7 // One key-value pair. See entry.EncodeValues.
-	statePairs  section = 8 // A batch of pairs. Follows all series. See putPairs.
+	stateEnd      section = 5 // Holds State.Pushed.
+	stateOwner    section = 6 // One Owner. Follows all series.
+	stateValues   section = 7 // One key-value pair. See entry.EncodeValues.
+	statePairs    section = 8 // A batch of pairs. Follows all series. See putPairs.
 	// One element of State.Elections. Follows all series.
 	stateElections section = 9
-	stateRows      section = 10 // Replaces stateSeries from version 6. See putRows.
+	stateRows      section = 10 // A batch of series without their labels. See putRows.
 )
 
 // stateBatch is the maximum number of series, exemplars or pairs in one section.
@@ -109,14 +107,7 @@ func (s *State) WriteContext(ctx context.Context, dir string) (blocks.File, erro
 		return blocks.File{}, err
 	}
 	w.put(stateHeader, func(b []byte) []byte { return append(b, head...) })
-	for rest := s.Series; len(rest) > 0; {
-		n := min(stateBatch, len(rest))
-		w.put(stateSeries, func(b []byte) []byte { return putSeries(b, rest[:n]) })
-		rest = rest[n:]
-	}
-	if s.SeriesSource != nil {
-		w.putAllRows(s.SeriesSource)
-	}
+	w.putAllRows(s.SeriesSource)
 	w.putAllExemplars(s.AllExemplars())
 	old, young := s.AllMetadata().Lists()
 	w.putMetadata(old)
@@ -145,20 +136,6 @@ func (s *State) WriteContext(ctx context.Context, dir string) (blocks.File, erro
 	return blocks.File{Path: StateName, Size: w.n, CRC32C: w.crc}, w.err
 }
 
-// putSeries appends the number of series to b, followed by the ID, newest timestamp, kind and
-// labels of each.
-func putSeries(b []byte, ss []Series) []byte {
-	e := encoding.Encbuf{B: b}
-	e.PutUvarint(len(ss))
-	for _, s := range ss {
-		e.PutUvarint64(s.ID)
-		e.PutVarint64(s.LastT)
-		e.PutByte(s.Kind)
-		record.EncodeLabels(&e, s.Labels)
-	}
-	return e.B
-}
-
 func (w *stateWriter) putAllRows(source SeriesSource) {
 	batch := make([]Series, 0, stateBatch)
 	flush := func() {
@@ -176,8 +153,8 @@ func (w *stateWriter) putAllRows(source SeriesSource) {
 	}
 }
 
-// putRows is like putSeries, but omits the labels, and stores each ID and timestamp as the
-// difference from the previous one.
+// putRows appends the number of series to b, followed by the ID, newest timestamp and kind of each.
+// IDs and timestamps are stored as the difference from the previous one.
 func putRows(b []byte, ss []Series) []byte {
 	b = binary.AppendUvarint(b, uint64(len(ss)))
 	var previous Series
@@ -320,15 +297,6 @@ func (s *State) section(tag section, p []byte, to Sinks) error {
 	default:
 		return entry.ErrSection
 	}
-}
-
-func readSeries(p []byte, add func(Series)) error {
-	d := encoding.Decbuf{B: p}
-	dec := record.NewDecoder(nil, nil)
-	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
-		add(Series{ID: d.Uvarint64(), LastT: d.Varint64(), Kind: d.Byte(), Labels: dec.DecodeLabels(&d)})
-	}
-	return entry.Done(&d)
 }
 
 func readRows(p []byte, to Sinks) (err error) {

@@ -34,7 +34,7 @@ type slab struct {
 	pairs       *[slabSize]pairs.Pair
 	pairsShared bool // A Copy refers to pairs, so it must be copied before a write.
 
-	// members replaces pairs from entry.LevelFamilies on. Only the apply goroutine uses it.
+	// members replaces pairs from log format level 11 on. Only the apply goroutine uses it.
 	members *memberSlab
 
 	size  *size  // That of the table.

@@ -60,7 +60,7 @@ type Table struct {
 	Bytes atomic.Int64 // Total size of all label sets.
 	// Senders tracks the HA replicas.
 	Senders pairs.Senders
-	// Elections is the HA deduplication state from entry.LevelFamilies on.
+	// Elections is the HA deduplication state from log format level 11 on.
 	Elections election.Tracker
 
 	size  size

@@ -11,11 +11,8 @@ import (
 
 // Place describes where a node runs.
 type Place struct {
-	Address string `json:"address"`
-	// Inode is that of the node ID file. Only 0.6.0 reads it. After a downgrade, it would take a
-	// directory without one for a copy, and give up its place to a real copy.
-	Inode uint64   `json:"inode,omitempty"`
-	Peers []string `json:"peers,omitempty"` // The values of --cluster.peer.
+	Address string   `json:"address"`
+	Peers   []string `json:"peers,omitempty"` // The values of --cluster.peer.
 }
 
 // Origin is the place from which a node has last moved or was copied.
@@ -58,13 +55,13 @@ type Question struct {
 	Candidate *Candidate `json:"candidate,omitempty"`
 }
 
-// Answer is the response of the identity RPC. 0.5.0 and earlier send only ID and Instance.
+// Answer is the response of the identity RPC.
 type Answer struct {
 	ID       string        `json:"id"`
 	Instance string        `json:"instance"`        // Random per process.
 	Empty    bool          `json:"empty,omitempty"` // The node belongs to no cluster yet.
 	Uptime   time.Duration `json:"uptime,omitempty"`
-	// Candidate is set until the responder has caught up. 0.6.0 and earlier never set it.
+	// Candidate is set until the responder has caught up.
 	Candidate *Candidate `json:"candidate,omitempty"`
 	// KnownAt is the last known address of the node in the question, and KnownIndex the last index
 	// that it is known to have applied.

@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -21,13 +20,6 @@ const (
 	recordName = "raft/place"
 	markerName = "cloned" // Holds the evidence.
 )
-
-// Inode returns Place.Inode for the data directory dir, or 0 if it is unknown.
-func Inode(dir string) uint64 {
-	var stat syscall.Stat_t
-	_ = syscall.Stat(filepath.Join(dir, "raft", "node-id"), &stat)
-	return stat.Ino
-}
 
 // Load returns the record in the data directory dir, and whether there is a readable one.
 func Load(dir string) (r Record, ok bool) {

@@ -30,8 +30,7 @@ func chooseSuccessor(voters int, reports map[string]peers.Report) (successor str
 			continue
 		}
 		electorate = append(electorate, r)
-		// An older release only campaigns when Raft's own timeout expires.
-		if r.Process.Run != "" && !r.Candidacy.Abstains && r.Fitness.ReachesQuorum(voters) {
+		if !r.Candidacy.Abstains && r.Fitness.ReachesQuorum(voters) {
 			candidates = append(candidates, id)
 		}
 	}
@@ -54,9 +53,7 @@ func chooseSuccessor(voters int, reports map[string]peers.Report) (successor str
 	}), unanimous
 }
 
-// votesFor returns the number of voters whose log allows them to vote for the candidate. An older
-// release does not report its last term, and so always counts. If its log is in fact longer, the
-// failed campaign makes the other nodes forget the leader, and they then grant its pre-vote.
+// votesFor returns the number of voters whose log allows them to vote for the candidate.
 func votesFor(candidate peers.Report, electorate []peers.Report) (votes int) {
 	for _, voter := range electorate {
 		if compareLogs(candidate, voter) >= 0 {

@@ -27,7 +27,6 @@ func TestChoose(t *testing.T) {
 		"a was deposed":            {func(a, _ *peers.Report) { a.Candidacy.Deposed = true }, "b"},
 		"only the deposed can win": {func(a, _ *peers.Report) { a.Candidacy.Deposed, a.LastIndex = true, 11 }, "a"},
 		"a reaches no quorum":      {func(a, _ *peers.Report) { a.Fitness.CannotReach = []string{"b", "c"} }, "b"},
-		"a is an older release":    {func(a, _ *peers.Report) { a.Process, a.Candidacy = peers.Process{}, peers.Candidacy{} }, "b"},
 		"both abstain":             {func(a, b *peers.Report) { a.Candidacy.Abstains, b.Candidacy.Abstains = true, true }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

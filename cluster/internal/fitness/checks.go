@@ -40,7 +40,7 @@ func Reachability(self string, voters map[string]Report) health.Result {
 	var failing []string
 	witnesses := 0
 	for id, r := range voters {
-		if len(r.Healthy)+len(r.Unfit) > 0 { // Older releases do not report.
+		if len(r.Healthy)+len(r.Unfit) > 0 { // An empty report says nothing.
 			witnesses++
 		}
 		if slices.Contains(r.CannotReach, self) {

@@ -24,7 +24,7 @@ func TestReachability(t *testing.T) {
 		want   health.State
 	}{
 		"single node":              {nil, health.Unknown},
-		"older release":            {[]fitness.Report{{}, {}}, health.Unknown},
+		"empty reports":            {[]fitness.Report{{}, {}}, health.Unknown},
 		"only witness":             {[]fitness.Report{fails}, health.Unknown},
 		"one broken link":          {[]fitness.Report{fails, reaches}, health.Healthy},
 		"both peers":               {[]fitness.Report{fails, fails}, health.Degraded},

@@ -119,10 +119,8 @@ func (p *Policy) Fitter(theirs Report) (_ health.Reason, ok bool) {
 	defer p.mu.Unlock()
 	for _, reason := range health.Ranked {
 		lasting := p.callsForTransfer(reason)
-		// Release 0.6.0 does not report NoConfiguration, but a node with the agreed rules has one.
-		hasRules := reason == health.NoConfiguration && slices.Contains(theirs.Healthy, health.RulesDiffer)
 		switch {
-		case lasting && (slices.Contains(theirs.Healthy, reason) || hasRules):
+		case lasting && slices.Contains(theirs.Healthy, reason):
 			return reason, true
 		case !lasting && theirs.IsUnfit(reason):
 			return "", false

@@ -213,13 +213,3 @@ func TestLeaderWithoutTheAgreedRulesTransfersAtOnce(t *testing.T) {
 		}
 	})
 }
-
-func TestLeaderWithoutConfigurationYieldsToAnOlderRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel(3)
-		m.compareRules()
-		m.trackers["n0"].AddHealthCheck(health.NoConfiguration, func() health.Result { return health.Degradedf("none") })
-		m.run(5 * time.Second)
-		require.Equal(t, "n1", m.leader)
-	})
-}

@@ -16,8 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
-// Report describes how fit a node is to lead. The zero value, which stands for a node of an older
-// release, means that everything is unknown.
+// Report describes how fit a node is to lead. The zero value means that everything is unknown.
 type Report struct {
 	// Healthy lists the checks that the node passes. Unfit lists those that it fails, has failed
 	// recently, or is expected to fail as the leader. All other reasons are unknown.

@@ -24,7 +24,7 @@ type Record struct {
 	Window  time.Duration `json:"window_ns"`
 	Elapsed time.Duration `json:"elapsed_ns"`
 	// Term is the term of the last update. Every leader updates the record when it is elected, unless
-	// it runs an older release. So a skipped term reveals a downgrade that no upgraded leader has seen.
+	// it runs the previous release. So a skipped term reveals a downgrade that no upgraded leader has seen.
 	Term uint64 `json:"term"`
 	// Time is the time of the last update, in Unix milliseconds.
 	Time int64 `json:"time"`
@@ -49,9 +49,9 @@ type Facts struct {
 }
 
 // Applies reports whether a cluster at the given level keeps it although its members support more.
-// Below entry.LevelOldestHeld there is no way back to protect, and a new cluster has no level.
+// Only the way back to the previous release is protected, and a new cluster has no level.
 func Applies(level uint32, m Members) bool {
-	return level >= entry.LevelOldestHeld && m.Level > level
+	return level >= entry.LevelPreviousRelease && m.Level > level
 }
 
 // Next returns the record that should replace r.
@@ -59,9 +59,9 @@ func Next(r Record, f Facts) Record {
 	if !Applies(f.Level, f.Members) {
 		return Record{}
 	}
-	ledByOlderRelease := r.Term != f.Term && r.Term != f.PreviousTerm
+	ledByPreviousRelease := r.Term != f.Term && r.Term != f.PreviousTerm
 	levelChanged := f.Members.Level < r.Level || f.Members.Complete && f.Members.Level > r.Level
-	startsAnew := r.Level <= f.Level || ledByOlderRelease || levelChanged
+	startsAnew := r.Level <= f.Level || ledByPreviousRelease || levelChanged
 	next := r
 	next.Term, next.Time = f.Term, f.Now.UnixMilli()
 	if f.Members.Complete {

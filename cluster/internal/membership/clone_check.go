@@ -46,9 +46,9 @@ func (p *Preflight) CheckClone() (Placement, error) {
 		return Placement{}, err
 	}
 	last, recorded := clone.Load(dir)
-	here := clone.Place{Address: p.expectedAddress(), Inode: clone.Inode(dir), Peers: p.Peers}
+	here := clone.Place{Address: p.expectedAddress(), Peers: p.Peers}
 	if !recorded {
-		last = clone.Record{Place: clone.Place{Address: p.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
+		last = clone.Record{Place: clone.Place{Address: p.addressInSnapshot(), Peers: here.Peers}}
 	}
 	found := Placement{here: here, origin: last.Origin}
 	if p.Identity.ClusterID() == "" {

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/parallel"
 )
 
@@ -41,9 +42,10 @@ type Preflight struct {
 	Orchestrated                    bool // Whether cluster.Config.Siblings is set.
 	Dialer                          raftnode.DialerConfig
 
+	Settings  entry.Settings // Those of the newest snapshot.
 	Identity  *raftnode.Identity
 	Life      *raftnode.Lifecycle
-	Log       *raftlog.Stores
+	Log       *raftlog.Stores // Nil during CheckReleases.
 	Snapshots *snapshots.Store
 	Recovery  *recovery.State
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -45,9 +44,6 @@ func LoopbackID() string {
 
 // tagMachines is the leader task that updates raftnode.MachineTags.
 func (m *Manager) tagMachines(ctx context.Context) error {
-	if m.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
-		return nil // Older nodes would group the machines differently.
-	}
 	have, _, _ := raftnode.MachineTags.Get(m.fsm) // Undecodable tags are replaced.
 	hosts, others := m.network.Hosts(), m.raft.OtherMembers()
 	desired := func(reports map[string]peers.Report) map[string]string {

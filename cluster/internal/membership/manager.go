@@ -52,7 +52,6 @@ type Config struct {
 	Network    *raftnode.Network
 	Leader     *raftnode.LeaderClient
 	Leadership *raftnode.Leadership
-	Levels     *raftnode.Levels
 	Reporter   *raftnode.Reporter
 	Requests   *request.Path
 	Settings   *settings.Manager
@@ -82,7 +81,6 @@ type Manager struct {
 	peers      *peers.Table
 	leader     *raftnode.LeaderClient
 	leadership *raftnode.Leadership
-	levels     *raftnode.Levels
 	requests   *request.Path
 	settings   *settings.Manager
 	failover   *failover.Manager
@@ -104,7 +102,7 @@ func New(c Config) *Manager {
 	table, calls := c.Network.Peers(), c.Network.Calls()
 	m := &Manager{
 		id: c.ID, loopback: c.Loopback, siblings: c.Siblings, identity: c.Identity, raft: c.Raft, fsm: c.FSM, life: c.Life,
-		network: c.Network, peers: table, leader: c.Leader, leadership: c.Leadership, levels: c.Levels, requests: c.Requests,
+		network: c.Network, peers: table, leader: c.Leader, leadership: c.Leadership, requests: c.Requests,
 		settings: c.Settings, failover: c.Failover, recovery: c.Recovery, logger: c.Logger,
 		rejoin: rejoiningNode(c), passedChecks: make(map[string]int),
 	}
@@ -169,6 +167,7 @@ func (m *Manager) Start() {
 	m.life.Go(m.bootstrapper.run)
 	m.life.Go(func(ctx context.Context) { m.recovery.Rejoin(ctx, m.rejoin) })
 	m.life.Go(m.clones.run)
+	m.life.Go(m.awaitLevel)
 }
 
 // WaitingFor explains why the node has not yet caught up with a leader since it started.

@@ -14,7 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/failover"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
@@ -49,7 +48,7 @@ func (m *Manager) reconcile(ctx context.Context) error {
 		servers[string(s.ID)] = s
 	}
 	for id := range servers {
-		if m.wasRemoved(id) { // The removal has failed, or a leader of an older release has undone it.
+		if m.wasRemoved(id) { // The removal has failed.
 			return m.forgetRemoval(ctx, id)
 		}
 	}
@@ -61,9 +60,9 @@ func (m *Manager) reconcile(ctx context.Context) error {
 			if err := m.reviewRemoved(ctx, node); err != nil {
 				return err
 			}
-		case !isMember && node.Level < level:
+		case node.Level < level:
 			if m.logLimiter.Allow("too old " + node.ID) {
-				m.logger.Error("A node is too old to join the cluster; upgrade it",
+				m.logger.Error("A node is too old for the cluster; upgrade it",
 					"id", node.ID, "version", node.Version, "supported_level", node.Level, "cluster_level", level)
 			}
 		case !isMember:
@@ -75,7 +74,8 @@ func (m *Manager) reconcile(ctx context.Context) error {
 			return m.awaitChange(ctx, f)
 		case s.Suffrage != raft.Voter:
 			passed := m.runPromotionCheck(ctx, node.ID)
-			if !passed || m.awaitsFounders() {
+			// The first inheritance record gives every voter its own vote, so it must not include a new node.
+			if !passed || !m.settings.HasInheritanceRecords() {
 				continue
 			}
 			delete(m.passedChecks, node.ID)
@@ -146,11 +146,4 @@ func (m *Manager) KeepsUp(ctx context.Context, id string) bool {
 	// A node whose disk space is critical accepts no entries.
 	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
 	return !unhealthy && r.AppliedIndex > 0 && r.AppliedIndex+failover.MaxVoterLag >= committed
-}
-
-// awaitsFounders reports whether the first inheritance record is about to be written. It gives every
-// voter its own vote, so it must not include a new node.
-func (m *Manager) awaitsFounders() bool {
-	level := max(m.fsm.Settings().MinVersion, m.levels.Common())
-	return level >= entry.LevelInheritance && !m.settings.HasInheritanceRecords()
 }

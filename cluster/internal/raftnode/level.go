@@ -33,13 +33,11 @@ type HeldUpgrade struct {
 	Until time.Time `json:"until"`
 }
 
-// Levels lets members of different versions work together, by keeping entries out of the log
-// that the oldest member cannot decode.
+// Levels lets members of this release and the previous one work together.
 //
 // Each node reports the highest log format level that it supports (entry.Level). The leader raises
-// Settings.MinVersion to the lowest of those when package settings allows it, and no node proposes
-// an entry of a higher level. MinVersion is never lowered, because the log may already hold entries of
-// that level.
+// Settings.MinVersion to the lowest of those when package settings allows it. MinVersion is never
+// lowered, because the log may already hold entries of that level.
 type Levels struct {
 	raft  *Raft
 	peers *peers.Table
@@ -74,15 +72,6 @@ func (l *Levels) Members() levelhold.Members {
 	return all
 }
 
-// Common returns the highest level that all members support, or 0 if one of them is down.
-func (l *Levels) Common() uint32 {
-	all := l.Members()
-	if all.Complete {
-		return all.Level
-	}
-	return 0
-}
-
 // Held implements cluster.Node.HeldUpgrade.
 func (l *Levels) Held() *HeldUpgrade {
 	level, members := l.fsm.Settings().MinVersion, l.Members()
@@ -113,9 +102,6 @@ func (l *Levels) Obstacles(level uint32, report func(id string) (peers.Report, b
 	}
 	return reasons
 }
-
-// Check implements cluster.Node.CheckFormatLevel.
-func (l *Levels) Check(data []byte) error { return l.Require(entry.KindOf(data).Level()) }
 
 // Require implements cluster.Node.RequireFormatLevel.
 func (l *Levels) Require(need uint32) error {

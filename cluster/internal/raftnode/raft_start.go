@@ -96,9 +96,8 @@ func (h *Raft) idlePause(table *peers.Table, id string, electionTimeout time.Dur
 	if h.IsTransferring() {
 		return 0
 	}
-	const olderReleases = 700 * time.Millisecond // Their election timeout, which they do not report.
 	r, _ := table.Get(id)
-	return min(electionTimeout, cmp.Or(r.Process.ElectionTimeout, olderReleases)) / 4
+	return min(electionTimeout, cmp.Or(r.Process.ElectionTimeout, electionTimeout)) / 4
 }
 
 // raftConfig returns the configuration for hashicorp/raft. Raft's own snapshot trigger is disabled

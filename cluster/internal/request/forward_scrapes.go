@@ -26,12 +26,8 @@ const (
 	// callProposeScrapes takes the time for which the leader may wait for other scrapes, in
 	// nanoseconds, and a frame for each entry. It returns a frame for each result.
 	callProposeScrapes = "propose-scrapes"
-	// callProposeDeferred is what 0.5.0 sends instead: that time, and a single entry without a frame.
-	callProposeDeferred = "propose-deferred"
 	// callFlushScrapes makes a follower forward its scrapes now, and returns when they are committed.
 	callFlushScrapes = "flush-scrapes"
-	// levelScrapeBatches is the format level from which all nodes know these RPCs.
-	levelScrapeBatches = entry.LevelLateScrapes
 
 	waitBytes        = 8
 	frameHeaderBytes = 4
@@ -136,15 +132,6 @@ func cutWait(body []byte) (due time.Time, rest []byte, err error) {
 	}
 	wait := min(time.Duration(binary.BigEndian.Uint64(body)), time.Second)
 	return time.Now().Add(wait), body[waitBytes:], nil
-}
-
-// handleProposeDeferred serves callProposeDeferred.
-func (p *proposer) handleProposeDeferred(ctx context.Context, body []byte) ([]byte, error) {
-	due, data, err := cutWait(body)
-	if err != nil {
-		return nil, err
-	}
-	return p.handlePropose(beat.WithSchedule(ctx, beat.Schedule{Gathered: due}), data)
 }
 
 // handleProposeScrapes serves callProposeScrapes. It proposes all of the entries or none.

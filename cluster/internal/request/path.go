@@ -31,7 +31,6 @@ type Config struct {
 	Life     *raftnode.Lifecycle
 	Network  *raftnode.Network
 	Leader   *raftnode.LeaderClient
-	Levels   *raftnode.Levels
 	Progress *Progress
 	Recovery *recovery.State
 	Space    func() reserve.Space // Returns the free disk space, which limits proposals.
@@ -68,7 +67,6 @@ func New(c Config) *Path {
 	}
 	calls := c.Network.Calls()
 	calls.Handle(callPropose, MaxEntryBytes, p.proposer.handlePropose)
-	calls.Handle(callProposeDeferred, waitBytes+MaxEntryBytes, p.proposer.handleProposeDeferred)
 	calls.Handle(callProposeScrapes, maxScrapesBytes, p.proposer.handleProposeScrapes)
 	calls.Handle(callFlushScrapes, 0, p.proposer.handleFlushScrapes)
 	calls.Handle(callReadIndex, maxReadIndexRequest, p.readIndexer.handleReadIndex)

@@ -34,7 +34,6 @@ type proposer struct {
 	calls    *wire.RPC
 	leader   *raftnode.LeaderClient
 	fsm      *fsm.FSM
-	levels   *raftnode.Levels
 	space    func() reserve.Space
 	progress *Progress
 	metrics  *metrics
@@ -56,7 +55,7 @@ type proposer struct {
 
 func newProposer(c Config, m *metrics) *proposer {
 	p := &proposer{
-		timeouts: c.Timeouts, raft: c.Raft, calls: c.Network.Calls(), leader: c.Leader, fsm: c.FSM, levels: c.Levels, space: c.Space,
+		timeouts: c.Timeouts, raft: c.Raft, calls: c.Network.Calls(), leader: c.Leader, fsm: c.FSM, space: c.Space,
 		progress: c.Progress, metrics: m, peers: c.Network.Peers(),
 		inflight:       flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
 		urgentInflight: flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
@@ -102,6 +101,10 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 		if p.raft.IsLeader() {
 			return p.checkAndCommit(ctx, mode, data, ticket)
 		}
+		// A leader of the previous release may still serve at a lower level.
+		if err := p.checkLevel(data); err != nil {
+			return fsm.Result{}, err
+		}
 		return p.forward(ctx, leaderCtx, mode, data)
 	})
 	p.metrics.proposalRetries.Add(float64(attempts - 1))
@@ -136,12 +139,8 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 	return res, err
 }
 
-// admit checks that all members can decode the entry, then waits briefly until the entry fits into
-// the limit on in-flight bytes.
+// admit waits briefly until the entry fits into the limit on in-flight bytes.
 func (p *proposer) admit(ctx context.Context, mode writeMode, data []byte) (*flow.Ticket, error) {
-	if err := p.levels.Check(data); err != nil {
-		return nil, err
-	}
 	if mode.urgent {
 		return p.urgentInflight.Admit(ctx, len(data))
 	}
@@ -153,12 +152,11 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, mode writeMode, data 
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
 	var b []byte
-	onBeat := mode.onBeat && p.fsm.Settings().MinVersion >= levelScrapeBatches
-	if onBeat {
+	if mode.onBeat {
 		b, err = p.forwardOnBeat(ctx, mode.schedule, data)
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
-	if !onBeat || errors.Is(err, raftnode.ErrBadEntry) {
+	if !mode.onBeat || errors.Is(err, raftnode.ErrBadEntry) {
 		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
 	}
 	if err != nil {
@@ -207,6 +205,9 @@ func (p *proposer) checkAndCommit(ctx context.Context, mode writeMode, data []by
 // regardless of its origin: once in the log, it would stop every node, and do so again after every
 // restart.
 func (p *proposer) check(ctx context.Context, data []byte) error {
+	if err := p.checkLevel(data); err != nil {
+		return err
+	}
 	if err := p.checkDiskSpace(data); err != nil {
 		return err
 	}
@@ -222,6 +223,15 @@ func (p *proposer) check(ctx context.Context, data []byte) error {
 		}
 	}
 	return nil
+}
+
+// checkLevel keeps entries out of the log until the cluster can serve, because Apply would give them
+// the rules of an old log format level. The error is transient, since a leader raises the level first.
+func (p *proposer) checkLevel(data []byte) error {
+	if p.fsm.Settings().CanServe() || entry.KindOf(data) == entry.KindSettings {
+		return nil
+	}
+	return fmt.Errorf("%w: the cluster has not reached log format level %d yet", raftnode.ErrNotLeader, entry.LevelPreviousRelease)
 }
 
 // checkDiskSpace returns an error if the leader or a majority of the nodes lacks the disk space for

@@ -15,7 +15,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
@@ -64,12 +63,9 @@ func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
 	term, _ := r.recovery.Term(r.raft.Term()) // A node that has lost its term sends 0, which confirms nothing.
 	request := readIndexRequest{position: r.divergence.position(), term: term, follower: r.id}
 	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.encode())
-	// Older releases accept only the position, or only an empty request.
+	// Release 0.8.0 accepts only the position.
 	if errors.Is(err, raftnode.ErrTooLarge) {
 		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.position)
-	}
-	if errors.Is(err, raftnode.ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
-		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, nil)
 	}
 	switch {
 	case err != nil:
@@ -96,7 +92,7 @@ func decodeUint64(b []byte, err error) (uint64, error) {
 }
 
 // handleReadIndex serves followerRound. The response is the index, followed by the leader's term
-// unless the follower runs an older release.
+// unless the follower runs 0.8.0.
 func (r *readIndexer) handleReadIndex(ctx context.Context, body []byte) ([]byte, error) {
 	if err := r.leader.CheckLeader(); err != nil {
 		return nil, err

@@ -13,8 +13,7 @@ import (
 // maxReadIndexRequest leaves ample room for a node ID.
 const maxReadIndexRequest = 16 << 10
 
-// readIndexRequest is a follower's request for a read index. Older releases send only the position,
-// or nothing.
+// readIndexRequest is a follower's request for a read index. Release 0.8.0 sends only the position.
 type readIndexRequest struct {
 	position []byte // See divergenceCheck.position.
 	term     uint64 // The follower's term after its reads began, or 0 if it has lost its term.

@@ -17,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -189,9 +188,6 @@ func isClosed(c <-chan struct{}) bool {
 
 // commit is the leader task that commits what a majority of the voters has.
 func (a *configRollout) commit(ctx context.Context) error {
-	if a.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
-		return nil
-	}
 	a.fetch(ctx)
 	committed, _ := a.update()
 	view := a.registry.View()

@@ -45,10 +45,7 @@ func describeDifferences(members []peers.Status, selected func(settingsvote.Diff
 			if len(d.InheritedFrom) > 0 {
 				text += "; the node " + inherit.Explain(d.InheritedFrom)
 			}
-			if d.InEffect != settingsvote.UntilUpgraded {
-				text += "; configure all nodes alike"
-			}
-			warnings = append(warnings, text)
+			warnings = append(warnings, text+"; configure all nodes alike")
 		}
 	}
 	return warnings

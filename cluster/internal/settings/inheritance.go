@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -92,9 +91,6 @@ type inheritanceRecorder struct {
 
 // reconcile is the leader task.
 func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
-	if r.fsm.Settings().MinVersion < entry.LevelInheritance {
-		return nil
-	}
 	r.config.fetch(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -31,7 +31,7 @@ type Confirmation struct {
 func (m *Manager) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
-	// The leader checks again, but one of an older release would not know the call.
+	// The leader checks again, but one of the previous release would only confirm its own level.
 	if err := m.checkConfirmable(ctx); err != nil {
 		return Confirmation{}, err
 	}

@@ -18,7 +18,7 @@ import (
 var localFlagsField = attribute.NewField[map[string]string]("local_flags")
 
 // describeUnequalFlags returns a warning for each flag for which the members report several values.
-// A member that is unreachable or runs an older release reports none.
+// A member that is unreachable reports none.
 func describeUnequalFlags(members []peers.Status) (warnings []string) {
 	byNode, distinct := map[string][]string{}, map[string]map[string]bool{}
 	for _, m := range members {

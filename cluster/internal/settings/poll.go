@@ -98,8 +98,7 @@ func (s *poller) ownValues() settingsvote.Values {
 	return v
 }
 
-// ownLabels returns the value of labelsAttr. A node that abstains reports the labels in effect, because
-// a leader of release 0.6.0 would take missing ones for a vote to remove them.
+// ownLabels returns the value of labelsAttr. A node that abstains reports the labels in effect.
 func (s *poller) ownLabels() (_ labels.Labels, known bool) {
 	if s.votes() {
 		return s.ownSettings().ExternalLabels, true
@@ -148,13 +147,10 @@ func (s *poller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.R
 		case attribute.Present:
 			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 			p.Values = append(p.Values, s.voteOf(in, id, fresh[id], own.Value))
-		case attribute.NotReported, attribute.Undecodable:
-			// The voter abstains or runs another version. It counts as responding, but supports no value.
-			if own.State == attribute.NotReported && fresh[id].Level >= entry.LevelOwnership {
-				addAbstention()
-			} else {
-				addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
-			}
+		case attribute.NotReported:
+			addAbstention()
+		case attribute.Undecodable: // The voter counts as responding, but supports no value.
+			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 		case attribute.Stale:
 			last, _ := s.peers.Within(id, raftnode.RestartGrace)
 			previous := settingsAttr.Get(last)

@@ -4,6 +4,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,6 @@ type replicator struct {
 	network  *raftnode.Network
 	peers    *peers.Table
 	poller   *poller
-	levels   *raftnode.Levels
 	hold     *levelHold
 	requests *request.Path
 	logger   *slog.Logger
@@ -86,27 +86,60 @@ type replicator struct {
 	inDoubt bool
 }
 
-// initCluster gives a new cluster its ID and its first settings. It returns true once the cluster
-// has an ID, or false if ctx is done first. An entry of the current term must have been applied, so
-// that any ID in the log is already known.
+// initCluster prepares the cluster to serve: a new one gets its ID and its first settings, and one with
+// old data its log format level. It returns false if ctx is done first. An entry of the current term
+// must have been applied, so that the settings in the log are already known.
 func (s *replicator) initCluster(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		if s.identity.ClusterID() != "" {
+		isNew := s.identity.ClusterID() == ""
+		if !isNew && s.fsm.Settings().CanServe() {
 			return true
 		}
+		next := s.raisedSettings
+		if isNew {
+			next = s.firstSettings
+		}
 		fresh := s.peers.Poll(ctx, s.raft.OtherVoters()...)
-		first, err := s.desired(s.fsm.Settings(), fresh, s.levels.Common())
-		if err != nil {
+		want, err := next(fresh)
+		if err != nil || raftnode.CheckPeerReleases(fresh) != nil { // Package membership reports the latter.
 			tick.Sleep(ctx, raftnode.MinBackoff)
 			continue
 		}
-		first.ClusterID = identity.Random(8)
-		s.logger.Info("Assigning an ID to the new cluster", "cluster_id", first.ClusterID)
-		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
+		if isNew {
+			s.logger.Info("Assigning an ID to the new cluster", "cluster_id", want.ClusterID)
+		} else {
+			s.logger.Info("Raising the log format level of old data", "from", s.fsm.Settings().MinVersion, "to", want.MinVersion)
+		}
+		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(want)); err != nil {
 			tick.Sleep(ctx, raftnode.MaxBackoff)
 		}
 	}
 	return false
+}
+
+// firstSettings returns the settings of a new cluster, at the highest level that all founders support.
+func (s *replicator) firstSettings(fresh map[string]peers.Report) (entry.Settings, error) {
+	level := s.fsm.Level()
+	for _, id := range s.raft.OtherMembers() {
+		gossiped, _ := s.network.Gossip().Member(id) // A founder may have gone down since the bootstrap.
+		level = min(level, cmp.Or(fresh[id].Level, gossiped.Level, level))
+	}
+	first, err := s.desired(s.fsm.Settings(), fresh, level)
+	first.ClusterID = identity.Random(8)
+	return first, err
+}
+
+// raisedSettings returns the settings in effect at the lowest level that serves. That needs only a
+// quorum, so that a lost node cannot block an upgrade. The other values stay, because the retention
+// must see them to give a change its undo window. Only a bucket is added, which old levels do not record.
+func (s *replicator) raisedSettings(fresh map[string]peers.Report) (entry.Settings, error) {
+	raised := s.fsm.Settings()
+	agreed, err := s.desired(raised, fresh, entry.LevelPreviousRelease)
+	raised.MinVersion = agreed.MinVersion
+	if !raised.Bucket {
+		raised.Bucket, raised.BucketRetention = agreed.Bucket, agreed.BucketRetention
+	}
+	return raised, err
 }
 
 // reconcile is the leader task that replicates the settings that the voters agree on.
@@ -145,7 +178,7 @@ func (s *replicator) desired(have entry.Settings, fresh map[string]peers.Report,
 		if !poll.HasQuorum() {
 			return have, raftnode.ErrNotLeader
 		}
-		want = poll.Decide(have, max(want.MinVersion, s.poller.ownSettings().MinVersion))
+		want = poll.Decide(have, want.MinVersion)
 	}
 	_, many := s.network.Machines()
 	want.ManyMachines = many || s.fsm.Settings().ManyMachines

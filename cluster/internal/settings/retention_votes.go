@@ -35,8 +35,7 @@ type RetentionVote struct {
 	// Responded reports whether Report is valid.
 	Responded bool
 	Report    peers.Report
-	// Known reports whether Retention and Bucket are valid. Releases before entry.LevelOwnership
-	// report neither.
+	// Known reports whether Retention and Bucket are valid. A voter that abstains reports neither.
 	Known     bool
 	Retention Retention
 	Bucket    bool

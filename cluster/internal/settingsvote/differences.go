@@ -33,9 +33,6 @@ const (
 	unlimited = "unlimited"
 )
 
-// UntilUpgraded is the Difference.InEffect of a setting that needs a higher log format level.
-const UntilUpgraded = "none until all nodes are upgraded"
-
 // Names lists every possible Difference.Setting.
 var Names = []string{
 	nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameUndoWindow, nameBucket, nameBucketRetention,
@@ -61,8 +58,7 @@ func (d Difference) AffectsRetention() bool {
 	return false
 }
 
-// Differences compares one node's values and external labels with the settings in effect. It skips
-// settings that the cluster cannot agree on yet because some nodes run an older release.
+// Differences compares one node's values and external labels with the settings in effect.
 func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.Settings) (out []Difference) {
 	compare := func(setting, value, inEffect string) {
 		if value != inEffect {
@@ -78,27 +74,19 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 	if len(p.Flags) > 0 {
 		compare(nameRetentionSize, node.formatSize(), decode(p.Flags[nameRetentionSize]).formatSize())
 	}
-	if own := expiry.Name(node.RetentionPolicy); current.MinVersion >= entry.LevelRetentionRules {
-		compare(nameRetentionPolicy, own, expiry.Name(p.RetentionPolicy))
-	} else if own != expiry.NoRules {
-		compare(nameRetentionPolicy, own, UntilUpgraded)
-	}
+	compare(nameRetentionPolicy, expiry.Name(node.RetentionPolicy), expiry.Name(p.RetentionPolicy))
 	if p.Times.Known() {
 		compare(nameUndoWindow, model.Duration(expiry.UndoWindowOf(node.UndoWindow)).String(), model.Duration(p.Times.UndoWindow).String())
 	}
-	if current.MinVersion >= entry.LevelOwnership {
-		compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))
-		if node.Bucket && current.Bucket && samePolicy {
-			compare(nameBucketRetention, formatAge(node.BucketRetention), formatAge(current.BucketRetention))
-		}
+	compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))
+	if node.Bucket && current.Bucket && samePolicy {
+		compare(nameBucketRetention, formatAge(node.BucketRetention), formatAge(current.BucketRetention))
 	}
 	compare(nameWindow, model.Duration(node.OutOfOrderWindow).String(), model.Duration(current.OutOfOrderWindow).String())
 	if node.MaxExemplars != current.MaxExemplars {
 		compare(nameExemplars, strconv.FormatInt(node.MaxExemplars, 10), p.formatExemplars(current.MaxExemplars))
 	}
-	if current.MinVersion >= entry.LevelHADedup {
-		compare(nameReplicaLabels, formatNames(node.ReplicaLabels), formatNames(SplitNames(current.ReplicaLabels)))
-	}
+	compare(nameReplicaLabels, formatNames(node.ReplicaLabels), formatNames(SplitNames(current.ReplicaLabels)))
 	if !labels.Equal(p.sharedLabels(nodeLabels), p.sharedLabels(current.ExternalLabels)) {
 		compare(nameExternalLabels, nodeLabels.String(), current.ExternalLabels.String())
 	}

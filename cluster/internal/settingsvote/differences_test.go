@@ -48,7 +48,4 @@ func TestDifferences(t *testing.T) {
 	}
 	require.Equal(t, []Difference{{nameExternalLabels, `{cluster="us", replica="2"}`, `{cluster="eu", replica="0"}`, nil}},
 		p.Differences(good, labelsOf("us", "2"), current))
-
-	p.Values, current.MinVersion, current.Bucket = p.Values[:1], entry.LevelOwnership-1, false
-	require.Empty(t, p.Differences(good, labelsOf("eu", "0"), current), "the first upgraded node does not differ")
 }

@@ -53,10 +53,9 @@ type Values struct {
 type Poll struct {
 	// Voters is the number of voters in the Raft configuration.
 	Voters int
-	// Values has the vote (Inheritance.Vote) of each voter with a fresh report. Releases before
-	// entry.LevelOwnership report none.
+	// Values has the vote (Inheritance.Vote) of each voter with a fresh report.
 	Values []Values
-	// Labels has the external labels of every voter with a fresh report, whatever its release.
+	// Labels has the external labels of every voter with a fresh report, also if it abstains.
 	Labels []labels.Labels
 	// LabelVotes is Labels with the inherited values in place. Nil means that nothing is inherited.
 	LabelVotes []labels.Labels
@@ -93,14 +92,9 @@ func (p Poll) Decide(current entry.Settings, level uint32) entry.Settings {
 	next.OutOfOrderWindow = elect(p, current.OutOfOrderWindow, isNew, func(v Values) time.Duration { return v.OutOfOrderWindow })
 	next.MaxExemplars = p.maxExemplars(current.MaxExemplars, isNew)
 	next.ExternalLabels = p.externalLabels(current.ExternalLabels, isNew)
-	// Older nodes drop the fields that they do not know, so their digests would differ.
-	if level >= entry.LevelHADedup {
-		next.ReplicaLabels = p.replicaLabels(current.ReplicaLabels, isNew)
-	}
-	if level >= entry.LevelOwnership {
-		next.Bucket = p.bucket(current)
-		next.BucketRetention = p.bucketRetention(current.BucketRetention)
-	}
+	next.ReplicaLabels = p.replicaLabels(current.ReplicaLabels, isNew)
+	next.Bucket = p.bucket(current)
+	next.BucketRetention = p.bucketRetention(current.BucketRetention)
 	return next
 }
 
@@ -154,10 +148,10 @@ func sortedNames(names []string) string {
 func (p Poll) bucket(current entry.Settings) bool {
 	has := func(v Values) bool { return v.Bucket }
 	fallback := current.Bucket
-	if current.MinVersion < entry.LevelOwnership {
-		// Nothing is recorded yet. Assuming a bucket is the safe side of a tie, because local
-		// retention then waits for uploads.
-		fallback = slices.ContainsFunc(p.Values, has)
+	if !current.CanServe() {
+		// New or old settings may not record the bucket. Assuming one is the safe side of a tie,
+		// because local retention then waits for uploads.
+		fallback = fallback || slices.ContainsFunc(p.Values, has)
 	}
 	return elect(p, fallback, false, has)
 }

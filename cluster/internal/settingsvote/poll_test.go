@@ -76,7 +76,7 @@ func TestBucketRetention(t *testing.T) {
 func TestBucket(t *testing.T) {
 	with, without := Values{Bucket: true, BucketRetention: time.Hour}, Values{}
 	on, off := running(entry.Settings{Bucket: true}), running(entry.Settings{})
-	upgrading := entry.Settings{ClusterID: "c", MinVersion: entry.LevelOwnership - 1}
+	upgrading := entry.Settings{ClusterID: "c", MinVersion: 8}
 	for name, test := range map[string]struct {
 		current entry.Settings
 		values  []Values
@@ -93,8 +93,6 @@ func TestBucket(t *testing.T) {
 	} {
 		require.Equal(t, test.want, Poll{Voters: 3, Values: test.values}.Decide(test.current, entry.Level).Bucket, name)
 	}
-	p := Poll{Voters: 3, Values: []Values{with, with, with}}
-	require.Equal(t, upgrading, p.Decide(upgrading, upgrading.MinVersion), "older nodes do not know the fields")
 }
 
 func TestExactMajority(t *testing.T) {

@@ -46,8 +46,7 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-// RequestSnapshot returns nil once another node has a snapshot at index or later. Versions up to 0.7.0
-// lack the call.
+// RequestSnapshot returns nil once another node has a snapshot at index or later.
 func (t *catchUpTarget) RequestSnapshot(ctx context.Context, node string, index uint64) error {
 	_, err := wire.LongPoll[struct{}](ctx, t.network.Calls(), t.network.Alive, node, callSnapshotAfter, index)
 	return err

@@ -35,9 +35,6 @@ func (m *Manager) Erase(ctx context.Context, cleanup uint64, away []string) (unf
 		return unfinished
 	}
 	if hasDeletes {
-		if err := m.levels.Require(entry.LevelErasure); err != nil {
-			return []error{err}
-		}
 		// A member that starts to hold deletes after this call has already applied all that are forgotten.
 		unfinished = m.callMembers(func(id string) error { return m.checkReleased(ctx, id) })
 		x := entry.Erase{Through: cleanup}

@@ -56,7 +56,6 @@ type Config struct {
 	FSM       *fsm.FSM
 	Life      *raftnode.Lifecycle
 	Network   *raftnode.Network
-	Levels    *raftnode.Levels
 	Reporter  *raftnode.Reporter
 	Requests  *request.Path
 	Log       *Log
@@ -80,7 +79,6 @@ type Manager struct {
 	fsm      *fsm.FSM
 	life     *raftnode.Lifecycle
 	network  *raftnode.Network
-	levels   *raftnode.Levels
 	requests *request.Path
 	log      *Log
 	disk     *diskspace.Disk
@@ -101,7 +99,7 @@ type Manager struct {
 // the disk budget.
 func New(c Config) *Manager {
 	m := &Manager{
-		dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network, levels: c.Levels, requests: c.Requests,
+		dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network, requests: c.Requests,
 		log: c.Log, disk: c.Disk, recovery: c.Recovery, logger: c.Logger,
 		fileKinds: map[string]files.Kind{snapshots.Kind: c.Snapshots.Files()}, keeper: newSnapshotKeeper(c),
 	}

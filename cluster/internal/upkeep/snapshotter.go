@@ -26,7 +26,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -160,11 +159,9 @@ type counters struct {
 func (s *snapshotter) isDue(last, now counters, entries uint64, age time.Duration, scale float64) bool {
 	limits := s.limits
 	series, deduplicated := s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount()
-	if s.fsm.Settings().MinVersion >= entry.LevelLabelSegments {
-		// A snapshot that links the labels costs half as much, except for HA deduplication. Taking it
-		// twice as often halves the replay after a crash.
-		series = (series + deduplicated) / 2
-	}
+	// A snapshot links the labels of its predecessor, which halves the cost of a series, except for
+	// HA deduplication.
+	series = (series + deduplicated) / 2
 	limits.logBytes = logBytesThreshold(limits.logBytes, series, deduplicated)
 	return limits.reached(last, now, entries, age, scale)
 }

@@ -94,12 +94,10 @@ func (r *spaceRequester) agreedMinFree() int64 {
 	ids := r.raft.OtherVoters()
 	for _, id := range ids {
 		report, responds := r.peers.Within(id, raftnode.RestartGrace)
-		if !responds {
-			continue
+		minFree, reported := minFreeAttr.Get(report).LastKnown()
+		if responds && reported {
+			others = append(others, minFree)
 		}
-		// 0.6.0 and earlier report no value. The default lets a low node recover during an upgrade.
-		defaultValue := max(diskspace.DefaultMinFree(r.dir), 2*r.segment)
-		others = append(others, minFreeAttr.Get(report).Or(defaultValue))
 	}
 	return blockspace.AgreedMinFree(r.minFree, others, len(ids)+1)
 }

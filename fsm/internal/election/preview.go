@@ -26,7 +26,7 @@ type Selector struct {
 	Start, End int64 // The closed range that the query reads.
 	Range      int64 // The duration of a range selector, or 0 for an instant selector.
 	SentTo     int64 // The newest timestamp that any replica has sent for any series.
-	// RulesByName is whether the log has reached entry.LevelRulesByName.
+	// RulesByName recognizes rule results by their names too. It is set from log format level 16 on.
 	RulesByName bool
 }
 

@@ -50,7 +50,7 @@ type effects struct {
 	strict   bool  // See Tracker.SetStrict.
 }
 
-// SetStrict enables the rules of entry.LevelStrictElections for the following calls. Snapshots do
+// SetStrict enables the rules of log format level 12 for the following calls. Snapshots do
 // not contain the setting.
 func (t *Tracker) SetStrict(strict bool) { t.effects.strict = strict }
 

@@ -55,7 +55,7 @@ func TestHAQueriesAcceptHealthyReplica(t *testing.T) {
 func TestHAQueriesDetectElectionPerSeries(t *testing.T) {
 	var detected []string
 	for _, seed := range []uint64{1, 4, 21} {
-		for _, f := range newRun(t, drawScenario(seed), entry.LevelFamilies-1).compareQueries() {
+		for _, f := range newRun(t, drawScenario(seed), 10).compareQueries() {
 			detected = append(detected, f.name())
 		}
 	}

@@ -17,20 +17,20 @@ import (
 type View struct {
 	Self   string
 	Voters []string
-	// Agreed is the committed configuration. It is empty in a single-node cluster and below
-	// entry.LevelAgreedConfig, where each node uses its own files.
+	// Agreed is the committed configuration. It is empty in a single-node cluster, which uses its own
+	// files.
 	Agreed Config
 	// Members holds the live members, including this node.
 	Members map[string]Member
 	// Directories holds the ID of each live member's data directory.
 	Directories map[string]string
-	// Inheritance says whose votes are replaced. It is empty below entry.LevelInheritance.
+	// Inheritance says whose votes are replaced.
 	Inheritance inherit.Records
 }
 
 // Member is the configuration of a live member.
 type Member struct {
-	// Report is empty if the member has loaded nothing yet, or runs an older release.
+	// Report is empty if the member has loaded nothing yet.
 	Report
 	// Current is false if the report may be outdated. Such a member does not vote.
 	Current bool

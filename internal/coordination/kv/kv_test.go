@@ -35,14 +35,14 @@ func TestGetDistinguishesAbsentFromUndecodable(t *testing.T) {
 }
 
 func TestListReportsErrorsPerItem(t *testing.T) {
-	state := kv.Snapshot{"capacity/c": []byte("3"), "capacity/b": []byte("{"), "capacity/a": []byte("1"), "adopt/a": []byte("9")}
-	capacity := kv.BindJSONMap[int](kv.NodeCapacity)
-	require.Equal(t, []string{"a", "b", "c"}, capacity.IDs(state))
+	state := kv.Snapshot{"stored-rules/c": []byte("3"), "stored-rules/b": []byte("{"), "stored-rules/a": []byte("1"), "adopt/a": []byte("9")}
+	groups := kv.BindJSONMap[int](kv.StoredRuleGroups)
+	require.Equal(t, []string{"a", "b", "c"}, groups.IDs(state))
 
-	items := capacity.List(state)
+	items := groups.List(state)
 	require.Len(t, items, 3)
 	require.Equal(t, kv.Item[int]{ID: "a", Value: 1}, items[0])
-	require.ErrorContains(t, items[1].Err, "decode capacity/b")
+	require.ErrorContains(t, items[1].Err, "decode stored-rules/b")
 	require.Equal(t, kv.Item[int]{ID: "c", Value: 3}, items[2])
 }
 

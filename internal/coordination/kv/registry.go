@@ -73,7 +73,7 @@ var (
 	HistoryChanges = newMap("history/change/", ownerEncoded)
 
 	// HistoryPastDeletes holds the deletes that were applied before the cluster reached
-	// entry.LevelOwnership, in the same form as HistoryChanges. history/ship deletes each key
+	// log format level 9, in the same form as HistoryChanges. history/ship deletes each key
 	// after recording it.
 	HistoryPastDeletes = newMap("history/past/", ownerEncoded)
 
@@ -82,12 +82,9 @@ var (
 	HistoryPastComplete = newKey("history/past/complete", marker)
 )
 
-// Keys owned by cluster/capacity and cluster/retention.
+// Keys owned by cluster/retention. The state of an old cluster may also have unused keys below
+// "capacity/".
 var (
-	// NodeCapacity holds the last known series capacity of each member, by node ID. Only leaders of
-	// older releases write it.
-	NodeCapacity = newJSONMap("capacity/")
-
 	// RetentionStall records why the retention cutoff cannot advance. It is absent otherwise.
 	RetentionStall = newJSONKey("retention/stall")
 
@@ -95,7 +92,7 @@ var (
 	RetentionSizeLimit = newJSONKey("retention/size-limit")
 )
 
-// Keys owned by cluster/digest. Older releases store them without reading them.
+// Keys owned by cluster/digest.
 var (
 	// DigestProgress holds the time ranges that the scheduled consistency check has found equal.
 	DigestProgress = newJSONKey("digest/progress")
@@ -118,7 +115,7 @@ var (
 	IslandRecord = newJSONKey("island/record")
 )
 
-// Keys owned by internal/stats/usage. Older releases store them without reading them.
+// Keys owned by internal/stats/usage.
 var (
 	// UsageSince is the time from which every node has recorded the usage of metrics.
 	UsageSince = newKey("usage/since", decimal)
@@ -134,12 +131,11 @@ const LevelUsage = 15
 // MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
 var MachineTags = newJSONKey("machines/tags")
 
-// UpgradeHold holds the progress of the undo window of an upgrade. It is owned by cluster. Older
-// releases store it without reading it.
+// UpgradeHold holds the progress of the undo window of an upgrade. It is owned by cluster.
 var UpgradeHold = newJSONKey("upgrade/hold")
 
 // RemovedNodes holds, by node ID, the commit index at which an operator has removed the node. It is
-// owned by cluster. Older releases store it without reading it.
+// owned by cluster.
 var RemovedNodes = newMap("removed/", uvarint)
 
 // ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by monitor/scraper.
@@ -155,11 +151,11 @@ var StoredRuleGroups = newJSONMap("stored-rules/")
 // LevelStoredRuleGroups is the first log format level at which StoredRuleGroups may be written.
 const LevelStoredRuleGroups = 12
 
-// AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
-// is a rollout.Section, a slash and the item's ID.
+// AgreedConfig holds the hashes of the agreed configuration. The ID is a rollout.Section, a slash and
+// the item's ID.
 var AgreedConfig = newMap("agreed/", ownerEncoded)
 
-// Keys owned by internal/config/bundle. Older releases store them without reading them.
+// Keys owned by internal/config/bundle.
 var (
 	// ConfigVersions holds the bundle.Version of each stored version. The ID is the HexID of its number.
 	ConfigVersions = newJSONMap("config/version/")
@@ -171,7 +167,7 @@ var (
 	ConfigBarrier = newKey("config-barrier", marker)
 )
 
-// Keys owned by cluster, from entry.LevelInheritance on.
+// Keys owned by cluster.
 var (
 	// InheritanceRecords holds the inherit.Record of each group of settings.
 	InheritanceRecords = newJSONMap("inherit/group/")
@@ -181,7 +177,7 @@ var (
 )
 
 // Keys owned by internal/lifecycle/usersnapshot. Each holds a usersnapshot.Mark, and the ID is the
-// name of a user snapshot. Older releases store them without reading them.
+// name of a user snapshot.
 var (
 	// PendingSnapshots holds the snapshots whose API call has not succeeded yet.
 	PendingSnapshots = newJSONMap("snapshot/pending/")
@@ -193,7 +189,7 @@ var (
 	DeletedSnapshots = newJSONMap("snapshot/deleted/")
 )
 
-// Keys owned by internal/lifecycle/backupschedule. Older releases store them without reading them.
+// Keys owned by internal/lifecycle/backupschedule.
 var (
 	// LastBackup holds the name and the start of the last verified backup.
 	LastBackup = newJSONKey("backup/last")

@@ -26,7 +26,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState, FlagsInEffect} {
 		BindJSON[map[string]int](k).Set(&c, object)
 	}
-	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
+	for _, m := range []JSONMap{RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	for _, m := range []JSONMap{PendingSnapshots, RemovedSnapshots, DeletedSnapshots} {
@@ -73,7 +73,6 @@ func TestRegistryIsPinned(t *testing.T) {
 		"backup/scheduled":                asJSON,
 		"backup/since/id":                 []byte("6000"),
 		"backup/turn/id":                  []byte("5000"),
-		"capacity/id":                     asJSON,
 		"digest/findings":                 asJSON,
 		"digest/progress":                 asJSON,
 		"upgrade/hold":                    asJSON,
@@ -131,11 +130,11 @@ func TestRegistryIsPinned(t *testing.T) {
 	require.Equal(t, []string{
 		"history/blocks", "scrape/", "history/change/", "history/past/", "rules/alerts/",
 		"retention/stall", "retention/size-limit", "island/record", "history/inherited", "history/review",
-		"capacity/", "rules/group/", "history/mask/",
+		"rules/group/", "history/mask/",
 	}, []string{
 		HistoryBlocks.name, ScrapeSlots.prefix, HistoryChanges.prefix, HistoryPastDeletes.prefix, RuleAlerts.prefix,
 		RetentionStall.name, RetentionSizeLimit.name, IslandRecord.name, HistoryInherited.name, HistoryReview.name,
-		NodeCapacity.prefix, RuleGroups.prefix, HistoryMasks.prefix,
+		RuleGroups.prefix, HistoryMasks.prefix,
 	})
 }
 

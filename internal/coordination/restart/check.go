@@ -23,7 +23,7 @@ const MaxLag = 256
 // Field is the status field in which a node publishes its State.
 var Field = attribute.NewField[State]("restart")
 
-// State describes the process of a node. Nodes of 0.6.0 and earlier do not report it.
+// State describes the process of a node.
 type State struct {
 	// Run differs between the processes of a node.
 	Run string `json:"run"`
@@ -128,7 +128,7 @@ func (e BusyError) Error() string { return fmt.Sprintf("node %s is restarting", 
 
 // isRestarting reports whether m is about to restart, or is not back from a recent shutdown.
 func isRestarting(m Member, members []Member) bool {
-	if m.State == nil { // An older node reports no other sign of its shutdown.
+	if m.State == nil { // The node has not responded.
 		return m.Repairing || m.Restarting
 	}
 	return m.Repairing || m.State.Announced || m.Restarting && Unavailable(m, members) != ""

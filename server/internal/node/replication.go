@@ -72,7 +72,6 @@ type Replication struct {
 func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication, error) {
 	f, reg := state.FSM, env.Registerer
 	o.Cluster.Dir, o.Cluster.Logger, o.Cluster.Registerer = env.Dir, env.ComponentLogger("cluster"), reg
-	o.Cluster.Retention = retention.DelayUntilUpgraded(f, o.Cluster.Retention, env.ComponentLogger("retention"))
 	c, err := cluster.Open(o.Cluster, f, state.snapshots)
 	if err != nil {
 		return nil, fmt.Errorf("start cluster: %w", err)

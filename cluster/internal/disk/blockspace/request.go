@@ -22,7 +22,7 @@ type Request struct {
 	Cutoff int64 `json:"cutoff"`
 	// Purged is the log index of the latest purge that the node had finished, or 0.
 	Purged uint64 `json:"purged"`
-	// BlockEnds is empty in the requests of 0.6.0 and earlier.
+	// BlockEnds lists where the blocks of the node end.
 	BlockEnds Ends `json:"block_ends,omitempty"`
 	// AboveMinFree is set if the disk counts as low only because the node has a higher
 	// --storage.min-free than a majority.

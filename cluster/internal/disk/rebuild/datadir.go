@@ -71,8 +71,7 @@ func Request(dir string, g Grounds) error {
 	return durable.ReplaceFile(filepath.Join(dir, requestedName), append([]byte(time.Now().Format(time.RFC3339)+"\n"), line...))
 }
 
-// Requested reports whether a request is pending. Its grounds are empty if they are unreadable, or
-// if 0.5.0 has made it.
+// Requested reports whether a request is pending. Its grounds are empty if they are unreadable.
 func Requested(dir string) (g Grounds, pending bool, _ error) {
 	text, err := os.ReadFile(filepath.Join(dir, requestedName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -107,7 +106,7 @@ func Run(dir string, logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if !state.Active() { // An older release, which ignores the marker, has caught up since.
+	if !state.Active() { // The marker is outdated, because the node has caught up since.
 		return durable.Remove(started)
 	}
 	logger.Warn("Deleting this node's outdated data to make space for the leader's snapshot; it cannot vote until it has caught up")
