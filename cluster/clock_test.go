@@ -112,7 +112,6 @@ func TestClockWrongWithoutSuccessor(t *testing.T) {
 func TestImportWithWrongClock(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, off := startWithClocks(t)
-		waitLevel(t, nodes)
 		n := nodes[1]
 		// Set the clock to 1970, just before the samples of blockOf.
 		off[n.ID()].Store(-time.Now().UnixNano())

@@ -39,16 +39,8 @@ func (n *testNode) digest(ranges []entry.TimeRange) *digest.Report {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 60*time.Second)
 	defer cancel()
-	var r *digest.Report
-	// Digest fails until all members have published their format level.
-	require.Eventually(n.t, func() bool {
-		var err error
-		r, err = n.Digest(ctx, ranges)
-		if err != nil {
-			require.ErrorIs(n.t, err, cluster.ErrLevel)
-		}
-		return err == nil
-	}, 60*time.Second, 50*time.Millisecond)
+	r, err := n.Digest(ctx, ranges)
+	require.NoError(n.t, err)
 	return r
 }
 

@@ -26,7 +26,6 @@ func TestRepeatedErasureSeesThatItsObstacleIsGone(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "a"})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		n.markSent("sink", n.mustWrite(0))
 		n.writeMany(1, 5)
 		selector := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "user", "secret")}
@@ -88,7 +87,6 @@ func TestErasureWaitsForReaders(t *testing.T) {
 			simulate(t, func(t *sim) {
 				n := startNode(t, cluster.Config{NodeID: "a"})
 				n.waitReady()
-				waitLevel(t, []*testNode{n})
 				n.put(secret, 1_000_000, 1)
 				n.put("kept", 1_000_000, 1)
 				n.snapshotOfBlocks()

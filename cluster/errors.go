@@ -38,8 +38,6 @@ var (
 	ErrNotReady = errors.New("not ready")
 	// ErrCompacted means that the requested entry is not in this node's log.
 	ErrCompacted = raftlog.ErrCompacted
-	// ErrLevel means that the cluster's log format level is lower than an entry needs.
-	ErrLevel = raftnode.ErrLevel
 	// ErrUnknownNode means that the node is not in the Raft configuration.
 	ErrUnknownNode = raftnode.ErrUnknownNode
 	// ErrRejected means that the request is unsafe in the cluster's current state. Nothing was

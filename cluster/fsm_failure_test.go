@@ -56,7 +56,6 @@ func TestFailedWriteIsFatal(t *testing.T) {
 func TestUnreadableEntriesStayOutOfTheLog(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		nobodyHas := entry.Import{ID: "00000000000000aa", Blocks: []blocks.Files{{Files: []blocks.File{{Path: "index", Size: 1}}}}}
 		for _, n := range []*testNode{leader, rest[0]} {

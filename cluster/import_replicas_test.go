@@ -77,7 +77,6 @@ func (n *testNode) allSamples() []string {
 func startSingleNode(t *sim) *testNode {
 	n := startNode(t, cluster.Config{NodeID: "n0", BootstrapExpect: 1})
 	n.waitReady()
-	waitLevel(t, []*testNode{n})
 	return n
 }
 
@@ -86,7 +85,6 @@ func TestImportPairConcurrently(t *testing.T) {
 	a, b, healthy := recordPair()
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
-		waitLevel(t, nodes)
 		archives := []*bytes.Buffer{
 			packDir(t, writeReplica(t, t.TempDir(), a, hatest.Hour, "")), packDir(t, writeReplica(t, t.TempDir(), b, 2*hatest.Hour, "")),
 		}

@@ -25,7 +25,6 @@ import (
 func startWithCutoff(t *sim, s entry.Settings) *testNode {
 	n := startNode(t, cluster.Config{NodeID: "n0", BootstrapExpect: 1, Settings: func() entry.Settings { return s }})
 	n.waitReady()
-	waitLevel(t, []*testNode{n})
 	require.Eventually(t, func() bool { return n.fsm.Settings().Bucket == s.Bucket }, time.Minute, 10*time.Millisecond)
 	_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 	require.NoError(t, err)
@@ -54,7 +53,6 @@ func TestImportWarnsOfPendingRetention(t *testing.T) {
 		t.retention = func(string) (time.Duration, int64) { return time.Hour, 0 }
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		require.Eventually(t, func() bool { return n.Importer.Retention().Known }, time.Minute, 10*time.Millisecond)
 		r := n.mustImport(blockOf(t, 0, 5))
 		require.Len(t, r.Warnings, 1)
@@ -119,7 +117,6 @@ func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
 func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
-		waitLevel(t, nodes)
 		n, followers := leaderOf(t, nodes)
 		_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 		require.NoError(t, err)
@@ -172,7 +169,6 @@ func TestImportBlocksOwnsItsFiles(t *testing.T) {
 			simulate(t, func(t *sim) {
 				n := startNode(t, cluster.Config{NodeID: "n0"})
 				n.waitReady()
-				waitLevel(t, []*testNode{n})
 				_, err := n.ImportBlocks(t.Context(), blocks[0])
 				require.NoError(t, err)
 				require.NoError(t, os.Remove(filepath.Join(dir, "index")))

@@ -96,17 +96,11 @@ func (n *testNode) importDirs() []string {
 	return dirs
 }
 
-func waitLevel(t testing.TB, nodes []*testNode) {
-	t.Helper()
-	require.Eventually(t, func() bool { return nodes[0].fsm.Settings().MinVersion >= 4 }, 30*time.Second, 10*time.Millisecond)
-}
-
 // An import through a follower is visible on all nodes when the call returns. Existing samples take
 // precedence over imported ones.
 func TestImport(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
-		waitLevel(t, nodes)
 		_, rest := leaderOf(t, nodes)
 		for i := range 10 {
 			rest[0].mustWrite(i)
@@ -135,7 +129,6 @@ func TestImport(t *testing.T) {
 func TestImportWithFullMember(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		full, other := rest[0], rest[1]
 		setDisk := func(n *testNode, bytes int64, level string) {
@@ -185,7 +178,6 @@ func TestImportWarnsOfExternalLabels(t *testing.T) {
 		own := labels.FromStrings("cluster", "c")
 		n := startNode(t, cluster.Config{NodeID: "n0", BootstrapExpect: 1, Settings: func() entry.Settings { return entry.Settings{ExternalLabels: own} }})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		require.Eventually(t, func() bool { return labels.Equal(own, n.fsm.Settings().ExternalLabels) }, time.Minute, 10*time.Millisecond)
 		block := filepath.Base(filepath.Dir(metas[0]))
 		require.Equal(t, []string{"block " + block + `: the Thanos external labels {replica="a"} are not added to its series`},
@@ -202,7 +194,6 @@ func TestImportRejectsInvalidInput(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		good := blockOf(t, 0, 100).Bytes()
 		file := func(name, content string) []byte {
 			var b bytes.Buffer
@@ -241,7 +232,6 @@ func TestImportOfTruncatedArchive(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		dir := t.TempDir()
 		writeBlock(t, dir, 0, 5)
 		writeBlock(t, dir, 5, 10)
@@ -266,7 +256,6 @@ func TestImportOfSparseFile(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "n0"})
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		for _, bits := range []int{50, 61, 62} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			_, err := n.Import(ctx, bytes.NewReader(sparseTar(t, "x/index", 1<<bits)))
@@ -344,7 +333,6 @@ func flipped(t testing.TB, b []byte) []byte {
 func missedImport(t *sim) (up []*testNode, down *testNode) {
 	t.Helper()
 	nodes := startCluster(t, nil)
-	waitLevel(t, nodes)
 	leader, rest := leaderOf(t, nodes)
 	rest[1].crash()
 	require.Eventually(t, func() bool {
@@ -414,7 +402,6 @@ func TestImportWithLostBlocks(t *testing.T) {
 func TestImportTidied(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, func(c *cluster.Config) { c.TrailingLogBytes, c.LogSegmentBytes = 1, 64<<10 })
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		r := leader.mustImport(blockOf(t, 0, 30))
 		time.Sleep(3 * time.Minute)

@@ -232,7 +232,6 @@ func TestLowDisksAllowAShorterRetention(t *testing.T) {
 		var age atomic.Int64
 		t.retention = func(string) (time.Duration, int64) { return time.Duration(age.Load()), 0 }
 		nodes, free := startWithDisks(t)
-		waitLevel(t, nodes)
 		for _, f := range free {
 			f.Store(minFree - 1)
 		}

@@ -330,7 +330,6 @@ func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 		}
 		p := newProxy(t)
 		b, nodes := join("b", p), []*testNode{a, join("c", nil)}
-		waitLevel(t, nodes)
 		p.rejectRaft.Store(true)
 		p.block()
 		p.forwardTo(b.ListenAddress())

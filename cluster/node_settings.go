@@ -16,10 +16,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
-// RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
-// has no entry kind of its own.
-func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.Require(level) }
-
 // HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
 // format level.
 type HeldUpgrade = raftnode.HeldUpgrade

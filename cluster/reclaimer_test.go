@@ -40,7 +40,6 @@ func (n *testNode) importDuplicate() string {
 func TestIdleNodesFreeReplacedBlocks(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, tinyDisk)
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		up, down := []*testNode{leader, rest[0]}, rest[1]
 		down.crash()
@@ -71,7 +70,6 @@ func TestIdleNodesFreeReplacedBlocks(t *testing.T) {
 func TestNodeThatNeedsAFreedImport(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, tinyDisk)
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		up, late := []*testNode{leader, rest[0]}, rest[1]
 		late.crash()
@@ -114,7 +112,6 @@ func TestLateNodeDoesNotPinAnImportOnALowDisk(t *testing.T) {
 func testLateNode(t *testing.T, crashes bool) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
-		waitLevel(t, nodes)
 		leader, rest := leaderOf(t, nodes)
 		follower, late := rest[0], rest[1]
 		late.crash()
@@ -152,7 +149,6 @@ func TestReclaimerTakesNoSnapshotThatDoesNotFit(t *testing.T) {
 		cfg.Hooks.Room = fakeDiskSpace(free.Load)
 		n := startNode(t, cfg)
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		require.NoError(t, n.Snapshot(t.Context()))
 		block := n.importDuplicate()
 		require.NoError(t, n.Snapshot(t.Context()))
@@ -175,7 +171,6 @@ func TestFullDisksFreeThemselves(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *sim) {
 				nodes := startCluster(t, nil) // On a large disk, the block is too small to be reclaimed.
-				waitLevel(t, nodes)
 				block := nodes[0].importDuplicate()
 				for _, n := range nodes {
 					require.NoError(t, n.Snapshot(t.Context()))
@@ -219,7 +214,6 @@ func TestPinnedBlocksAreNoShortage(t *testing.T) {
 		cfg.Hooks.Snapshot = func() error { return errors.New("injected failure") }
 		n := startNode(t, cfg)
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		n.importDuplicate()
 		require.NoError(t, n.fsm.Storage().Clean(t.Context()))
 		reclaiming := func() bool { return n.RetentionVotes(t.Context())[0].Report.Reclaiming }
@@ -238,7 +232,6 @@ func TestPinnedBlocksAreNoShortage(t *testing.T) {
 func TestImportThatDoesNotFitLeavesNoFiles(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
-		waitLevel(t, nodes)
 		free[nodes[2].ID()].Store(minFree + 1<<10)
 		_, err := nodes[0].Import(t.Context(), blockOf(t, 0, 30))
 		require.ErrorContains(t, err, "node n2: disk is full")

@@ -30,7 +30,6 @@ func TestRetentionTimeOfAMajority(t *testing.T) {
 		daysOf := func(id string) *atomic.Int64 { return &days[id[1]-'0'] }
 		t.retention = func(id string) (time.Duration, int64) { return time.Duration(daysOf(id).Load()) * 24 * time.Hour, 0 }
 		nodes := startCluster(t, nil)
-		waitLevel(t, nodes)
 		leader, followers := leaderOf(t, nodes)
 		now := time.Now()
 		leader.put("m", now.UnixMilli(), 1)
@@ -58,7 +57,6 @@ func TestOneRaisedMinFreeKeepsHiddenSamples(t *testing.T) {
 		free.Store(1 << 30)
 		t.retention = func(string) (time.Duration, int64) { return time.Duration(hours.Load()) * time.Hour, 0 }
 		nodes := startCluster(t, func(c *cluster.Config) { c.MinFree, c.LogSegmentBytes = usual, usual/2 })
-		waitLevel(t, nodes)
 		leader, followers := leaderOf(t, nodes)
 		leader.fill(0, 6)
 		leader.snapshotOfBlocks()

@@ -31,7 +31,6 @@ func TestErasureOutlastsSlowSnapshots(t *testing.T) {
 		}
 		n := startNode(t, cfg)
 		n.waitReady()
-		waitLevel(t, []*testNode{n})
 		n.writeMany(0, 5)
 		selector := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "user", "secret")}
 		deleted, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Maxt: 1}))

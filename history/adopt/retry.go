@@ -61,7 +61,7 @@ func (mg *Migrator) retrySource(ctx context.Context, name string, try func() err
 
 func stopsAllSources(err error) bool {
 	diskFull := errors.Is(err, cluster.ErrDiskFull) || errors.Is(err, syscall.ENOSPC)
-	return diskFull || errors.Is(err, imports.ErrBusy) || errors.Is(err, cluster.ErrLevel)
+	return diskFull || errors.Is(err, imports.ErrBusy)
 }
 
 // resumePostponed makes the postponed sources pending again once their pause is over.

@@ -17,7 +17,6 @@ var (
 	ErrNoLeader    = errors.New("no leader")
 	ErrBadEntry    = errors.New("entry refused")
 	ErrStopped     = errors.New("node is stopping")
-	ErrLevel       = errors.New("the upgrade of the cluster is not complete")
 	ErrUnknownNode = errors.New("no such node")
 	ErrRejected    = errors.New("refused")
 	ErrTransfer    = errors.New("leadership not transferred")

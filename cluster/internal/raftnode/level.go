@@ -6,13 +6,11 @@ package raftnode
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/levelhold"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -101,23 +99,4 @@ func (l *Levels) Obstacles(level uint32, report func(id string) (peers.Report, b
 		}
 	}
 	return reasons
-}
-
-// Require implements cluster.Node.RequireFormatLevel.
-func (l *Levels) Require(need uint32) error {
-	have := max(l.fsm.Settings().MinVersion, 1)
-	if need <= have {
-		return nil
-	}
-	reasons := l.Obstacles(need, l.Live)
-	needsConfirmation := have >= entry.LevelOldestHeld
-	switch {
-	case needsConfirmation && reasons == nil:
-		reasons = []string{"the level is held so that the upgrade can be undone; run deucalion confirm-upgrade to raise it"}
-	case needsConfirmation:
-		reasons = append(reasons, "run deucalion confirm-upgrade once all nodes are up and upgraded")
-	case reasons == nil:
-		reasons = []string{"the leader is about to raise it"}
-	}
-	return fmt.Errorf("%w: it needs format level %d, the cluster is at %d: %s", ErrLevel, need, have, strings.Join(reasons, ", "))
 }

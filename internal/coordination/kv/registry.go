@@ -125,9 +125,6 @@ var (
 	MetricUses = newMap("usage/metric/", decimal)
 )
 
-// LevelUsage is the first log format level at which every node records the usage of metrics.
-const LevelUsage = 15
-
 // MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
 var MachineTags = newJSONKey("machines/tags")
 
@@ -141,15 +138,9 @@ var RemovedNodes = newMap("removed/", uvarint)
 // ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by monitor/scraper.
 var ScrapeMembers = newJSONKey("scraper/members")
 
-// LevelScrapeMembers is the first log format level at which every leader maintains ScrapeMembers.
-const LevelScrapeMembers = 15
-
 // StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")
-
-// LevelStoredRuleGroups is the first log format level at which StoredRuleGroups may be written.
-const LevelStoredRuleGroups = 12
 
 // AgreedConfig holds the hashes of the agreed configuration. The ID is a rollout.Section, a slash and
 // the item's ID.

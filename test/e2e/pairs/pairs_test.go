@@ -16,7 +16,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -28,7 +27,6 @@ func start(t testing.TB, config string) *local.Cluster {
 	file := filepath.Join(t.TempDir(), "deucalion.yml")
 	require.NoError(t, os.WriteFile(file, []byte("storage: {tsdb: {out_of_order_time_window: 10m}}\n"+config), 0o644))
 	c := harness.New(t, "--config.file="+file, "--web.remote-write-receiver.replica-label=replica")
-	harness.AwaitLevel(t, entry.LevelHADedup, c.Nodes...)
 	return c
 }
 
