@@ -165,7 +165,7 @@ type Config struct {
 	// BucketRetention. The leader replicates the values that a majority of all voters agrees on.
 	// ClusterID and MinVersion are ignored. nil leaves the settings unchanged.
 	Settings func() entry.Settings
-	// Retention returns this node's vote for Node.AgreedRetention. nil keeps everything.
+	// Retention returns this node's vote for Node.RetentionVotes. nil keeps everything.
 	Retention func() Retention
 	// Now returns the wall clock time (default time.Now).
 	Now func() time.Time

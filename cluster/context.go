@@ -16,11 +16,6 @@ func Sleep(ctx context.Context, d time.Duration) {
 	tick.Sleep(ctx, d)
 }
 
-// WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.
-func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	return raftnode.WithTimeout(ctx, d)
-}
-
 // WithTerm returns a context for which TermOf returns term. Use it to serve a request from the
 // leader of that term.
 func WithTerm(ctx context.Context, term uint64) context.Context {

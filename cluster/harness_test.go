@@ -128,7 +128,7 @@ func (n *testNode) start() {
 		interval = -1
 	}
 	n.Comparer = digest.New(digest.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
-	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
+	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
 	if n.beforeStart != nil {
 		n.beforeStart()
 	}

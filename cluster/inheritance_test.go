@@ -53,7 +53,7 @@ func TestNewNodesInheritSettings(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			require.Equal(t, settings, heir.voted())
-			require.Equal(t, retention, heir.AgreedRetention(t.Context()))
+			require.Equal(t, retention, heir.agreedRetention())
 		}
 		check(0, first, time.Hour)
 		require.Contains(t, cluster.SettingsWarnings(heir.Nodes(t.Context())),
@@ -106,7 +106,7 @@ func (c *configuredRetention) get(id string) (time.Duration, int64) {
 func (n *testNode) requireRetention(age time.Duration, sizeDiffers bool) {
 	n.t.Helper()
 	time.Sleep(20 * time.Second)
-	require.Equal(n.t, age, n.AgreedRetention(n.t.Context()))
+	require.Equal(n.t, age, n.agreedRetention())
 	warnings := strings.Join(cluster.SettingsWarnings(n.Nodes(n.t.Context())), "\n")
 	require.Equal(n.t, sizeDiffers, strings.Contains(warnings, "storage.tsdb.retention.size"), warnings)
 }

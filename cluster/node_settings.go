@@ -51,12 +51,6 @@ func (n *Node) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	return n.settings.ConfirmUpgrade(ctx)
 }
 
-// SetBucketRetention makes this node vote for having a bucket with the given retention, overriding
-// those two fields of Config.Settings. A retention of 0 removes the override.
-func (n *Node) SetBucketRetention(retention time.Duration) {
-	n.settings.SetBucketRetention(retention)
-}
-
 // SetAbstention makes this node cast no vote on the cluster-wide settings while abstains returns true,
 // because it has no configuration yet. It must be called before Start.
 func (n *Node) SetAbstention(abstains func() bool) { n.settings.SetAbstention(abstains) }
@@ -75,20 +69,6 @@ func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
 // Volume describes the file system of the data directory, at the largest size that it has had. It is
 // only for use within this module.
 func (n *Node) Volume() blockspace.Volume { return n.settings.Volume() }
-
-// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
-// before Start.
-func (n *Node) SetDefaultRetention(retention func() Retention) {
-	n.settings.SetDefaultRetention(retention)
-}
-
-// AgreedRetention polls the voters and returns the shortest age at which a majority of all voters
-// would drop local samples. A voter that does not respond within a second, or whose release does
-// not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
-// age right now; it does not imply that the configured retention has grown.
-func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
-	return n.settings.AgreedRetention(ctx)
-}
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -124,7 +125,7 @@ func TestAbsentVoterKeepsData(t *testing.T) {
 		check := func(after, local, bucket time.Duration) {
 			t.Helper()
 			time.Sleep(after)
-			require.Equal(t, local, leader.AgreedRetention(t.Context()))
+			require.Equal(t, local, leader.agreedRetention())
 			require.Equal(t, bucket, leader.fsm.Settings().BucketRetention)
 		}
 		check(time.Second, time.Hour, time.Hour)
@@ -162,6 +163,18 @@ func TestWrongSettingsAfterRestartWithVoterDown(t *testing.T) {
 		nodes[0].becomeLeader()
 		time.Sleep(5 * time.Minute)
 		require.Equal(t, good, nodes[0].voted())
-		require.Equal(t, time.Hour, nodes[0].AgreedRetention(t.Context()))
+		require.Equal(t, time.Hour, nodes[0].agreedRetention())
 	})
+}
+
+// agreedRetention returns the shortest age at which a majority of all voters would drop samples.
+func (n *testNode) agreedRetention() time.Duration {
+	votes := n.RetentionVotes(n.t.Context())
+	var values []settingsvote.Values
+	for _, v := range votes {
+		if v.Known {
+			values = append(values, settingsvote.Values{RetentionTime: v.Retention.Time})
+		}
+	}
+	return settingsvote.TallyRetention(len(votes), values).Time.Age()
 }

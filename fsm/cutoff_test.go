@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -20,7 +21,7 @@ func TestLowerCutoff(t *testing.T) {
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelOwnership}))
-	f.values.put(map[string][]byte{HistoryBlocks: {0}, HistoryKept: fmt.Append(nil, base)})
+	f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}, kv.HistoryKept.Name(): fmt.Append(nil, base)})
 	put(t, f, l, seriesLabels(0), base, 1)
 	put(t, f, l, seriesLabels(0), base+2*minute, 2)
 	l.apply(t, entry.EncodeCutoff(base+minute))
@@ -36,7 +37,7 @@ func TestLowerCutoff(t *testing.T) {
 	require.Equal(t, storage.NoTime, f.Cutoff())
 	require.Equal(t, kept, floatsOf(t, f, seriesLabels(0)))
 	require.Empty(t, f.Values(HistoryChange), "the bucket keeps the expired samples")
-	require.Equal(t, fmt.Sprint(base+minute), string(f.Value(HistoryKept)))
+	require.Equal(t, fmt.Sprint(base+minute), string(f.Value(kv.HistoryKept.Name())))
 
 	l.apply(t, importEntry(t, f, files, [3]int64{0, 0, 7}))
 	require.Equal(t, storage.ImportStats{Added: 1}, outcomeOfImport(t, f))

@@ -15,19 +15,11 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// These constants repeat keys that package internal/coordination/kv declares, for use outside this
-// module.
+// These constants repeat prefixes that package internal/coordination/kv declares.
 const (
 	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
 	// Values returns a consistent view of them.
 	HistoryPrefix = "history/"
-	// HistoryBlocks is the key of the list of blocks in the bucket. While it exists, deletes and
-	// imports are recorded as changes. Otherwise the bucket would serve outdated samples once
-	// retention has dropped the local ones.
-	HistoryBlocks = HistoryPrefix + "blocks"
-	// HistoryKept is the key of the time, in milliseconds, from which the nodes have all samples
-	// that retention has not dropped.
-	HistoryKept = HistoryPrefix + "kept"
 	// HistoryChange is the prefix of the keys of recorded changes. It is followed by the log index
 	// as 16 hexadecimal digits.
 	HistoryChange = HistoryPrefix + "change/"

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // While the bucket has a block list, deletes are recorded as history changes. The changes survive a
@@ -26,7 +27,7 @@ func TestDeletesAreRecordedAsHistoryChanges(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelHistory}))
 	remove("x")
 	require.Empty(t, f.Values(HistoryChange), "nothing must be recorded without a bucket")
-	f.values.put(map[string][]byte{HistoryBlocks: {0}})
+	f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
 	remove("y")
 	notes := f.Values(HistoryPrefix)
 	require.Len(t, notes, 2)

@@ -74,7 +74,7 @@ func BenchmarkKV(b *testing.B) {
 		for i := range targets {
 			scrape(i)
 		}
-		f.values.put(map[string][]byte{HistoryBlocks: {0}})
+		f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
 		run := func(name string, op func(uint64)) {
 			b.Run(fmt.Sprintf("%s/targets=%d", name, targets), func(b *testing.B) {
 				for i := uint64(0); b.Loop(); i++ {

@@ -6,6 +6,7 @@ package fsm
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -148,9 +149,9 @@ func TestStreamedTablesEqualLists(t *testing.T) {
 
 	streamed := *lists
 	streamed.ExemplarSource, streamed.MetadataSource = f.Ring.View(), f.metadata.view()
-	want, err := digest.State(t.Context(), lists, digest.NewPacer(true))
+	want, err := digest.State(t.Context(), lists, slices.Values(lists.Series), digest.NewPacer(true))
 	require.NoError(t, err)
-	got, err := digest.State(t.Context(), &streamed, digest.NewPacer(true))
+	got, err := digest.State(t.Context(), &streamed, slices.Values(streamed.Series), digest.NewPacer(true))
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 }

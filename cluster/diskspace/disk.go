@@ -58,7 +58,6 @@ type Disk struct {
 	free           atomic.Int64
 	current        atomic.Int32 // Holds a Level.
 	quorumHasSpace atomic.Bool  // This node is low on space and a quorum of the others is not.
-	majorityLow    atomic.Bool
 	shortage       atomic.Bool
 }
 
@@ -144,15 +143,12 @@ func (d *Disk) Free() int64 { return d.free.Load() }
 // not.
 func (d *Disk) QuorumHasSpace() bool { return d.quorumHasSpace.Load() }
 
-// MajorityLow reports whether a majority of the voters is low on disk space.
-func (d *Disk) MajorityLow() bool { return d.majorityLow.Load() }
-
 // Shortage reports whether the cluster rejects new samples for lack of disk space.
 func (d *Disk) Shortage() bool { return d.shortage.Load() }
 
 // Watch runs one monitoring step and must be called frequently. It measures free space at most once
-// per second and calls changed when the level changes. It also updates QuorumHasSpace, MajorityLow
-// and Shortage from the reports of the other voters.
+// per second and calls changed when the level changes. It also updates QuorumHasSpace and
+// Shortage from the reports of the other voters.
 func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed func(Level)) {
 	if d.minFree > 0 && time.Since(d.measured) >= measureInterval {
 		startsLow := d.measured.IsZero() && d.Level() != OK
@@ -171,7 +167,7 @@ func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed 
 		r, fresh := others.Get(id)
 		c.add(r.Disk, fresh && r.CanVote())
 	}
-	d.UpdateQuorum(c.voters, c.withSpace, c.low)
+	d.UpdateQuorum(c.voters, c.withSpace)
 	d.shortage.Store(c.shortage())
 }
 
@@ -221,10 +217,8 @@ func (d *Disk) logLevel() {
 	}
 }
 
-// UpdateQuorum updates QuorumHasSpace and MajorityLow from the number of voters, and from how many
-// of them, including this node, have enough space and are low on space.
-func (d *Disk) UpdateQuorum(voters, withSpace, low int) {
-	majority := peers.Majority(voters)
-	d.quorumHasSpace.Store(d.Level() != OK && withSpace >= majority)
-	d.majorityLow.Store(voters > 0 && low >= majority)
+// UpdateQuorum updates QuorumHasSpace from the number of voters, and from how many of them have
+// enough space.
+func (d *Disk) UpdateQuorum(voters, withSpace int) {
+	d.quorumHasSpace.Store(d.Level() != OK && withSpace >= peers.Majority(voters))
 }

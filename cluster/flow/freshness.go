@@ -22,7 +22,6 @@ type Freshness struct {
 	mu      sync.Mutex       // Protects the fields below.
 	pending []readIndexRound // Oldest first.
 	last    time.Time        // When the state was last known to be up to date, or zero.
-	contact time.Time        // Start of the newest round, or zero.
 }
 
 type readIndexRound struct {
@@ -38,20 +37,11 @@ func NewFreshness(f *fsm.FSM) *Freshness { return &Freshness{fsm: f} }
 func (f *Freshness) Add(start time.Time, index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.contact = start
 	// The node is far behind, so dropping a recent round is harmless.
 	if len(f.pending) == maxPendingRounds {
 		f.pending = f.pending[:maxPendingRounds-1]
 	}
 	f.pending = append(f.pending, readIndexRound{start, time.Now(), index})
-}
-
-// Contact returns the start time of the newest round, whether or not its index has been applied. It
-// returns the zero time if there was no round.
-func (f *Freshness) Contact() time.Time {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.contact
 }
 
 // Age returns the time since the state was last known to be up to date. known is false if it never

@@ -149,7 +149,7 @@ func TestDiskFilter(t *testing.T) {
 	setFree := func(bytes int64, othersWithSpace int) {
 		free = bytes
 		d.Measure()
-		d.UpdateQuorum(3, othersWithSpace, 1)
+		d.UpdateQuorum(3, othersWithSpace)
 	}
 	f, in := testFilter(t, &recovery.State{}, d)
 	entries := &raft.AppendEntriesRequest{RPCHeader: from("a"), Term: 5, Entries: []*raft.Log{{Index: 1}}}

@@ -71,15 +71,9 @@ type controller struct {
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
-// limits provides the node's vote unless cluster.Config.Retention is set. A nil needed means that
-// there is no bucket.
-func Register(n *cluster.Node, f *fsm.FSM, limits Limits, needed OldestNotUploaded, logger *slog.Logger, reg prometheus.Registerer) {
-	RegisterWithPolicy(n, f, limits, nil, needed, logger, reg)
-}
-
-// RegisterWithPolicy is like Register for a node that may have a retention policy. policy returns
-// the one whose hash is in cluster.Config.Retention, and may be nil.
-func RegisterWithPolicy(
+// policy returns the retention policy whose hash is in cluster.Config.Retention, and may be nil. A nil
+// needed means that there is no bucket.
+func Register(
 	n *cluster.Node, f *fsm.FSM, limits Limits, policy func() expiry.Policy, needed OldestNotUploaded,
 	logger *slog.Logger, reg prometheus.Registerer,
 ) {
@@ -92,10 +86,6 @@ func RegisterWithPolicy(
 	size := &fittedSize{limits: limits, volume: n.Volume, logger: logger}
 	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, size.bytes), lastEntry: time.Now()}
 	rc.fetchPolicy = sharePolicy(n, policy)
-	n.SetDefaultRetention(func() cluster.Retention {
-		age, bytes := limits()
-		return cluster.Retention{Time: age, Size: bytes}
-	})
 	f.Storage().SetRetentionSize(size.bytes)
 	f.Storage().SetRetentionTime(func() time.Duration {
 		inEffect := f.RetentionState().Times

@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A state from 0.4.0 or earlier, or from a salvage does not record the retention times. Only its
+// A state from before 0.5.0 or from a salvage does not record the retention times. Only its
 // samples and uploads reveal that a retention flag was forgotten on that occasion.
 
 // cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.

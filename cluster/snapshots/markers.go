@@ -22,12 +22,8 @@ import (
 // the suspects that it lists.
 const verifyAllName = "verify-all"
 
-// VerifyAll makes the next Open of the data directory dir verify every byte of every snapshot.
-func VerifyAll(dir string) error {
-	return durable.ReplaceFile(filepath.Join(dir, verifyAllName), nil)
-}
-
-// VerifyBlocks is like VerifyAll, but only for the given blocks, if there are any.
+// VerifyBlocks makes the next Open of the data directory dir verify every byte of the given blocks, or
+// of every snapshot if there are none.
 func VerifyBlocks(dir string, ids []ulid.ULID) error {
 	return writeSuspects(filepath.Join(dir, verifyAllName), snapshot.Suspects{All: len(ids) == 0, Blocks: ids})
 }

@@ -195,7 +195,7 @@ func salvage(t *testing.T, dir string) (*DataDir, *fsm.FSM) {
 }
 
 func restored(t *testing.T, dir string) *fsm.FSM {
-	require.NoError(t, snapshots.VerifyAll(dir))
+	require.NoError(t, snapshots.VerifyBlocks(dir, nil))
 	store, err := snapshots.Open(dir, discard)
 	require.NoError(t, err)
 	require.Zero(t, store.CorruptIndex())

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -53,7 +54,7 @@ func history(t *testing.T) (b *builder, first uint64) {
 	b = newBuilder(t)
 	b.put(oldRule, "{}")
 	b.put(pushedConfig, "{}")
-	b.put(fsm.HistoryKept, "0")
+	b.put(kv.HistoryKept.Name(), "0")
 	b.write(1, 0, series)
 	b.write(2, 0, series)
 	b.fsm.Storage().Freeze()
@@ -157,10 +158,10 @@ func requireState(t *testing.T, d *DataDir, f *fsm.FSM, lost bool) {
 		kept = r.Maxt + 1
 	}
 	if kept > allTime.Maxt {
-		require.NotEqual(t, "0", string(f.Value(fsm.HistoryKept)), "the bucket must serve everything up to now")
+		require.NotEqual(t, "0", string(f.Value(kv.HistoryKept.Name())), "the bucket must serve everything up to now")
 		return
 	}
-	require.Equal(t, fmt.Sprint(kept), string(f.Value(fsm.HistoryKept)), "the bucket must serve the lost range")
+	require.Equal(t, fmt.Sprint(kept), string(f.Value(kv.HistoryKept.Name())), "the bucket must serve the lost range")
 }
 
 // Without a log between the snapshots, the newer state file still lists the deletes.

@@ -13,7 +13,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -34,19 +33,14 @@ type Range struct {
 	Hash    string `json:"hash"`
 }
 
-// State hashes the replicated state other than the samples.
+// State hashes the replicated state other than the samples. series takes the place of s.Series.
 //
 // It excludes the index and term, which are those of the digest entry on every node. It also
 // excludes the pending tombstone cleanups, which reflect local progress, and the list of recent
 // deletes, which is shorter on a node that was restored from an old snapshot.
 //
 // The previous release must compute the same hash, so a new field may only be hashed if it is set.
-func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
-	return StateWithSeries(ctx, s, slices.Values(s.Series), p)
-}
-
-// StateWithSeries is like State, but streams the series instead of reading s.Series.
-func StateWithSeries(ctx context.Context, s *snapshot.State, series iter.Seq[snapshot.Series], p *Pacer) (string, error) {
+func State(ctx context.Context, s *snapshot.State, series iter.Seq[snapshot.Series], p *Pacer) (string, error) {
 	h := newHasher()
 	c := s.Header
 	for _, v := range []int64{

@@ -5,7 +5,6 @@ package settings
 
 import (
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -27,11 +26,6 @@ var (
 	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
-// SetBucketRetention implements cluster.Node.SetBucketRetention.
-func (m *Manager) SetBucketRetention(retention time.Duration) {
-	m.poller.bucketRetention.Store(int64(retention))
-}
-
 // SetAbstention implements cluster.Node.SetAbstention.
 func (m *Manager) SetAbstention(abstains func() bool) { m.poller.abstention = abstains }
 
@@ -48,32 +42,24 @@ type poller struct {
 	directoryID string
 	inheritance *inheritanceCache
 
-	configured      func() entry.Settings // cluster.Config.Settings. May be nil.
-	retention       func() Retention      // cluster.Config.Retention, or the default set before Start. May be nil.
-	bucketRetention atomic.Int64          // Set by Manager.SetBucketRetention.
-	abstention      func() bool           // Set by Manager.SetAbstention. May be nil.
+	configured func() entry.Settings // cluster.Config.Settings. May be nil.
+	retention  func() Retention      // cluster.Config.Retention. May be nil.
+	abstention func() bool           // Set by Manager.SetAbstention. May be nil.
 }
 
 // votes reports whether this node's own values count.
 func (s *poller) votes() bool { return s.abstention == nil || !s.abstention() }
 
 // hasOwnSettings reports whether this node is configured with any of the replicated settings.
-func (s *poller) hasOwnSettings() bool {
-	return s.configured != nil || s.bucketRetention.Load() > 0
-}
+func (s *poller) hasOwnSettings() bool { return s.configured != nil }
 
 // ownSettings returns the replicated settings as this node is configured. A node without
 // cluster.Config.Settings accepts those in effect.
 func (s *poller) ownSettings() entry.Settings {
-	own := s.fsm.Settings()
-	if s.configured != nil {
-		own = s.configured()
+	if s.configured == nil {
+		return s.fsm.Settings()
 	}
-	retention := s.bucketRetention.Load()
-	if retention > 0 {
-		own.Bucket, own.BucketRetention = true, time.Duration(retention)
-	}
-	return own
+	return s.configured()
 }
 
 // ownValues returns the cluster-wide settings as this node is configured.

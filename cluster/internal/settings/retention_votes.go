@@ -43,18 +43,6 @@ type RetentionVote struct {
 	BucketRetention time.Duration
 }
 
-// SetDefaultRetention implements cluster.Node.SetDefaultRetention.
-func (m *Manager) SetDefaultRetention(retention func() Retention) {
-	if m.poller.retention == nil {
-		m.poller.retention = retention
-	}
-}
-
-// AgreedRetention implements cluster.Node.AgreedRetention.
-func (m *Manager) AgreedRetention(ctx context.Context) time.Duration {
-	return m.poller.poll(m.peers.Poll(ctx, m.raft.OtherVoters()...)).Retention()
-}
-
 // RetentionVotes implements cluster.Node.RetentionVotes.
 func (m *Manager) RetentionVotes(ctx context.Context) []RetentionVote {
 	reports := m.peers.Poll(ctx, m.raft.OtherVoters()...)

@@ -77,12 +77,6 @@ func (p Poll) tally(values ...[]Values) tally.Tally[Values] {
 // HasQuorum reports whether a majority has responded.
 func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.tally().Quorum() }
 
-// Retention returns the shortest age at which a majority would drop local samples, or 0 if there
-// is no such age.
-func (p Poll) Retention() time.Duration {
-	return TallyRetention(p.Voters, p.Values).Time.Age()
-}
-
 // Decide returns current updated with the settings that the voters agree on, at the given log
 // format level. A setting without a majority keeps its value. A new cluster has no value to keep,
 // so it uses the first element of Values, which must be the leader's.

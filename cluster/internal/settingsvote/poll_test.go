@@ -45,7 +45,7 @@ func TestRetention(t *testing.T) {
 		"majority absent":                  {5, ages{1, 1}, 0},
 		"half is no majority":              {4, ages{1, 1, 5, 5}, 5},
 	} {
-		require.Equal(t, test.want, Poll{Voters: test.voters, Values: valuesOf(test.reported)}.Retention(), name)
+		require.Equal(t, test.want, TallyRetention(test.voters, valuesOf(test.reported)).Time.Age(), name)
 	}
 }
 

@@ -112,7 +112,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	}
 	notUploaded := ship.OldestNotUploaded(f)
 	c.SetOldestNotUploaded(notUploaded)
-	retention.RegisterWithPolicy(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
+	retention.Register(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
 	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 

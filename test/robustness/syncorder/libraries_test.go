@@ -118,7 +118,7 @@ func TestMarkers(t *testing.T) {
 
 		_, err = snapshots.Open(tr.root, discard)
 		tr.requireDurable(".", err)
-		tr.requireDurable(".", snapshots.VerifyAll(tr.root))
+		tr.requireDurable(".", snapshots.VerifyBlocks(tr.root, nil))
 		tr.requireDurable(".", snapshots.DropAfter(tr.root, 1))
 		store, err := snapshots.Open(tr.root, discard)
 		tr.requireDurable(".", err)
