@@ -5,7 +5,7 @@
 // its machines take a backup per interval.
 //
 // The interval is a flag of each node, so that the cluster expects backups even if no attempt ever
-// reaches it. Everything else is in the replicated store, where older releases ignore it.
+// reaches it. Everything else is in the replicated store.
 package backupschedule
 
 import (

@@ -16,7 +16,7 @@ const (
 )
 
 // Times are the retention times that apply to all series. Those in effect are unknown, and zero,
-// until all nodes support the undo window.
+// until a leader has recorded them.
 type Times struct {
 	// Local is the retention time of the nodes, and Bucket that of object storage. Both can be
 	// Forever, and Bucket is 0 without object storage. They include the extension by a long rule.

@@ -4,17 +4,10 @@
 package manifests_test
 
 import (
-	"encoding/json"
-	"net/http"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 )
 
 const windowPath = "storage tsdb out_of_order_time_window"
@@ -32,25 +25,7 @@ func upgradedConfig(t *testing.T, installed, values string) string {
 			"apiVersion": "v1", "kind": "ConfigMap", "data": map[string]string{"prometheus.yml": installed},
 		}
 	}
-	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response, ok := responses[r.URL.Path]
-		if !ok {
-			http.NotFound(w, r)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(response)
-	}))
-	defer api.Close()
-
-	chart, err := loader.Load(chartDir)
-	require.NoError(t, err)
-	parsed, err := chartutil.ReadValues([]byte(values))
-	require.NoError(t, err)
-	release := chartutil.ReleaseOptions{Name: "m", Namespace: "monitoring", IsInstall: installed == "", IsUpgrade: installed != ""}
-	all, err := chartutil.ToRenderValues(chart, parsed, release, chartutil.DefaultCapabilities)
-	require.NoError(t, err)
-	files, err := engine.RenderWithClient(chart, all, &rest.Config{Host: api.URL})
+	files, err := renderConnected(t, responses, values, installed != "")
 	require.NoError(t, err)
 	return field(releaseObjects(t, files)["ConfigMap m"], "data prometheus.yml").(string)
 }
