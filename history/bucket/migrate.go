@@ -12,7 +12,8 @@ import (
 // Sources returns the blocks whose samples went into this one. Up to 0.2.0, a cluster also
 // named blocks that it had replaced without reading them, so such a block vouches only for itself.
 func (m *Meta) Sources() []ulid.ULID {
-	if o := m.Origin(); o != nil && o.Version == 0 {
+	o := m.Origin()
+	if o != nil && o.Version == 0 {
 		return []ulid.ULID{m.ULID}
 	}
 	return m.Compaction.Sources

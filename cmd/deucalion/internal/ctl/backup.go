@@ -169,8 +169,8 @@ func printBackupExclusions(w io.Writer, b *backup.Backup, scheduled bool) {
 
 func backupSize(b *backup.Backup) string {
 	size := fmt.Sprintf("%s, %s", countBlocks(len(b.Blocks)), humanize.IBytes(uint64(b.Bytes())))
-	if n := len(b.RuleGroups); n > 0 {
-		size += ", " + english.Plural(n, "rule group", "")
+	if len(b.RuleGroups) > 0 {
+		size += ", " + english.Plural(len(b.RuleGroups), "rule group", "")
 	}
 	if b.Config != nil {
 		size += fmt.Sprintf(", configuration version %d with its secrets", b.Config.Number)

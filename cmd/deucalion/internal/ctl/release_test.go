@@ -36,8 +36,14 @@ func serveStatus(t *testing.T, data string) (string, *atomic.Int64) {
 func TestCommandsRefuseAnOldCluster(t *testing.T) {
 	node, changes := serveStatus(t, `{"cluster_id":"c","leader":"n1","level":19,"nodes":[{"id":"n1","level":21},{"id":"n2","level":19}]}`)
 	for _, args := range [][]string{
-		{"restart"}, {"peers"}, {"peers", "--wait-for-agreement"}, {"cardinality"}, {"confirm-upgrade"},
-		{"delete-series", "--match=a", "--yes"}, {"remove-peer", "--id=n2"}, {"backup", "--to=" + t.TempDir()},
+		{"restart"},
+		{"peers"},
+		{"peers", "--wait-for-agreement"},
+		{"cardinality"},
+		{"confirm-upgrade"},
+		{"delete-series", "--match=a", "--yes"},
+		{"remove-peer", "--id=n2"},
+		{"backup", "--to=" + t.TempDir()},
 	} {
 		for _, urls := range []string{node, downAddress(t) + "," + node} {
 			_, stderr, code := runCLI(t, append(args, "--url="+urls)...)
