@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/alecthomas/units"
@@ -153,7 +155,7 @@ func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *config
 		tsdb.OutOfOrderTimeWindowFlag, tsdb.OutOfOrderTimeWindow = model.Duration(defaultWindow), defaultWindow.Milliseconds()
 	}
 	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
-		return nil, fmt.Errorf("scrape config files: %w", configcheck.ExplainDiscovery(err))
+		return nil, fmt.Errorf("scrape config files: %w", explainJobFiles(c.file.ScrapeConfigFiles, err))
 	}
 	if err := checkRules(c.file); err != nil {
 		return nil, fmt.Errorf("rule files: %w", err)
@@ -217,6 +219,22 @@ func (l configLoader) loadFile(path string) (_ *config.Config, setsWindow bool, 
 		l.logger.Warn("The retention may be shorter than intended", "setting", "storage.tsdb.retention.time", "reason", warning)
 	}
 	return file, written.Storage.TSDB.Window != nil, nil
+}
+
+// explainJobFiles explains an error of GetScrapeConfigs, which reads the files itself and names the
+// invalid one only in its message.
+func explainJobFiles(patterns []string, err error) error {
+	var text []byte
+	for _, pattern := range patterns {
+		paths, _ := filepath.Glob(pattern) // err reports an invalid pattern.
+		for _, path := range paths {
+			absolute, _ := filepath.Abs(path)
+			if strings.HasPrefix(err.Error(), strconv.Quote(absolute)) {
+				text, _ = os.ReadFile(path)
+			}
+		}
+	}
+	return yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
 }
 
 // checksum returns the checksum of the configuration file and the files that it refers to, followed

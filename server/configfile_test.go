@@ -222,3 +222,12 @@ func TestConfigFileHints(t *testing.T) {
 	require.ErrorContains(t, err, "in single quotes (line 3)")
 	require.NotContains(t, log+err.Error(), "hush")
 }
+
+func TestScrapeConfigFileErrorsNameTheCauseAndNoSecret(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "jobs.yml")
+	require.NoError(t, os.WriteFile(path, []byte("scrape_configs:\n- job_name: a\n  basic_auth: a:\u00a0hush\n"), 0o600))
+	_, err := load(t, "scrape_config_files: ['"+path+"']", Config{})
+	require.ErrorContains(t, err, path)
+	require.ErrorContains(t, err, "line 3 contains non-breaking spaces")
+	require.NotContains(t, err.Error(), "hush")
+}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/server/internal/configcheck"
 	"github.com/deucaliondb/deucalion/server/internal/configpush"
 )
@@ -113,5 +114,5 @@ func (r *reloader) rehearse(loader configLoader) error {
 
 // relativeTo redacts err, and names the files in dir as the operator knows them.
 func relativeTo(dir string, err error) error {
-	return bundle.Redact(errors.New(strings.ReplaceAll(err.Error(), dir+"/", "")))
+	return redact.Error(errors.New(strings.ReplaceAll(err.Error(), dir+"/", "")))
 }

@@ -20,9 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/deucaliondb/deucalion/internal/util/textfile"
 )
 
 // keySize is the number of random bytes in a key.
@@ -71,13 +69,12 @@ func fixedCredentials(key []byte, id string) (*Credentials, error) {
 	})
 }
 
-// parseKeys parses a key file. It accepts UTF-16 and byte order marks because Windows tools write
-// such files. Lines may end in LF, CRLF or CR.
-func parseKeys(b []byte) (keys [][]byte, err error) {
-	if b, _, err = transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b); err != nil {
+// parseKeys parses a key file.
+func parseKeys(file []byte) (keys [][]byte, err error) {
+	text, err := textfile.DecodePlain(file)
+	if err != nil {
 		return nil, err
 	}
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(b))
 	for i, line := range strings.Split(text, "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue

@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/internal/util/certexpiry"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // tlsFiles is the format of Alertmanager's --cluster.tls-config.
@@ -38,7 +39,7 @@ func TLSFileCredentials(file string) (*Credentials, error) {
 		}
 		f = &tlsFiles{}
 		if err := yaml.UnmarshalStrict(all, f); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+			return nil, fmt.Errorf("%s: %w", file, yamlfile.Explain(all, err))
 		}
 		f.Server.SetDirectory(filepath.Dir(file))
 		f.Client.SetDirectory(filepath.Dir(file))

@@ -28,6 +28,12 @@ func TestArgumentFileErrorsNameTheLine(t *testing.T) {
 		{"@a.args", "--node.idd=a", "a.args, line 2: unknown long flag '--node.idd'; did you mean --node.id?"},
 		{"@a.args", "-node.id=a", "a.args, line 2: unknown short flag"},
 		{"@a.args", "node.id=hunter", "a.args, line 2: this is not a flag"},
+		{"@a.args", `DEUCALION_FLAGS="--node.id=hunter"`, "a.args, line 2: this is not a flag"},
+		{"@a.args", `export DEUCALION_FLAGS+=--node.id=hunter \`, "a.args, line 2: this is not a flag"},
+		{"@a.args", "- --node.id=hunter", "a.args, line 2: this is not a flag"},
+		{"@a.args", "; hunter", "a.args, line 2: this is not a flag; write flags as --name=value, and start comments with #"},
+		{"@a.args", "–node.id=hunter", "the argument contains a typographic dash"},
+		{"@a.args", "\u200b--node.id=hunter", "the argument contains an invisible character (U+200B)"},
 		{"@a.args", "--node.id", "a.args, line 2: expected argument"},
 		{"@a.args", "--query.timeout=soon", "a.args, line 2: --query.timeout: "},
 		{"@a.args", "--web.enable-admin-api=true", "a.args, line 2: --web.enable-admin-api takes no value"},
@@ -35,6 +41,9 @@ func TestArgumentFileErrorsNameTheLine(t *testing.T) {
 		{"@a.args --web.enable-lifecycle", "--no-web.enable-lifecycle", "it is set in a.args, line 2, and in the command line"},
 		{"@b.args", "", "cannot read the file of arguments b.args: no such file"},
 		{"check config @a.args", `--node.id="a`, "a.args, line 2: the quote is not closed"},
+		{"check config @a.args", `DEUCALION_FLAGS="--node.id=hunter"`, "a.args, line 2: this is neither a flag nor an existing file"},
+		{"check config @a.args", "- --node.id=hunter", "a.args, line 2: this is neither a flag nor an existing file"},
+		{"check config @a.args", "–node.id=hunter", "the argument contains a typographic dash"},
 		{"peers @a.args", "--ulr=http://me:hunter@host", "a.args, line 2: unknown long flag"},
 	} {
 		require.NoError(t, os.WriteFile("a.args", []byte("# Flags\n"+c.line+"\n"), 0o644))

@@ -32,8 +32,8 @@ func TestOpen(t *testing.T) {
 		"type: FILESYSTEM\nconfig: {directory: $(NO_PLACE)}":                       "$(NO_PLACE): environment variable is not set",
 		"type: SWIFT":         `unsupported object storage type "SWIFT"`,
 		"type: FILESYSTEM":    "missing directory",
-		"type: S3\nbucket: b": `"bucket" is at the top level, but belongs under config`,
-		"type: S3\nconfig: {bucket: b, endpoint: e, nope: 1}": `unknown key "nope" under config`,
+		"type: S3\nbucket: b": "line 2: field bucket not found",
+		"type: S3\nconfig: {bucket: b, endpoint: e, nope: 1}": "line 2: field nope not found",
 	} {
 		_, err := Open([]byte(text))
 		if want == "" {

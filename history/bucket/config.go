@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"reflect"
 	"regexp"
@@ -18,7 +17,6 @@ import (
 	"github.com/thanos-io/objstore/providers/azure"
 	"github.com/thanos-io/objstore/providers/gcs"
 	"github.com/thanos-io/objstore/providers/s3"
-	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
@@ -31,12 +29,30 @@ type configFile struct {
 	Prefix string         `yaml:"prefix"`
 }
 
-// providerConfigs holds the type of the "config" section for each provider.
-var providerConfigs = map[objstore.ObjProvider]reflect.Type{
-	objstore.S3:         reflect.TypeFor[s3.Config](),
-	objstore.GCS:        reflect.TypeFor[gcs.Config](),
-	objstore.AZURE:      reflect.TypeFor[azure.Config](),
-	objstore.FILESYSTEM: reflect.TypeFor[provider.FilesystemConfig](),
+// sectionDecoders holds the strict decoder of the "config" section for each provider.
+var sectionDecoders = map[objstore.ObjProvider]func(text []byte) (any, error){
+	objstore.S3:         decodeSection[s3.Config],
+	objstore.GCS:        decodeSection[gcs.Config],
+	objstore.AZURE:      decodeSection[azure.Config],
+	objstore.FILESYSTEM: decodeSection[filesystemSection],
+}
+
+// filesystemSection allows an empty prefix, which does not affect the location of the objects.
+type filesystemSection struct {
+	provider.FilesystemConfig `yaml:",inline"`
+	Prefix                    string `yaml:"prefix"`
+}
+
+// decodeSection decodes the whole file, so that errors have its line numbers.
+func decodeSection[T any](text []byte) (any, error) {
+	file, err := yamlfile.Decode[struct {
+		Type, Prefix string
+		Config       T
+	}](text)
+	if err != nil {
+		return nil, err
+	}
+	return file.Config, nil
 }
 
 const supportedTypes = "use S3, GCS, AZURE or FILESYSTEM"
@@ -46,68 +62,47 @@ var (
 	shellReference = regexp.MustCompile(`\$\{[a-zA-Z_][a-zA-Z_0-9]*(:?[-=?+][^}]*)?\}`)
 	// bareReference matches $NAME, and the variables of PowerShell and cmd.exe.
 	bareReference = regexp.MustCompile(`\$(?:env:)?([a-zA-Z_]\w*)|%([a-zA-Z_]\w{2,})%`)
-	// leadingName matches the start of a key. A typo can make a secret part of the key, as in
-	// "secret_key:value", so errors print no more than this.
+	// leadingName matches the start of a value, to which a typo can append the following secret.
 	leadingName = regexp.MustCompile(`^[\w.-]{0,40}`)
-	// syntaxError matches the errors of the YAML scanner, which do not quote the input.
-	syntaxError  = regexp.MustCompile(`^yaml: (line \d+: |did not find |found |mapping |block |could not find )`)
-	duplicateKey = regexp.MustCompile(`line \d+: key "\w+" already set`)
 )
 
 // passwords are the keys whose values may contain any characters.
 var passwords = []string{"config.access_key", "config.secret_key", "config.session_token", "config.client_secret"}
 
-// parseConfig parses and checks a configuration, and returns it with Type in upper case. Errors
-// name keys but no values, which rules out passing on most errors of the YAML library.
+// parseConfig parses and checks a configuration, and returns it with Type in upper case.
 func parseConfig(file []byte) (configFile, error) { return yamlfile.Parse(file, parseConfigText) }
 
-func parseConfigText(original []byte) (c configFile, err error) {
+func parseConfigText(original []byte) (configFile, error) {
 	text, err := expand(original)
 	if err != nil {
-		return c, err
+		return configFile{}, err
 	}
-	tree, err := decodeTree(text)
-	if err != nil {
-		return c, err
-	}
-	kind, _ := tree["type"].(string)
-	check := configChecker{kind: objstore.ObjProvider(strings.ToUpper(kind)), original: original, keys: map[string]reflect.Type{}}
-	section, supported := providerConfigs[check.kind]
+	c, err := yamlfile.Decode[configFile](text)
 	switch {
-	case kind == "":
-		return c, errors.New(`the key "type" is missing at the top level; ` + supportedTypes)
-	case !supported:
-		return c, fmt.Errorf("unsupported object storage type %q; %s", leadingName.FindString(kind), supportedTypes)
-	}
-	addKeys(check.keys, "", reflect.TypeFor[configFile]())
-	check.keys["config"] = section
-	addKeys(check.keys, "config.", section)
-	if err := check.mapping("", tree); err != nil {
-		return c, err
-	}
-	decoded, err := yamlfile.Decode[configFile](text)
-	if err != nil {
-		return c, errors.New("type and prefix must be strings, and config must be a mapping")
-	}
-	decoded.Type = string(check.kind)
-	return *decoded, nil
-}
-
-func decodeTree(text []byte) (map[any]any, error) {
-	tree, err := yamlfile.Decode[map[any]any](text)
-	switch {
-	case tree != nil:
-		return *tree, nil
-	case err == nil:
-		return nil, nil
 	case errors.Is(err, yamlfile.ErrDocuments):
-		return nil, fmt.Errorf("%w; earlier releases read only the first document, so delete the others to keep using the existing objects", err)
-	case duplicateKey.MatchString(err.Error()):
-		return nil, errors.New(duplicateKey.FindString(err.Error()))
-	case syntaxError.MatchString(err.Error()):
-		return nil, err
+		return configFile{}, fmt.Errorf("%w; if the bucket is in use, keep only the first document, which says where its objects are", err)
+	case err != nil:
+		return configFile{}, err
+	case c == nil || c.Type == "":
+		return configFile{}, errors.New(`the key "type" is missing at the top level; ` + supportedTypes)
 	}
-	return nil, errors.New("not a YAML mapping with the keys type and config; quote values that start with a special character")
+	kind := strings.ToUpper(c.Type)
+	decode, supported := sectionDecoders[objstore.ObjProvider(kind)]
+	if !supported {
+		return configFile{}, fmt.Errorf("unsupported object storage type %q; %s", leadingName.FindString(c.Type), supportedTypes)
+	}
+	c.Type = kind
+	section, err := decode(text)
+	if err != nil {
+		return configFile{}, err
+	}
+	if filesystem, ok := section.(filesystemSection); ok && filesystem.Prefix != "" {
+		return configFile{}, errors.New("config.prefix has no effect, because prefix belongs at the top level; " +
+			"remove it to keep using the existing objects, or move them into the subdirectory first")
+	}
+	return *c, errors.Join(
+		checkExpanded(original, "prefix", reflect.ValueOf(c.Prefix)),
+		checkExpanded(original, "config", reflect.ValueOf(section)))
 }
 
 // expand replaces each $(NAME) with the value of that environment variable, as Thanos does.
@@ -123,72 +118,31 @@ func expand(text []byte) (out []byte, err error) {
 	return out, err
 }
 
-// addKeys adds the YAML keys of a struct and of its nested structs, as dotted paths.
-func addKeys(keys map[string]reflect.Type, parent string, t reflect.Type) {
-	for f := range t.Fields() {
-		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		if !f.IsExported() || name == "-" {
-			continue
+// checkExpanded rejects the strings within v, the value at the dotted path, that have shell syntax.
+// Taken literally, they would silently select another location. original is the unexpanded file.
+func checkExpanded(original []byte, path string, v reflect.Value) (err error) {
+	switch v.Kind() {
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+			fieldPath := strings.TrimSuffix(path+"."+name, ".") // An inline field has no name.
+			err = errors.Join(err, checkExpanded(original, fieldPath, value))
 		}
-		if name == "" {
-			name = strings.ToLower(f.Name)
-		}
-		keys[parent+name] = f.Type
-		if f.Type.Kind() == reflect.Struct {
-			addKeys(keys, parent+name+".", f.Type)
-		}
-	}
-}
-
-// configChecker compares a configuration with the keys of its provider.
-type configChecker struct {
-	kind     objstore.ObjProvider
-	keys     map[string]reflect.Type // By dotted path.
-	original []byte                  // The file before expansion.
-}
-
-// mapping checks the entries of m. parent is empty or ends in a dot.
-func (c configChecker) mapping(parent string, m map[any]any) error {
-	var errs []error
-	for key, value := range m {
-		name := fmt.Sprint(key)
-		if t, known := c.keys[parent+name]; known && !strings.Contains(name, ".") {
-			errs = append(errs, c.value(parent+name, t, value))
-		} else if c.kind != objstore.FILESYSTEM || parent+name != "config.prefix" || value != nil && value != "" {
-			// An empty config.prefix is exempt, because earlier releases put such a bucket where it was meant to be.
-			errs = append(errs, c.unknownKey(parent, name, value))
+	case reflect.String:
+		syntax := unexpanded(original, path, v.String())
+		if syntax != "" {
+			return fmt.Errorf("%s contains %s, which is not expanded; write $(NAME) for an environment variable, such as $(HOME), "+
+				"and if that changes the location, move the existing objects first", path, syntax)
 		}
 	}
-	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-	return errors.Join(errs...)
-}
-
-func (c configChecker) value(path string, t reflect.Type, value any) error {
-	if m, ok := value.(map[any]any); ok && t.Kind() == reflect.Struct {
-		return c.mapping(path+".", m)
-	}
-	text, err := yaml.Marshal(value)
-	if err != nil || yaml.UnmarshalStrict(text, reflect.New(t).Interface()) != nil {
-		want := "a valid " + strings.ToLower(t.Name())
-		if t.Kind() == reflect.Struct || t.Kind() == reflect.Map {
-			want = "a mapping"
-		}
-		return fmt.Errorf("the value of %s must be %s", path, want)
-	}
-	s, _ := value.(string)
-	if syntax := c.unexpanded(path, s); syntax != "" {
-		return fmt.Errorf("%s contains %s, which is not expanded; write $(NAME) for an environment variable, such as $(HOME), "+
-			"and if that changes the location, move the existing objects first", path, syntax)
-	}
-	return nil
+	return err
 }
 
 // unexpanded returns the kind of shell syntax in the value s, or "" if s is meant literally.
-func (c configChecker) unexpanded(path, s string) string {
+func unexpanded(original []byte, path, s string) string {
 	password := slices.Contains(passwords, path)
 	// Values from the environment and parts of a password are meant literally.
-	literal := func(found string) bool { return !bytes.Contains(c.original, []byte(found)) || password && found != s }
+	literal := func(found string) bool { return !bytes.Contains(original, []byte(found)) || password && found != s }
 	for _, found := range shellReference.FindAllString(s, -1) {
 		if !literal(found) {
 			return "${NAME}"
@@ -208,39 +162,4 @@ func (c configChecker) unexpanded(path, s string) string {
 		return "a leading ~"
 	}
 	return ""
-}
-
-// unknownKey returns an error that names the key and the place where it belongs.
-func (c configChecker) unknownKey(parent, key string, value any) error {
-	name := leadingName.FindString(key)
-	var homes, siblings []string
-	for _, path := range slices.Sorted(maps.Keys(c.keys)) {
-		i := strings.LastIndex(path, ".") + 1
-		if path[i:] == name {
-			homes = append(homes, place(path[:i]))
-		}
-		if path[:i] == parent {
-			siblings = append(siblings, path[i:])
-		}
-	}
-	valid := fmt.Sprintf("type %s accepts these keys there: %s", c.kind, strings.Join(siblings, ", "))
-	switch {
-	case len(homes) > 0 && name != key:
-		return fmt.Errorf("the key %q %s must be followed by a colon and a space", name, place(parent))
-	case len(homes) > 0 && name == "prefix" && c.kind == objstore.FILESYSTEM:
-		return fmt.Errorf(`the key "prefix" is %s, but belongs at the top level; earlier releases ignored it, `+
-			"so remove it to keep using the existing objects, or move them into the subdirectory first", place(parent))
-	case len(homes) > 0:
-		return fmt.Errorf("the key %q is %s, but belongs %s", name, place(parent), strings.Join(homes, " or "))
-	case value == nil: // In {braces}, the rest of a secret after a comma is such a key.
-		return fmt.Errorf("unknown key without a value %s, not shown because it may be part of a secret; %s", place(parent), valid)
-	}
-	return fmt.Errorf("unknown key %q %s; %s", name, place(parent), valid)
-}
-
-func place(parent string) string {
-	if parent == "" {
-		return "at the top level"
-	}
-	return "under " + strings.TrimSuffix(parent, ".")
 }

@@ -11,36 +11,39 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/text/encoding/unicode"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 func TestConfigErrorsNameTheKeyAndNoSecret(t *testing.T) {
 	const secret = "hush42"
 	for text, want := range map[string]string{
-		"type: S3\nsecret_key: hush42":                                 `"secret_key" is at the top level, but belongs under config`,
-		"type: GCS\nservice_account: hush42":                           `"service_account" is at the top level, but belongs under config`,
-		"type: AZURE\nconfig: {prefix: hush42}":                        `"prefix" is under config, but belongs at the top level`,
-		"type: FILESYSTEM\nconfig: {directory: /x, prefix: p}":         "belongs at the top level; earlier releases ignored it",
-		"type: FILESYSTEM\nconfig: {drectory: /x}":                     `unknown key "drectory" under config; type FILESYSTEM accepts these keys there: directory`,
-		"type: S3\nconfig: {ca_file: x}":                               "belongs under config.http_config.tls_config",
-		"type: GCS\nconfig: {http_config: {bucket: b}}":                `"bucket" is under config.http_config, but belongs under config`,
-		"type: GCS\nconfig: {secret_key: hush42}":                      `unknown key "secret_key" under config`,
+		"type: S3\nsecret_key: hush42":                                 "line 2: field secret_key not found",
+		"type: GCS\nservice_account: hush42":                           "line 2: field service_account not found",
+		"type: AZURE\nconfig: {prefix: hush42}":                        "line 2: field prefix not found in type azure.Config",
+		"type: FILESYSTEM\nconfig: {directory: /x, prefix: p}":         "belongs at the top level; remove it to keep using the existing objects",
+		"type: FILESYSTEM\nconfig: {drectory: /x}":                     "line 2: field drectory not found",
+		"type: S3\nconfig: {ca_file: x}":                               "line 2: field ca_file not found in type s3.Config",
+		"type: GCS\nconfig: {http_config: {bucket: b}}":                "line 2: field bucket not found in type exthttp.HTTPConfig",
+		"type: GCS\nconfig: {secret_key: hush42}":                      "line 2: field secret_key not found in type gcs.Config",
 		"config: {type: S3}":                                           `"type" is missing at the top level`,
-		"type: S3\nconfig: {secret_key:hush42}":                        `"secret_key" under config must be followed by a colon and a space`,
-		"type: S3\nconfig: {secret_key: a,hush42}":                     "unknown key without a value under config",
-		"type: S3\nconfig: {insecure: hush42}":                         "config.insecure must be a valid bool",
-		"type: S3\nconfig: {http_config: {idle_conn_timeout: hush42}}": "idle_conn_timeout must be a valid duration",
-		"type: GCS\nconfig: {service_account: {key: hush42}}":          "config.service_account must be a valid string",
-		"type: S3\nconfig: hush42":                                     "config must be a mapping",
-		"type: S3\nconfig:\n  secret_key: *hush42":                     "quote values",
+		"type: S3\nconfig: {secret_key:hush42}":                        "line 2: field secret_key:<secret> not found",
+		"type: S3\nconfig: {secret_key: a,hush42}":                     "line 2: field <secret> not found",
+		"type: S3\nconfig: {insecure: hush42}":                         "line 2: cannot unmarshal !!str into bool",
+		"type: S3\nconfig: {http_config: {idle_conn_timeout: hush42}}": "line 2: not a valid duration",
+		"type: GCS\nconfig: {service_account: {key: hush42}}":          "line 2: cannot unmarshal !!map into string",
+		"type: S3\nconfig: hush42":                                     "line 2: cannot unmarshal !!str into map",
+		"type: S3\nconfig:\n  secret_key: *hush42":                     "line 3: yaml: unknown anchor",
 		"type: S3\nconfig:\n  secret_key: @hush42":                     "line 3",
 		"type: S3\nconfig: {region: a, region: hush42}":                `key "region" already set`,
-		"hush42": "not a YAML mapping",
+		"hush42": "line 1: cannot unmarshal !!str",
 		"type: S3\nconfig:\n  secret_key: ${hush42}":           "config.secret_key contains ${NAME}",
 		"type: FILESYSTEM\nconfig: {directory: '/x/${PLACE}'}": "config.directory contains ${NAME}",
 		"type: FILESYSTEM\nconfig: {directory: $hush42}":       "config.directory contains $NAME",
 		"type: FILESYSTEM\nconfig: {directory: ~/x}":           "config.directory contains a leading ~",
 		"type: S3\nconfig: {bucket: b-$STAGE}":                 "config.bucket contains $NAME",
+		"type: S3\nconfig: {bucket_lookup_type: hush42}":       "line 2: unsupported bucket lookup type",
+		"type: S3\nconfig: {sse_config: {kms_key_id: $KEY}}":   "config.sse_config.kms_key_id contains $NAME",
 		"type: S3\nprefix: a/%STAGE%":                          "prefix contains %NAME%",
 		"type: S3\n---\nprefix: hush42":                        "only one YAML document",
 		"type: S3\nconfig:\n\tsecret_key: hush42":              "line 3 is indented with a tab",
@@ -57,7 +60,7 @@ func TestValidConfigs(t *testing.T) {
 	for _, text := range []string{
 		"type: AZURE\nconfig: {container: $root, client_secret: $ABC1}\nprefix: a%C3%BC\n---\n",
 		"type: s3 # ${COMMENT}\nconfig: {secret_key: 'a${b}c', session_token: '$(SECRET)', bucket: 123}",
-		"type: S3\nconfig: {bucket_lookup_type: path, put_user_metadata: {any: thing}, sse_config: {type: SSE-S3}, trace: null}\nprefix:",
+		"type: S3\nconfig: {bucket_lookup_type: path, put_user_metadata: {any: '${thing}'}, sse_config: {type: SSE-S3}, trace: null}\nprefix:",
 		"type: AZURE\nconfig: {http_config: {idle_conn_timeout: 0s, tls_config: {ca_file: ''}}, pipeline_config: {try_timeout: 1m}}",
 		"type: GCS\nconfig: {bucket: b, service_account: '', use_grpc: false, grpc_conn_pool_size: 0, chunk_size_bytes: 0, max_retries: 0}",
 	} {
@@ -82,13 +85,14 @@ func TestFilesystemLocation(t *testing.T) {
 	}
 }
 
-func TestVariablesInUTF16(t *testing.T) {
+func TestConfigAsSaved(t *testing.T) {
 	t.Setenv("PLACE", "größe")
-	file, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes([]byte("type: S3\nprefix: $(PLACE)"))
-	require.NoError(t, err)
-	c, err := parseConfig(file)
-	require.NoError(t, err)
-	require.Equal(t, "größe", c.Prefix)
+	want := configFile{Type: "S3", Config: map[string]any{"secret_key": "pä ss"}, Prefix: "größe"}
+	for name, file := range filetest.AsSaved("type: S3\nconfig:\n  secret_key: pä ss\nprefix: $(PLACE)\n") {
+		c, err := parseConfig([]byte(file))
+		require.NoError(t, err, name)
+		require.Equal(t, want, c, name)
+	}
 }
 
 func TestCheckConfigRejectsIncompleteFiles(t *testing.T) {

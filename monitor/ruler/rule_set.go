@@ -19,6 +19,8 @@ import (
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // ruleSet holds the contents of the rule files, and the global defaults for their groups.
@@ -47,7 +49,7 @@ func (s *ruleSet) addFile(file string, previous *ruleSet, p parser.Parser, logge
 		errs[i] = fmt.Errorf("%s: %w", file, err)
 	}
 	if len(errs) > 0 {
-		return errors.Join(errs...)
+		return yamlfile.Explain(content, errors.Join(errs...))
 	}
 	s.groups[file] = groups
 	return checkTemplateSizes(groups)

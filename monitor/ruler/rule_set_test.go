@@ -42,3 +42,17 @@ func TestReloadParsesOnlyChangedRuleFiles(t *testing.T) {
 	_, err = reloadConfig(&first.ruleSet, withGlobal("metric_name_validation_scheme: legacy"), nil, p, logger)
 	require.ErrorContains(t, err, "with.dot")
 }
+
+func TestRuleFileErrorsNameTheCharacter(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "rules.yml")
+	c := &config.Config{GlobalConfig: config.DefaultGlobalConfig, RuleFiles: []string{path}}
+	for text, want := range map[string]string{
+		"groups:\n\t- name: a\n":     "line 2 is indented with a tab",
+		"```yaml\ngroups: []\n```\n": "line 1 is a Markdown code fence",
+	} {
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o644))
+		_, err := loadConfig(c, nil, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
+		require.ErrorContains(t, err, path)
+		require.ErrorContains(t, err, want)
+	}
+}

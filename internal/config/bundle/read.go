@@ -4,7 +4,6 @@
 package bundle
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/internal/util/textfile"
 )
 
 // source is a directory or a Bundle. Its names and patterns are clean, local paths.
@@ -50,7 +51,8 @@ func Read(dir string) (_ Bundle, warnings []string, _ error) {
 		return nil, nil, err
 	}
 	// An empty file is more likely a failed copy than the wish to end all jobs and alerts.
-	if len(bytes.TrimSpace(bytes.Join(decodeLines(named.files[MainFile]), nil))) == 0 {
+	main, _ := textfile.DecodePlain(named.files[MainFile]) // The file has been parsed.
+	if strings.TrimSpace(main) == "" {
 		return nil, nil, fmt.Errorf("%s is empty; write {} into it to run without jobs and rules", MainFile)
 	}
 	return named.files, append(named.warnings, named.nearMisses()...), named.files.checkLayout()

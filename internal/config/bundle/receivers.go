@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // receiverSections are the sections of the main file that make a cluster send to other systems.
@@ -61,7 +63,7 @@ func (b Bundle) WithoutReceivers() (Bundle, error) {
 	}
 	var document yaml.Node
 	if err := yaml.Unmarshal(b[MainFile], &document); err != nil {
-		return nil, Redact(err)
+		return nil, yamlfile.Explain(b[MainFile], err)
 	}
 	// Other sections may refer to an anchor in a removed one.
 	expandAliases(&document)
@@ -70,7 +72,7 @@ func (b Bundle) WithoutReceivers() (Bundle, error) {
 	}
 	text, err := yaml.Marshal(&document)
 	if err != nil {
-		return nil, Redact(err)
+		return nil, yamlfile.Explain(b[MainFile], err)
 	}
 	edited := maps.Clone(b)
 	edited[MainFile] = text

@@ -32,12 +32,10 @@ func parseDocument(text []byte, maxBytes int) (*yaml.Node, error) {
 		return parseJSON(text, maxBytes)
 	}
 	root, err := yamlfile.Root(text)
-	switch {
-	case errors.Is(err, yamlfile.ErrDocuments):
-		return nil, err
-	case err != nil:
-		return nil, explainSyntaxError(text, errors.New(strings.TrimPrefix(err.Error(), "yaml: ")))
-	case root == nil:
+	if err != nil {
+		return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+	}
+	if root == nil {
 		return nil, nil
 	}
 	return root, checkLimits(root, maxBytes)
@@ -124,11 +122,16 @@ func (m *mapping) decode(name, want string, to any) {
 	}
 }
 
-// finish returns the first error, or an error for a field that was not decoded.
+// finish returns the first error, or an error for the fields that were not decoded.
 func (m *mapping) finish() error {
 	if m.err != nil || len(m.values) == 0 {
 		return m.err
 	}
-	name := slices.Min(slices.Collect(maps.Keys(m.values)))
-	return m.lines.errorf(name, "unknown field %.100q; the fields of %s are %s", name, m.kind, strings.Join(m.known, ", "))
+	unknown := slices.Sorted(maps.Keys(m.values))
+	var others string
+	if len(unknown) > 1 {
+		others = fmt.Sprintf(" (also %.200s)", strings.Join(unknown[1:], ", "))
+	}
+	known := strings.Join(m.known, ", ")
+	return m.lines.errorf(unknown[0], "unknown field %.100q%s; the fields of %s are %s", unknown[0], others, m.kind, known)
 }

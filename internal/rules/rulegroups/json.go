@@ -6,7 +6,6 @@ package rulegroups
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -116,18 +115,4 @@ func escapedUnit(source []byte) rune {
 	}
 	unit, _ := strconv.ParseUint(string(source[2:unitEscapeLen]), 16, 16) // The syntax has been checked.
 	return rune(unit)
-}
-
-// explainSyntaxError adds the JSON syntax error to the YAML one if text looks like JSON, because
-// the YAML parser may have stopped at valid JSON before it reached the mistake.
-func explainSyntaxError(text []byte, yamlErr error) error {
-	if !bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		return yamlErr
-	}
-	jsonErr, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
-	if !ok {
-		return yamlErr
-	}
-	line := 1 + bytes.Count(text[:max(jsonErr.Offset-1, 0)], []byte("\n"))
-	return fmt.Errorf("neither valid JSON (line %d: %w) nor valid YAML (%w)", line, jsonErr, yamlErr)
 }

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package filetest helps tests simulate file system problems: small or full disks, unreadable
-// files, and files that were modified but have a valid checksum.
+// files, and files that were modified but have a valid checksum. It also writes text as editors do.
 package filetest
 
 import (

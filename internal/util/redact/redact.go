@@ -91,15 +91,12 @@ func redactValues(headers map[string]string) map[string]string {
 	return headers
 }
 
-// unknownAnchor matches the YAML error that quotes a password with a leading asterisk.
-var unknownAnchor = regexp.MustCompile(`unknown anchor '[^']*' referenced`)
-
 // Error redacts the secrets in the text of err, including those in URLs that failed to parse.
 func Error(err error) error {
 	if err == nil {
 		return nil
 	}
-	text := unknownAnchor.ReplaceAllString(err.Error(), "unknown anchor referenced; put a value that starts with * in single quotes")
+	text := err.Error()
 	var bad *url.Error
 	if errors.As(err, &bad) && bad.Op == "parse" {
 		// The parse error may also quote part of the password.

@@ -1,60 +1,68 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package textfile decodes text files as editors and PowerShell save them.
+// Package textfile turns the files that users write into text, and names the characters in them that
+// are hard to see in an editor. Its messages never quote a file, which may hold secrets.
 package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"slices"
-	"unicode/utf16"
+	"strings"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// ErrInvalidUTF8 means that a file probably has a legacy encoding. Decode still returns its bytes.
-var ErrInvalidUTF8 = errors.New("invalid UTF-8, probably from an encoding such as Windows-1252; save the file as UTF-8")
-
-// Decode returns a file as UTF-8 without a byte order mark. As in the YAML specification, a file
-// without a mark must start with an ASCII character, whose zero bytes show the encoding.
-func Decode(file []byte) (text []byte, err error) {
-	has := func(offset int, s string) bool {
-		return len(file) > offset && bytes.HasPrefix(file[offset:], []byte(s))
-	}
-	switch {
-	case has(0, "\x00\x00") || has(2, "\x00\x00"):
-		err = errors.New("the file is binary or encoded as UTF-32; save it as UTF-8")
-	case has(0, "\xfe\xff") || has(0, "\x00"):
-		text, err = fromUTF16(file, binary.BigEndian)
-	case has(0, "\xff\xfe") || has(1, "\x00"):
-		text, err = fromUTF16(file, binary.LittleEndian)
-	default:
-		text, err = file, checkUTF8(file)
-	}
-	return bytes.TrimLeft(text, "\ufeff"), err
+// toUTF8 leaves a file without a byte order mark unchanged.
+func toUTF8(file []byte) []byte {
+	// The decoder cannot fail, because it replaces invalid UTF-16 with U+FFFD.
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), file)
+	return text
 }
 
-// checkUTF8 does not guess a legacy encoding, because a wrong guess would alter names and selectors.
-func checkUTF8(file []byte) error {
+// HasByteOrderMark reports whether file starts with a byte order mark.
+func HasByteOrderMark(file []byte) bool { return !bytes.Equal(toUTF8(file), file) }
+
+// Decode returns the text of a file, which is UTF-8 unless a byte order mark declares UTF-16. It
+// rejects zero bytes and invalid UTF-16, but returns the text even then. Errors start with the line.
+func Decode(file []byte) ([]byte, error) {
+	text := toUTF8(file)
+	zero := bytes.IndexByte(text, 0)
+	if zero >= 0 {
+		return text, fmt.Errorf("line %d: zero byte; save the file as UTF-8, or as UTF-16 with a byte order mark", LineAt(text, zero))
+	}
+	replacement := []byte(string(utf8.RuneError))
+	replaced := bytes.Index(text, replacement)
+	if replaced >= 0 && !bytes.Contains(file, replacement) {
+		return text, fmt.Errorf("line %d: invalid or truncated UTF-16; save the file as UTF-8", LineAt(text, replaced))
+	}
+	return text, nil
+}
+
+// plain also drops U+FEFF, which concatenated files have in the middle, and which would otherwise
+// become an invisible part of a value.
+var plain = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "")
+
+// DecodePlain is like Decode, but ends all lines with LF. It is for files that have no parser to do so.
+func DecodePlain(file []byte) (string, error) {
+	text, err := Decode(file)
+	return plain.Replace(string(text)), err
+}
+
+// CheckUTF8 returns an error that names the first line with invalid UTF-8. Decode allows such lines,
+// because paths, passwords and comments may contain any bytes.
+func CheckUTF8(text []byte) error {
 	n := 0
-	for line := range bytes.Lines(file) {
-		if n++; !utf8.Valid(line) {
-			return fmt.Errorf("line %d: %w", n, ErrInvalidUTF8)
+	for line := range bytes.Lines(text) {
+		n++
+		if !utf8.Valid(line) {
+			return fmt.Errorf("line %d: invalid UTF-8; save the file as UTF-8", n)
 		}
 	}
 	return nil
 }
 
-func fromUTF16(file []byte, order binary.ByteOrder) ([]byte, error) {
-	units := make([]uint16, len(file)/2)
-	for i := range units {
-		units[i] = order.Uint16(file[2*i:])
-	}
-	runes := utf16.Decode(units) // This replaces unpaired surrogates.
-	if len(file)%2 != 0 || !slices.Equal(utf16.Encode(runes), units) {
-		return nil, errors.New("the file starts as UTF-16, but is truncated or mixes encodings; save it as UTF-8")
-	}
-	return []byte(string(runes)), nil
-}
+// LineAt returns the number of the line that contains the byte at offset. The first line is 1.
+func LineAt(text []byte, offset int) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }

@@ -1,16 +1,20 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package yamlfile reads YAML files as editors save them, and names the causes of errors that are
-// hard to see in an editor. Its own messages never quote the file, which may hold secrets.
+// Package yamlfile reads the YAML files that users write. Every reader of such a file passes its
+// errors through Parse or Explain, so that they name the line and the cause, and quote no secret.
 package yamlfile
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
+	"path/filepath"
+	"slices"
+	"sort"
+	"strings"
 
 	yamlv2 "go.yaml.in/yaml/v2"
 	"go.yaml.in/yaml/v3"
@@ -21,14 +25,22 @@ import (
 // ErrDocuments means that a file has several documents that are not empty.
 var ErrDocuments = errors.New(`only one YAML document is allowed; remove the "---"`)
 
-// Parse converts a file to UTF-8 and passes it to parse. It adds probable causes to an error.
+// Parse converts a file to UTF-8 and passes it to parse. It passes an error through Explain.
 func Parse[T any](file []byte, parse func(text []byte) (T, error)) (result T, err error) {
-	text, err := textfile.Decode(file)
+	text, err := decodeText(file)
 	if err != nil {
 		return result, err
 	}
 	result, err = parse(text)
 	return result, Explain(text, err)
+}
+
+func decodeText(file []byte) ([]byte, error) {
+	text, err := textfile.Decode(file)
+	if err != nil {
+		return text, err
+	}
+	return text, textfile.CheckUTF8(text)
 }
 
 // Root returns the root of the only document in text, or nil if all documents are empty.
@@ -50,7 +62,19 @@ func Root(text []byte) (root *yaml.Node, _ error) {
 }
 
 // Decode is like Root, but decodes the document strictly and as YAML 1.1, like Prometheus and Thanos.
-func Decode[T any](text []byte) (value *T, _ error) {
+func Decode[T any](text []byte) (*T, error) {
+	value, err := decodeStrictly[T](text)
+	if err == nil {
+		return value, nil
+	}
+	line := FindLine(text, err, decodeStrictly[T])
+	if line == 0 {
+		return nil, err
+	}
+	return nil, fmt.Errorf("line %d: %w", line, err)
+}
+
+func decodeStrictly[T any](text []byte) (value *T, _ error) {
 	d := yamlv2.NewDecoder(bytes.NewReader(text))
 	d.SetStrict(true)
 	for {
@@ -68,51 +92,37 @@ func Decode[T any](text []byte) (value *T, _ error) {
 	}
 }
 
-// pitfalls are valid in some places, such as in quoted text, so they only explain a failure.
-var pitfalls = []struct {
-	pattern *regexp.Regexp
-	hint    string
-}{
-	{regexp.MustCompile(`(?m)^[ -]*\t`), "is indented with a tab, but YAML needs spaces"},
-	{beforeComment(`\x{a0}\x{2007}\x{202f}`), "contains non-breaking spaces, which YAML does not treat as spaces"},
-	{beforeComment(`\x{2000}-\x{2006}\x{2008}-\x{200f}\x{2060}\x{3000}\x{feff}`), "contains an invisible Unicode character"},
-	{beforeComment(`\x{ff01}-\x{ff5e}`), "contains full-width forms of ASCII characters"},
-	{regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]`), "contains a control character"},
-	{regexp.MustCompile(`(?m)^[^#\n]*[:=~,\[-] *[‘’“”„]`), "contains typographic quotes instead of ' or \""},
-	{regexp.MustCompile(`(?m)^ *[–—•] `), `starts with a typographic dash or a bullet instead of "-"`},
-	{regexp.MustCompile("(?m)^```"), "is a Markdown code fence"},
-	{regexp.MustCompile(`(?m)^<<<<<<< `), "starts an unresolved merge conflict"},
-	{regexp.MustCompile(`(?m)^kind: *["']?PrometheusRule\b`), `declares a Kubernetes PrometheusRule, of which only the content of "spec" is a rule file`},
-	{regexp.MustCompile(`(?m)^kind: *["']?(ConfigMap|Secret)\b`), "declares a Kubernetes object, so use the file in its data instead"},
+// FindLine returns the line that causes err, which parse has returned for text. It returns 0 if err
+// already names a line. Prometheus validates values without their positions, but the shortest start
+// of the text that fails in the same way ends with the cause.
+func FindLine[T any](text []byte, err error, parse func([]byte) (T, error)) int {
+	if reportedLine(err) != 0 {
+		return 0
+	}
+	lines := slices.Collect(bytes.Lines(text))
+	n := sort.Search(len(lines), func(n int) bool {
+		_, startErr := parse(bytes.Join(lines[:n+1], nil))
+		return startErr != nil && startErr.Error() == err.Error()
+	})
+	if n == len(lines) {
+		return 0
+	}
+	return n + 1
 }
 
-func beforeComment(characters string) *regexp.Regexp {
-	return regexp.MustCompile(`(?m)^[^#\n]*[` + characters + `]`)
+// UnmarshalByExtension decodes a file as Prometheus's file discovery does: as JSON if path ends in
+// .json, and otherwise as strict YAML.
+func UnmarshalByExtension(path string, file []byte, to any) error {
+	if !strings.EqualFold(filepath.Ext(path), ".json") {
+		return yamlv2.UnmarshalStrict(file, to)
+	}
+	err := json.Unmarshal(file, to)
+	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
+	switch {
+	case !isSyntax:
+		return err
+	case textfile.HasByteOrderMark(file):
+		return errors.New("line 1: JSON must not start with a byte order mark; save the file as UTF-8 without BOM")
+	}
+	return fmt.Errorf("line %d: %w", textfile.LineAt(file, int(syntax.Offset)), err)
 }
-
-var unknownAnchor = regexp.MustCompile(`unknown anchor '([^']*)'`)
-
-// Explain adds probable causes to err, which is the result of parsing file and may be nil.
-func Explain(file []byte, err error) error {
-	if err == nil {
-		return nil
-	}
-	text, encodingErr := textfile.Decode(file)
-	if encodingErr != nil {
-		return fmt.Errorf("%w; %w", err, encodingErr)
-	}
-	// The library gives no line for this error.
-	if anchor := unknownAnchor.FindStringSubmatch(err.Error()); anchor != nil {
-		if at := bytes.Index(text, []byte("*"+anchor[1])); at >= 0 {
-			err = fmt.Errorf("%w (line %d)", err, lineAt(text, at))
-		}
-	}
-	for _, p := range pitfalls {
-		if at := p.pattern.FindIndex(text); at != nil {
-			err = fmt.Errorf("%w; line %d %s", err, lineAt(text, at[0]), p.hint)
-		}
-	}
-	return err
-}
-
-func lineAt(text []byte, offset int) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }

@@ -6,14 +6,12 @@ package sd
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,7 +19,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/discovery/file"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
-	"go.yaml.in/yaml/v2"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // fileReader serves an entry of file_sd_configs. Prometheus's discoverer decodes all its files for
@@ -163,12 +162,8 @@ func readInto(content *bytes.Buffer, path string) (modified time.Time, _ error) 
 }
 
 func decodeGroups(path string, content []byte) (groups []*targetgroup.Group, _ error) {
-	unmarshal := yaml.UnmarshalStrict
-	if strings.EqualFold(filepath.Ext(path), ".json") {
-		unmarshal = json.Unmarshal
-	}
-	if err := unmarshal(content, &groups); err != nil {
-		return nil, err
+	if err := yamlfile.UnmarshalByExtension(path, content, &groups); err != nil {
+		return nil, yamlfile.Explain(content, err)
 	}
 	if slices.Contains(groups, nil) {
 		return nil, errors.New("a target group is null")

@@ -21,7 +21,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 )
@@ -100,7 +99,7 @@ func (c Checker) eachFile(kind string, patterns []string, required bool, check f
 		for _, path := range paths {
 			text, err := os.ReadFile(path)
 			if err == nil {
-				err = yamlfile.Explain(text, redact.Error(check(path, text)))
+				err = yamlfile.Explain(text, check(path, text))
 			}
 			c.Report(kind, path, err)
 		}

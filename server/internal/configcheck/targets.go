@@ -4,10 +4,8 @@
 package configcheck
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -19,7 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/scrape"
-	"go.yaml.in/yaml/v2"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // targetOwner is a scrape job or an entry of alertmanagers.
@@ -98,17 +97,7 @@ func (o targetOwner) check(groups []*targetgroup.Group, meta model.LabelSet) err
 
 // decodeTargets decodes a file as Prometheus's file discovery does, which exports no such function.
 func decodeTargets(path string, text []byte) (groups []*targetgroup.Group, _ error) {
-	unmarshal := yaml.UnmarshalStrict
-	if strings.EqualFold(filepath.Ext(path), ".json") {
-		unmarshal = json.Unmarshal
-	}
-	if err := unmarshal(text, &groups); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			if strings.HasPrefix(string(text), "\ufeff") {
-				return nil, errors.New("JSON must not start with a byte order mark; save the file as UTF-8 without BOM")
-			}
-			return nil, fmt.Errorf("line %d: %w", 1+strings.Count(string(text[:syntax.Offset]), "\n"), err)
-		}
+	if err := yamlfile.UnmarshalByExtension(path, text, &groups); err != nil {
 		return nil, err
 	}
 	if i := slices.Index(groups, nil); i >= 0 {

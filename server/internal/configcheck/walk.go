@@ -4,7 +4,6 @@
 package configcheck
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/util/textfile"
 )
 
 // walk reports on the files that are named within v, the value of the setting key, and returns the
@@ -41,17 +41,12 @@ func (c Checker) walk(v reflect.Value, key string) (err error) {
 		case bundle.FileSetting.MatchString(key):
 			content, unreadable := os.ReadFile(path)
 			c.Report(key, path, unreadable)
-			if hasByteOrderMark(content) {
+			if textfile.HasByteOrderMark(content) {
 				c.warn("The file starts with a byte order mark, which counts as part of its content; save it as UTF-8 without one", key, "file", path)
 			}
 		}
 	}
 	return err
-}
-
-func hasByteOrderMark(content []byte) bool {
-	startsWith := func(mark string) bool { return bytes.HasPrefix(content, []byte(mark)) }
-	return startsWith("\xef\xbb\xbf") || startsWith("\xff\xfe") || startsWith("\xfe\xff")
 }
 
 func (c Checker) walkStruct(v reflect.Value, key string) (err error) {

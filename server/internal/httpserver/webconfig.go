@@ -11,7 +11,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
@@ -19,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // webConfigFile is the exporter toolkit's file for TLS and basic authentication. As in Prometheus,
@@ -47,12 +47,12 @@ var errBlank = errors.New(`the file is empty, but had users or TLS before; resto
 // openWebConfig validates the file and its certificates.
 func openWebConfig(path string) (*webConfigFile, error) {
 	f := &webConfigFile{path: path}
-	err := web.Validate(path)
+	err := f.validate()
 	if err == nil {
 		_, err = f.read()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("web configuration file %s: %w", path, explain(err))
+		return nil, fmt.Errorf("web configuration file %s: %w", path, err)
 	}
 	return f, nil
 }
@@ -63,23 +63,20 @@ func CheckWebConfig(path string) error {
 	return err
 }
 
-// quotedValue matches the value that the YAML library quotes in a type error.
-var quotedValue = regexp.MustCompile("(?s) `.*?` into ")
-
-// explain removes values from an error of the file, because they may be passwords, and adds the
-// remedy for common mistakes. It matches texts, because the libraries lack sentinels for most.
-func explain(err error) error {
-	text := quotedValue.ReplaceAllString(err.Error(), " into ")
+// validate is web.Validate with safe errors, and with the remedy for common mistakes. It matches
+// texts, because the libraries lack sentinels for most.
+func (f *webConfigFile) validate() error {
+	err := web.Validate(f.path)
 	switch {
-	case strings.HasPrefix(text, "crypto/bcrypt"):
-		text += "; each value in basic_auth_users must be a bcrypt hash, as from: htpasswd -nBC 10 USER"
-	case strings.Contains(text, "failed to find any PEM data"):
-		text += "; check that cert_file and key_file are PEM files without a byte order mark"
+	case err == nil:
+		return nil
+	case strings.HasPrefix(err.Error(), "crypto/bcrypt"):
+		err = fmt.Errorf("%w; each value in basic_auth_users must be a bcrypt hash, as from: htpasswd -nBC 10 USER", err)
+	case strings.Contains(err.Error(), "failed to find any PEM data"):
+		err = fmt.Errorf("%w; check that cert_file and key_file are PEM files without a byte order mark", err)
 	}
-	if text == err.Error() {
-		return err
-	}
-	return errors.New(text)
+	text, _ := os.ReadFile(f.path) // err reports an unreadable file.
+	return yamlfile.Explain(text, err)
 }
 
 // read returns the current contents of the file. It parses them only if they have changed.
@@ -97,7 +94,7 @@ func (f *webConfigFile) read() (*webConfig, error) {
 		HTTPConfig: web.HTTPConfig{HTTP2: true},
 	}}
 	if err := yaml.UnmarshalStrict(text, &c.Config); err != nil {
-		return nil, explain(err)
+		return nil, yamlfile.Explain(text, err)
 	}
 	var document any
 	c.blank = yaml.Unmarshal(text, &document) == nil && document == nil
@@ -108,7 +105,7 @@ func (f *webConfigFile) read() (*webConfig, error) {
 	// Only Validate knows the allowed headers. It is not run for other changes, because one
 	// malformed password hash would then lock out all users.
 	if last != nil && !maps.Equal(last.HTTPConfig.Header, c.HTTPConfig.Header) {
-		if err := web.Validate(f.path); err != nil {
+		if err := f.validate(); err != nil {
 			return nil, err
 		}
 	}

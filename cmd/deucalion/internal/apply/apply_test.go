@@ -192,6 +192,16 @@ func TestChangesAreShownAndReplaceByRenaming(t *testing.T) {
 	require.Contains(t, s.calls(), "systemctl restart haproxy")
 }
 
+func TestInspectIgnoresByteOrderMarkAndCRLF(t *testing.T) {
+	s := newSite(t)
+	s.write("node1/etc/deucalion/deucalion.args", "\ufeff--node.id=node1\r\n# Comment\r\n--a")
+	s.write("node1/etc/deucalion/cluster.key", "\ufeff# Comment\r\nkey\r\n")
+	found, err := inspect(t.Context(), s.run, "node1", nodeProgram)
+	require.NoError(t, err)
+	require.Equal(t, []string{"--node.id=node1", "--a"}, found.flags)
+	require.Equal(t, []string{"key"}, found.keys)
+}
+
 func TestMissedMachine(t *testing.T) {
 	s := newCluster(t)
 	s.off = "node2"

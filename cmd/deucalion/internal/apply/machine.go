@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+	"github.com/deucaliondb/deucalion/internal/util/textfile"
 )
 
 // installation is what remote.Inspect has found in one directory of a machine.
@@ -45,7 +46,8 @@ func inspect(ctx context.Context, run remote.Runner, machine, program string, ho
 	values := map[string][]string{}
 	for line := range strings.Lines(out) {
 		keyword, value, _ := strings.Cut(line, " ")
-		value = strings.TrimSpace(strings.TrimPrefix(value, "\ufeff"))
+		value, _ = textfile.DecodePlain([]byte(value)) // The checksums reveal a corrupt file.
+		value = strings.TrimSpace(value)
 		if value != "" && value[0] != '#' {
 			values[keyword] = append(values[keyword], value)
 		}

@@ -120,14 +120,11 @@ func readLines(path string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := textfile.Decode(raw)
-	// Comments and paths need not be UTF-8.
-	if err != nil && !errors.Is(err, textfile.ErrInvalidUTF8) {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	text, err := textfile.DecodePlain(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%s, %w", path, err)
 	}
-	// Concatenated files have byte order marks in the middle.
-	normalize := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "")
-	return strings.Split(normalize.Replace(string(text)), "\n"), nil
+	return strings.Split(text, "\n"), nil
 }
 
 func readFile(path string) ([]byte, error) {

@@ -4,15 +4,17 @@
 package argfile_test
 
 import (
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/text/encoding/unicode"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/argfile"
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
 func expand(t *testing.T, text string) ([]argfile.Arg, error) {
@@ -30,8 +32,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const plain = "--id=a\n--admin\n--path=/my data\n"
 	files := []string{
-		plain, "\ufeff" + plain, strings.TrimSpace(plain),
-		strings.ReplaceAll(plain, "\n", "\r\n"), strings.ReplaceAll(plain, "\n", "\r"),
+		strings.ReplaceAll(plain, "\n", "\r"),
 		"# caf\xe9\n\n  # indented\n\t--id=a \n\ufeff--admin\t\n\u00a0--path=/my data  \n",
 		"--id=a # it's the ID\n--admin # --id=b\n--path=/my data\t#x",
 		`--id="a"` + "\n'--admin'\n--path='/my data' # x",
@@ -40,13 +41,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"--id=a \\\n  --admin \\\n \\\n  --path=\"/my data\" \\\n", "--id=a\\\n--admin\\\n--path=/my data \\ # x",
 		"--id a --admin --path='/my data'", `--id="a" --admin --path=/my data`,
 	}
-	for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
-		for _, mark := range []unicode.BOMPolicy{unicode.UseBOM, unicode.IgnoreBOM} {
-			file, err := unicode.UTF16(order, mark).NewEncoder().String(plain)
-			require.NoError(t, err)
-			files = append(files, file)
-		}
-	}
+	files = slices.AppendSeq(files, maps.Values(filetest.AsSaved(plain)))
 	for _, file := range files {
 		args, err := expand(t, file)
 		require.NoError(t, err, "%q", file)
@@ -54,7 +49,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-// kingpin's own expansion is that of the releases up to 0.6.0.
+// A line that is valid as it is written means the same as in kingpin's own expansion.
 func TestWorkingFilesKeepTheirMeaning(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, name := range []string{`"data"`, "data # old", "data ", `data\`} {
@@ -84,21 +79,16 @@ func TestTitleDoesNotSwallowFlags(t *testing.T) {
 func TestErrorsNameFileLineAndReason(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for line, reason := range map[string]string{
-		`--id="hunter`:                     "not closed",
-		`--id=hunter"`:                     "not opened",
-		`--id="hunter"2`:                   "after the closing quote",
-		"--id=“hunter”":                    "typographic quotes",
-		"–id=hunter":                       "typographic dash",
-		`DEUCALION_FLAGS="--id=hunter"`:    "shell variable",
-		`export DEUCALION_FLAGS+=--id=a \`: "shell variable",
-		`"--id=hunter --admin"`:            "several flags",
-		"- --id=hunter":                    "YAML list",
-		"; hunter":                         "comments start with #",
-		"--admin hunter":                   "--admin takes no value",
-		"-\x00-\x00i\x00d\x00":             "mixes encodings",
-		"@node.args":                       "includes itself",
-		"@missing.args":                    "missing.args: no such file",
-		"@hunter@host":                     "readable file",
+		`--id="hunter`:          "not closed",
+		`--id=hunter"`:          "not opened",
+		`--id="hunter"2`:        "after the closing quote",
+		"--id=“hunter”":         "typographic quotes",
+		`"--id=hunter --admin"`: "several flags",
+		"--admin hunter":        "--admin takes no value",
+		"-\x00-\x00i\x00d\x00":  "zero byte",
+		"@node.args":            "includes itself",
+		"@missing.args":         "missing.args: no such file",
+		"@hunter@host":          "readable file",
 	} {
 		_, err := expand(t, "# Flags\r\n"+line+"\r\n")
 		require.ErrorContains(t, err, "node.args, line 2: ", line)

@@ -21,24 +21,10 @@ var (
 	laterFlag = regexp.MustCompile(`^['"]?(--[a-zA-Z][a-zA-Z0-9._-]*)`)
 )
 
-// mistakes match text that is neither a flag nor a plausible positional argument.
-var mistakes = []struct {
-	pattern *regexp.Regexp
-	reason  string
-}{
-	{regexp.MustCompile(`^(export\s+)?\w+\+?=['"]?(-|\\?$|['"]$)`), "this is a shell variable; write only the flags, one per line"},
-	{regexp.MustCompile(`^-?[‐‑‒–—−]`), "the flag starts with a typographic dash; write two hyphens"},
-	{regexp.MustCompile(`^-\s+['"]?-`), `this is an item of a YAML list; remove the leading "- "`},
-	{regexp.MustCompile(`^(;|//\s)`), "comments start with #"},
-}
-
 // split returns the arguments on one line.
 func (e *expansion) split(line string) (args []string, err error) {
 	if strings.HasPrefix(trimLeft(line), "#") || trimLeft(line) == "" {
 		return nil, nil
-	}
-	if strings.Contains(line, "\x00") {
-		return nil, errors.New("the line has a zero byte, so the file is corrupt or mixes encodings; save it as UTF-8")
 	}
 	if e.isLiteral(line) {
 		return []string{line}, nil
@@ -48,7 +34,8 @@ func (e *expansion) split(line string) (args []string, err error) {
 		if flagName.MatchString(rest) {
 			arg, rest, err = e.cutFlag(rest)
 		} else {
-			arg, rest, err = cutWord(rest)
+			// A positional argument, a quoted flag, or the value of the flag on the previous line.
+			arg, rest, err = cutValue(rest)
 		}
 		if err != nil {
 			return nil, err
@@ -58,8 +45,8 @@ func (e *expansion) split(line string) (args []string, err error) {
 	return args, nil
 }
 
-// isLiteral reports whether a line is valid exactly as it is written, however odd it looks. Earlier
-// releases took all lines literally, and a node must not lose its data directory over a quote.
+// isLiteral reports whether a line is valid exactly as it is written, however odd it looks. A node
+// must not lose its data directory over a quote in the directory's name.
 func (e *expansion) isLiteral(line string) bool {
 	name, value := e.lastArg(), line
 	if strings.HasPrefix(line, "--") {
@@ -112,16 +99,6 @@ func (e *expansion) cutFlag(text string) (arg, rest string, err error) {
 	}
 	value, rest, err := cutValue(rest)
 	return name + "=" + value, rest, err
-}
-
-// cutWord cuts a positional argument, a quoted flag, or the value of the flag on the previous line.
-func cutWord(text string) (arg, rest string, err error) {
-	for _, m := range mistakes {
-		if m.pattern.MatchString(text) {
-			return "", "", errors.New(m.reason)
-		}
-	}
-	return cutValue(text)
 }
 
 // cutValue cuts a value from the start of text. Without quotes, the value includes spaces, and ends

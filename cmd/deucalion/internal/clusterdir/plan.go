@@ -71,11 +71,14 @@ func readText(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := textfile.Decode(raw)
+	text, err := textfile.DecodePlain(raw)
+	if err == nil {
+		err = textfile.CheckUTF8([]byte(text))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))), nil
+	return []byte(text), nil
 }
 
 // ContentLines returns the trimmed lines that are neither blank nor comments.

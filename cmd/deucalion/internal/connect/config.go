@@ -4,8 +4,6 @@
 package connect
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -13,9 +11,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/prometheus/common/config"
+
+	"github.com/deucaliondb/deucalion/internal/util/textfile"
 )
 
 const maxFileBytes = 4 << 20
@@ -27,7 +26,7 @@ func loadConfig(path string, cfg *config.HTTPClientConfig) error {
 		return fmt.Errorf("--http.config.file takes the path of a file, not a URL or inline configuration: %w", err)
 	}
 	if err == nil {
-		err = parseConfig(decodeText(raw), cfg)
+		err = parseConfig(raw, cfg)
 	}
 	if err == nil {
 		err = resolveFiles(cfg, filepath.Dir(path))
@@ -52,22 +51,6 @@ func readFile(path string) (content []byte, err error) {
 		return nil, fmt.Errorf("the file is larger than %d MiB", maxFileBytes>>20)
 	}
 	return content, err
-}
-
-// decodeText undoes the changes that editors and PowerShell make to a text file: a byte order mark,
-// UTF-16, and other line endings.
-func decodeText(raw []byte) string {
-	text := string(raw)
-	for mark, order := range map[string]binary.ByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
-		if bytes.HasPrefix(raw, []byte(mark)) {
-			units := make([]uint16, len(raw)/2)
-			for i := range units {
-				units[i] = order.Uint16(raw[2*i:])
-			}
-			text = string(utf16.Decode(units))
-		}
-	}
-	return strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(text)
 }
 
 // fileField is a setting that can be given as a file or inline.
@@ -119,7 +102,8 @@ func resolveFiles(c *config.HTTPClientConfig, dir string) error {
 func (f fileField) resolve(dir string) error {
 	path := config.JoinDir(dir, *f.path)
 	raw, err := readFile(path)
-	text := strings.TrimSpace(decodeText(raw))
+	text, encodingErr := textfile.DecodePlain(raw)
+	text = strings.TrimSpace(text)
 	switch {
 	case err != nil && (strings.HasPrefix(*f.path, "~") || strings.Contains(*f.path, "$")):
 		return fmt.Errorf("%w; ~ and environment variables are not expanded", err)
@@ -129,10 +113,12 @@ func (f fileField) resolve(dir string) error {
 		return err
 	case text == "":
 		return fmt.Errorf("%s is empty", path)
-	case !f.pem && strings.Contains(text, "\n"):
-		return fmt.Errorf("%s has several lines; it must contain only the value", path)
 	case f.pem && !strings.Contains(text, "-----BEGIN "):
 		return fmt.Errorf("%s is not in PEM format; convert it with openssl", path)
+	case encodingErr != nil:
+		return fmt.Errorf("%s: %w", path, encodingErr)
+	case !f.pem && strings.Contains(text, "\n"):
+		return fmt.Errorf("%s has several lines; it must contain only the value", path)
 	case strings.HasSuffix(f.key, "key_file") && (strings.Contains(text, "BEGIN ENCRYPTED") || strings.Contains(text, "4,ENCRYPTED")):
 		return fmt.Errorf("%s is protected by a passphrase; decrypt it with openssl pkey", path)
 	}

@@ -113,6 +113,7 @@ func TestReadFails(t *testing.T) {
 		`both have the namespace "b"`:          {"a.yml": "namespace: b\n" + valid, "b.yml": valid},
 		"line 8: the file has a second group":  {"a.yml": valid + strings.TrimPrefix(valid, "groups:\n")},
 		"only one YAML document":               {"a.yml": valid + "---\n" + valid},
+		`"apiVersion" (also kind, spec)`:       {"a.yml": "{apiVersion: v1, kind: PrometheusRule, spec: {groups: []}}"},
 		`unknown field "scrape_configs"`:       {"prometheus.yml": "scrape_configs: []"},
 		"a.yml: the file is empty":             {"a.yml": ""},
 		"a.yml: no such file":                  {"a.yml": "->gone"},
