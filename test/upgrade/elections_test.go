@@ -177,6 +177,7 @@ func TestElections(t *testing.T) {
 		s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
 		unpack(t, release, s.Dir)
 		start(t, s)
+		requireHeldLevel(t, s)
 		got := queryResults(t, s)
 		checkScripts(t, got.Data)
 		requireSameResults(t, recorded(t, release), got)

@@ -20,7 +20,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -113,7 +112,7 @@ func TestRecordedHistograms(t *testing.T) {
 	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{replicaLabelFlag}})
 	unpackCluster(t, histogramsRelease, c)
 	harness.Start(t, c)
-	harness.AwaitLevel(t, entry.LevelPreviousRelease, c.Nodes...)
+	requireHeldLevel(t, c.Nodes...)
 	for _, n := range c.Nodes {
 		require.Empty(t, client.Diff(recorded(t, histogramsRelease).Data, harness.ReadAll(t, n), 10), n.Name)
 	}

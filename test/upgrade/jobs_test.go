@@ -6,11 +6,14 @@
 package upgrade_test
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,7 +50,8 @@ func prepareTwoJobs(t *testing.T) *twoJobs {
 	return c
 }
 
-// TestRecordedJobs starts the nodes of jobsRelease with the same jobs.
+// TestRecordedJobs starts the nodes of jobsRelease with the same jobs. Neither job may lose a scrape
+// any more, although the upgrade is not confirmed.
 func TestRecordedJobs(t *testing.T) {
 	t.Parallel()
 	c := prepareTwoJobs(t)
@@ -57,4 +61,40 @@ func TestRecordedJobs(t *testing.T) {
 	for _, n := range c.Nodes {
 		require.Empty(t, client.Diff(want, untilEndOf(want, harness.ReadAll(t, n)), 10), n.Name)
 	}
+
+	// A scrape may be dropped while its target moves to another node, so the period can be repeated.
+	harness.Await(t, deadline, "a period in which every scrape is stored", func(context.Context) error {
+		began, first := time.Now().UnixMilli(), c.requests.Load()+1
+		time.Sleep(9 * time.Second) // Two intervals of the slower job.
+		last := c.requests.Load()
+		time.Sleep(2 * time.Second)
+		// The timestamp of a scrape precedes its request by up to the timeout.
+		return checkRequestsStored(between(harness.ReadAll(t, c.Nodes[0]), began-base-4000, endOfTime), first, last)
+	})
+	requireHeldLevel(t, c.Nodes...)
+}
+
+// checkRequestsStored returns an error unless both metrics of each target have several samples, and
+// each request from first to last has left one.
+func checkRequestsStored(data client.Data, first, last int64) error {
+	stored, series := map[int64]bool{}, 0
+	for key, samples := range data {
+		isScraped := strings.Contains(key, `"cheap"`) || strings.Contains(key, `"expensive"`)
+		if !isScraped || len(samples) < 2 {
+			continue
+		}
+		series++
+		for _, x := range samples {
+			stored[int64(math.Float64frombits(x.Bits))] = true
+		}
+	}
+	if series != 2*jobsTargets {
+		return fmt.Errorf("%d of %d series have several samples", series, 2*jobsTargets)
+	}
+	for request := first; request <= last; request++ {
+		if !stored[request] {
+			return fmt.Errorf("request %d of %d to %d has left no sample", request, first, last)
+		}
+	}
+	return nil
 }

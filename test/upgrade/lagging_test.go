@@ -34,8 +34,8 @@ func prepareLagging(t *testing.T, sections ...string) *local.Cluster {
 	return prepareCluster(t, 3, []string{replicaLabelFlag}, sections...)
 }
 
-// TestRecordedLaggingNodes starts two of the nodes, and later the third. A node that lags receives
-// old entries from this version, and must apply them as 0.2.0 did.
+// TestRecordedLaggingNodes starts two of the nodes, which must raise the level and serve without the
+// third. A node that lags receives old entries from this version, and must apply them as 0.2.0 did.
 func TestRecordedLaggingNodes(t *testing.T) {
 	t.Parallel()
 	var record laggingRecord
@@ -50,12 +50,14 @@ func TestRecordedLaggingNodes(t *testing.T) {
 			require.NotEmpty(t, want.Data)
 
 			start(t, present...)
+			requireHeldLevel(t, present...)
 			for _, n := range present {
 				requireSameResults(t, want, queryResults(t, n))
 				require.Zero(t, harness.Metrics(t, n).Sum("deucalion_raft_snapshot_installs_total"), "%s must apply the old entries itself", n.Name)
 			}
 
 			start(t, absent)
+			requireHeldLevel(t, c.Nodes...)
 			for _, n := range c.Nodes {
 				requireSameResults(t, want, queryResults(t, n))
 			}

@@ -25,6 +25,7 @@ func TestRecordedExpiredMigration(t *testing.T) {
 	n := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{"--storage.tsdb.retention.time=1d"}}).Nodes[0]
 	unpack(t, expiredMigrationRelease, n.Dir)
 	start(t, n)
+	requireHeldLevel(t, n)
 	want := recorded(t, expiredMigrationRelease).Data
 	buckettest.AwaitSamples(t, "all samples to be imported again", want, n.Client().ReadAll)
 }

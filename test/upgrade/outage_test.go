@@ -34,6 +34,7 @@ func TestOutage(t *testing.T) { forEachRecording(t, "outage", testOutage) }
 
 func testOutage(t *testing.T, release string) {
 	c := mergeOutage(t, release)
+	requireHeldLevel(t, c.Nodes...)
 	want := recorded(t, release+samplesSuffix).Data
 	for _, n := range c.Nodes {
 		require.Empty(t, client.Diff(want, untilEndOf(want, harness.ReadAll(t, n)), 10), n.Name)

@@ -93,6 +93,7 @@ func TestRecordedReceiver(t *testing.T) {
 					wantStatus = http.StatusNoContent
 				}
 				start(t, n)
+				requireHeldLevel(t, n)
 				want := recorded(t, release).Data
 				require.Empty(t, client.Diff(want, untilEndOf(want, readAll(t, n)), 10))
 				require.Equal(t, wantStatus, pushSample(t, n))

@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -44,4 +47,22 @@ func awaitMembers(t *testing.T, c *local.Cluster) {
 		}
 		return err
 	})
+}
+
+// requireHeldLevel checks that ready nodes with the data of a release have the level of the last
+// release: they must not serve below it, nor go beyond it before the upgrade is confirmed.
+func requireHeldLevel(t *testing.T, nodes ...*local.Server) {
+	t.Helper()
+	for _, n := range nodes {
+		require.EqualValues(t, entry.LevelPreviousRelease, levelOf(t, n), "log format level of %s", n.Name)
+	}
+}
+
+func levelOf(t *testing.T, n *local.Server) uint32 {
+	t.Helper()
+	cl := n.Client()
+	defer cl.Close()
+	var status struct{ Level uint32 }
+	require.NoError(t, cl.Data(t.Context(), "/api/v1/cluster", nil, &status))
+	return status.Level
 }

@@ -40,6 +40,7 @@ func TestRemovals(t *testing.T) {
 	samples := client.Data{`{__name__="sample"}`: {{T: base, Bits: math.Float64bits(1)}}}
 	for _, n := range c.Nodes[:2] {
 		harness.WaitReady(t, n)
+		requireHeldLevel(t, n)
 		require.Empty(t, client.Diff(samples, harness.ReadAll(t, n), 10), n.Name)
 	}
 

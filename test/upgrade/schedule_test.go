@@ -69,6 +69,7 @@ func TestRecordedSchedule(t *testing.T) {
 	require.Contains(t, string(out), "this node last ran with roles")
 
 	start(t, n)
+	requireHeldLevel(t, n)
 	require.Equal(t, want, backupTimes(t, n))
 	location := t.TempDir()
 	runCommand(t, "backup", "--if-due", "--keep=1", "--url="+n.Addr, "--to="+location)

@@ -49,6 +49,7 @@ type site struct {
 	dir, bucket string
 	retention   string // The retention time for the next restart, if it should expire samples.
 	node        *local.Server
+	recordedDir string // Equals dir as long as the node has the recorded data.
 }
 
 func newSite(t *testing.T) *site {
@@ -61,6 +62,7 @@ func openSite(t *testing.T, release string) *site {
 	s := newSite(t)
 	unpack(t, release, s.dir)
 	s.bucket = filepath.Join(s.dir, "bucket")
+	s.recordedDir = s.dir
 	readJSON(t, release, &s.siteRecord)
 	return s
 }
@@ -72,6 +74,9 @@ func (s *site) restart(bin string, flags ...string) {
 	flags = append(flags, "--config.file="+externalLabelsConfig(s.t), "--storage.tsdb.retention.time="+cmp.Or(s.retention, "100y"))
 	s.node = harness.Prepare(s.t, local.ClusterOptions{Bin: bin, Dir: s.dir, Nodes: 1, Flags: flags}).Nodes[0]
 	start(s.t, s.node)
+	if s.dir == s.recordedDir {
+		requireHeldLevel(s.t, s.node)
+	}
 }
 
 func (s *site) stop() {

@@ -33,6 +33,7 @@ func TestUpgrade(t *testing.T) {
 			s := prepareNodeWithFlags(t, flags, config)
 			unpack(t, release, s.Dir)
 			start(t, s)
+			requireHeldLevel(t, s)
 			requireSameResults(t, want, queryResults(t, s))
 			if want.Unshipped != "" { // Remote write resumes from the persisted send positions.
 				most.await(t, want.Unshipped, 1)
