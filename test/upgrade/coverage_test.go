@@ -40,6 +40,7 @@ var openedBy = map[string]func(*testing.T){
 	"testdata/*/inheritance": TestRecordedInheritance,
 	"testdata/*/migration":   TestRecordedMigration,
 	"testdata/*/outage":      TestOutage,
+	"testdata/*/replay":      TestReplay,
 	agedBucket:               TestAgedBackupOfEarlierVersion,
 	agedPlain:                TestAgedBackupOfEarlierVersion,
 	agedPolicy:               TestAgedBackupOfEarlierVersion,
@@ -66,14 +67,15 @@ var openedBy = map[string]func(*testing.T){
 	scheduleRelease:     TestRecordedSchedule,
 }
 
-// TestEveryReleaseIsRecorded requires a data directory, a bucket with a backup, and the store of an
-// island from each release.
+// TestEveryReleaseIsRecorded requires a data directory, a bucket with a backup, the store of an
+// island and a log to replay from each release.
 func TestEveryReleaseIsRecorded(t *testing.T) {
 	require.ElementsMatch(t, framework.Releases, slices.Collect(maps.Keys(recordings)))
 	for _, name := range recordings {
 		dir := filepath.Join("testdata", name)
 		assert.FileExists(t, filepath.Join(dir, "bucket.tar.gz"))
 		assert.FileExists(t, filepath.Join(dir, "outage.tar.gz"))
+		assert.FileExists(t, filepath.Join(dir, "replay.tar.gz"))
 		if name == "4d36677" { // This data directory is named after its log format level.
 			dir = "testdata/v0.1-level8"
 		}

@@ -21,6 +21,8 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
+// testdata/*/replay holds a Raft log with the requests that the log format levels treat differently.
+//
 // testdata/*/outage holds three nodes, one of which has samples from island mode to merge. In
 // testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that.
 // outage-samples.json has all samples after the merge. The binary of the release has read them, or

@@ -189,10 +189,15 @@ func shift(all []prompb.TimeSeries, by int64) []prompb.TimeSeries {
 	return all
 }
 
-// endScrapes removes the jobs from a file of prepareCluster, and waits until the data is final.
+// configFile returns the path of the file that prepareCluster has written.
+func configFile(n *local.Server) string {
+	flags := n.Flags()
+	return strings.TrimPrefix(flags[len(flags)-1], "--config.file=")
+}
+
+// endScrapes removes the jobs from the configuration, and waits until the data is final.
 func endScrapes(t *testing.T, nodes ...*local.Server) {
-	flags := nodes[0].Flags()
-	file := strings.TrimPrefix(flags[len(flags)-1], "--config.file=")
+	file := configFile(nodes[0])
 	storage, _, _ := strings.Cut(readFile(t, file), "\n")
 	require.NoError(t, os.WriteFile(file, []byte(storage), 0o600))
 	for _, n := range nodes {
