@@ -105,10 +105,10 @@ func hashAlertRelabeling(c config.AlertingConfig) string {
 // configuration that would stop a stored group. Followers keep the contents of the files in case
 // they become the leader.
 //
-// apply applies the rule files, as PrepareConfig has read them, and the global and alerting sections.
-// It takes c, or a copy with other external labels, and may be called repeatedly. It blocks while a
-// term is starting. On error, the previous configuration stays in effect. The previous rules and
-// alert relabeling also stay in effect until a majority of the voters has the new ones.
+// apply applies the rule files, as PrepareConfig has read them, and the global and alerting
+// sections. It takes c, or a copy with other external labels, and may be called repeatedly. It
+// blocks while a term is starting. On error, the previous configuration stays in effect. The
+// previous rules and alert relabeling also stay until a majority of the voters has the new ones.
 func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply func(*config.Config) error, _ error) {
 	previous := &ruleSet{}
 	if running := r.config.Load(); running != nil {

@@ -24,8 +24,8 @@
 //
 // Scrapes with many uncached series take turns (turns.go).
 //
-// A node owns all targets in island mode, or if a majority is down. Until the first set is committed,
-// each node applies the leader's policy by itself.
+// A node owns all targets in island mode, or if a majority is down. Until the first set is
+// committed, each node applies the leader's policy by itself.
 //
 // # Moves
 //

@@ -63,7 +63,7 @@ func (t *Targets) Add(response []byte) (more bool, err error) {
 	return true, err
 }
 
-// addTarget filters by health again, because the health can change after Split has selected a target.
+// addTarget filters by health again, because it can change after Split has selected a target.
 func (t *Targets) addTarget(s *scanner, active bool) {
 	var name, url, health []byte
 	fields := s.object(func(key []byte) {
