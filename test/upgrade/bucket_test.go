@@ -18,8 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestBucket restores the backup in the bucket of each release. It then restores only the blocks that
-// were uploaded before the backup, and lets a new cluster query them in place.
+// TestBucket restores the backup in the bucket of each release. It then restores only the blocks
+// that were uploaded before the backup, and lets a new cluster query them in place.
 func TestBucket(t *testing.T) { forEachRecording(t, "bucket", testBucket) }
 
 func testBucket(t *testing.T, release string) {

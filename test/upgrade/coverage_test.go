@@ -31,7 +31,8 @@ var recordings = map[string]string{
 	"2cfaef28": "v0.8",
 }
 
-// openedBy maps a pattern of archives to the test that opens them, and compares all of their samples.
+// openedBy maps a pattern of archives to the test that opens them, and compares all of their
+// samples.
 var openedBy = map[string]func(*testing.T){
 	"testdata/*":             TestUpgrade,
 	"testdata/*/bucket":      TestBucket,

@@ -2,13 +2,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package upgrade tests compatibility with data that other versions wrote. This version must return
-// every sample from the data directories, buckets, backups and island stores of all releases. It must
-// reject a data directory in a newer format and leave it unchanged.
+// every sample from the data directories, buckets, backups and island stores of all releases. It
+// must reject a data directory in a newer format and leave it unchanged.
 //
 // Tests that call lastRelease build the binary of the last release, and upgrade running clusters.
 // TestUndoUpgrade also goes back, so that release must read what this version has stored. More such
-// tests are in test/deploy and test/e2e/runbook, because they depend on the fixtures of those suites.
-// Earlier releases are never built: only their recordings are opened.
+// tests are in test/deploy and test/e2e/runbook, because they depend on the fixtures of those
+// suites. Earlier releases are never built: only their recordings are opened.
 //
 // coverage_test.go names the test for each archive, and fails if a release lacks a recording. The
 // TestMake functions record fixtures with the binary in DEUCALION_BIN, and need the build tag
@@ -21,7 +21,8 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
-// testdata/*/replay holds a Raft log with the requests that the log format levels treat differently.
+// testdata/*/replay holds a Raft log with the requests that the log format levels treat
+// differently.
 //
 // testdata/*/outage holds three nodes, one of which has samples from island mode to merge. In
 // testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that.
@@ -39,9 +40,9 @@
 //
 // testdata/4d36677/lagging holds three nodes with unequal logs. testdata/4d36677/histograms holds
 // three nodes in the middle of a scrape of an HA pair. testdata/4d36677/history has an unfinished
-// delete in a bucket, and testdata/4d36677/expired-migration a migration whose samples have expired.
-// testdata/v0.6/receiver-* hold nodes with and without senders. In testdata/v0.7/jobs, two jobs scrape
-// the same targets. Their recorders are in record_old_test.go.
+// delete in a bucket, and testdata/4d36677/expired-migration a migration whose samples have
+// expired. testdata/v0.6/receiver-* hold nodes with and without senders. In testdata/v0.7/jobs, two
+// jobs scrape the same targets. Their recorders are in record_old_test.go.
 //
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //
@@ -68,8 +69,8 @@
 // testdata/v0.8-level21/definitions holds series that were defined before their samples, and a request
 // that spans three hours. TestMakeDefinitions recorded it.
 //
-// TestSurface compares this version with the surface.json of the last release, which lists its flags,
-// commands, routes, metrics, alerts and JSON fields.
+// TestSurface compares this version with the surface.json of the last release, which lists its
+// flags, commands, routes, metrics, alerts and JSON fields.
 //
 // docs/contributing/releasing.md maps the versions to their commits and to the names in testdata.
 package upgrade

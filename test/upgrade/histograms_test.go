@@ -98,8 +98,8 @@ func upgradeRequest(by string, shard int, round, origin int64) (request []prompb
 	return request
 }
 
-// histogramsRelease holds three nodes of 0.2.0, which were killed in round 0. Both replicas had sent
-// half of their scrape, and some failovers were in progress.
+// histogramsRelease holds three nodes of 0.2.0, which were killed in round 0. Both replicas had
+// sent half of their scrape, and some failovers were in progress.
 const histogramsRelease = "testdata/4d36677/histograms"
 
 // histogramsOrigin is the time of round 0 in histogramsRelease.

@@ -17,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-// historyRelease is a site in which 0.2.0 has uploaded blocks, dropped its local copies, and accepted
-// a delete just before it was stopped.
+// historyRelease is a site in which 0.2.0 has uploaded blocks, dropped its local copies, and
+// accepted a delete just before it was stopped.
 const historyRelease = "testdata/4d36677/history"
 
 // TestRecordedHistory checks that queries and the bucket have all samples except the deleted ones.

@@ -50,8 +50,8 @@ func prepareTwoJobs(t *testing.T) *twoJobs {
 	return c
 }
 
-// TestRecordedJobs starts the nodes of jobsRelease with the same jobs. Neither job may lose a scrape
-// any more, although the upgrade is not confirmed.
+// TestRecordedJobs starts the nodes of jobsRelease with the same jobs. Neither job may lose a
+// scrape any more, although the upgrade is not confirmed.
 func TestRecordedJobs(t *testing.T) {
 	t.Parallel()
 	c := prepareTwoJobs(t)

@@ -12,8 +12,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestUpgradeWithoutKey takes a cluster on loopback through a rolling upgrade and back. In 0.8.0, such
-// nodes need no key.
+// TestUpgradeWithoutKey takes a cluster on loopback through a rolling upgrade and back. In 0.8.0,
+// such nodes need no key.
 func TestUpgradeWithoutKey(t *testing.T) {
 	previous := lastRelease(t)
 	c := harness.Prepare(t, local.ClusterOptions{Bin: previous})

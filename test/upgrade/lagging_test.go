@@ -19,8 +19,8 @@ import (
 // laggingRelease holds three nodes of 0.2.0 (log format level 8) with unequal logs:
 //   - n1 was the leader. Its log ends with a write that no other node has.
 //   - n2 has all committed entries.
-//   - n3 was killed earlier. It lacks committed entries with every kind of sample, failovers of an HA
-//     pair, a delete, scrapes and stale markers.
+//   - n3 was killed earlier. It lacks committed entries with every kind of sample, failovers of an
+//     HA pair, a delete, scrapes and stale markers.
 const laggingRelease = "testdata/4d36677/lagging"
 
 // laggingRecord holds the results of 0.2.0 on laggingRelease.
@@ -34,8 +34,9 @@ func prepareLagging(t *testing.T, sections ...string) *local.Cluster {
 	return prepareCluster(t, 3, []string{replicaLabelFlag}, sections...)
 }
 
-// TestRecordedLaggingNodes starts two of the nodes, which must raise the level and serve without the
-// third. A node that lags receives old entries from this version, and must apply them as 0.2.0 did.
+// TestRecordedLaggingNodes starts two of the nodes, which must raise the level and serve without
+// the third. A node that lags receives old entries from this version, and must apply them as 0.2.0
+// did.
 func TestRecordedLaggingNodes(t *testing.T) {
 	t.Parallel()
 	var record laggingRecord

@@ -70,8 +70,8 @@ func TestUpgradeWithoutSenders(t *testing.T) {
 	}
 }
 
-// receiverReleases is the prefix of four recorded nodes of 0.6.0, one for each ending with and without
-// a sender. Their snapshots do not say which series were pushed.
+// receiverReleases is the prefix of four recorded nodes of 0.6.0, one for each ending with and
+// without a sender. Their snapshots do not say which series were pushed.
 const receiverReleases = "testdata/v0.6/receiver-"
 
 // TestRecordedReceiver checks that an upgrade does not turn off a receiver that is in use, and that

@@ -29,8 +29,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-// TestMakeReplay records a node without a snapshot, with the binary of any release. Add requests for
-// each rule that a new log format level changes, and run it with the release before that level too.
+// TestMakeReplay records a node without a snapshot, with the binary of any release. Add requests
+// for each rule that a new log format level changes, and run it with the release before that level
+// too.
 func TestMakeReplay(t *testing.T) {
 	c := prepareCluster(t, 1, nil)
 	n := c.Nodes[0]

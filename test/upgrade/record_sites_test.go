@@ -182,7 +182,8 @@ func TestMakeScrapeMembers(t *testing.T) {
 	s.save(membersRelease)
 }
 
-// TestMakeOutage records an outage with the binary in DEUCALION_BIN, which may be that of any release.
+// TestMakeOutage records an outage with the binary in DEUCALION_BIN, which may be that of any
+// release.
 func TestMakeOutage(t *testing.T) {
 	targets := fake.StaticTargets("answer 42\n")
 	t.Cleanup(targets.Close)
@@ -252,8 +253,8 @@ func TestMakeOutageSamples(t *testing.T) {
 	recordOutageSamples(t, filepath.Join(outputDir(t), "outage"))
 }
 
-// recordOutageSamples stores the samples of a recorded outage after its merge, up to the last scrape.
-// Later stale markers depend on when the recording is opened.
+// recordOutageSamples stores the samples of a recorded outage after its merge, up to the last
+// scrape. Later stale markers depend on when the recording is opened.
 func recordOutageSamples(t *testing.T, release string) {
 	all := harness.ReadAll(t, mergeOutage(t, release).Nodes[0])
 	var end int64

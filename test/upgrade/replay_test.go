@@ -14,8 +14,8 @@ import (
 )
 
 // TestReplay replays a Raft log whose entries have other results at other log format levels. Each
-// release has stored other samples and exemplars for the same requests, and this version must return
-// exactly those. TestMakeReplay lists the requests.
+// release has stored other samples and exemplars for the same requests, and this version must
+// return exactly those. TestMakeReplay lists the requests.
 func TestReplay(t *testing.T) {
 	forEachRecording(t, "replay", func(t *testing.T, release string) {
 		n := prepareNodeWithFlags(t, []string{longRetention})

@@ -61,8 +61,8 @@ var changedDefaults = map[string]string{
 	"web.enable-remote-write-receiver": "false",
 }
 
-// withdrawn lists the released names that were removed on purpose, as TestSurface would report them.
-// Each needs a line in the changelog.
+// withdrawn lists the released names that were removed on purpose, as TestSurface would report
+// them. Each needs a line in the changelog.
 var withdrawn = []string{
 	"JSON of schema of /cluster: .data.nodes[].island.episodes array",
 	"JSON of schema of /cluster: .data.nodes[].island.episodes[] object",
@@ -255,7 +255,8 @@ func TestSurface(t *testing.T) {
 		return nil
 	})
 	// Record last, because the check above has waited for those metrics and fields to appear.
-	if release := os.Getenv(recordEnv); release != "" {
+	release := os.Getenv(recordEnv)
+	if release != "" {
 		collect().record(t, release)
 	}
 }

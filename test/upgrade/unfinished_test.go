@@ -17,7 +17,8 @@ import (
 // unfinishedRelease is a location with one backup of three blocks, and a killed one.
 const unfinishedRelease = "testdata/v0.7-checkpoints/unfinished"
 
-// TestRecordedUnfinishedBackup restores the complete backup, and takes another beside the killed one.
+// TestRecordedUnfinishedBackup restores the complete backup, and takes another beside the killed
+// one.
 func TestRecordedUnfinishedBackup(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
