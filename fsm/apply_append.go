@@ -367,7 +367,8 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	}
 	for _, x := range e.Fresh.Exemplars {
 		ls := labels.EmptyLabels()
-		if s := a.fresh[x.Ref]; s.s != nil || !s.invalid && !a.legacy.dropsLoneExemplars {
+		s := a.fresh[x.Ref]
+		if s.s != nil || !s.invalid && !a.legacy.dropsLoneExemplars {
 			ls = s.Labels
 		}
 		add(ls, x)

@@ -179,7 +179,8 @@ func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 	if before != 0 && p.Holder != 0 && before != p.Holder {
 		a.f.metrics.replicaChanges.Inc()
 	}
-	if b := v.Bridge; b != nil && b.T >= a.f.minValidTime {
+	b := v.Bridge
+	if b != nil && b.T >= a.f.minValidTime {
 		_, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, last, b.Sample)
 		if err != nil {
 			return false, err

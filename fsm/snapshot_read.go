@@ -31,7 +31,8 @@ const seriesPerTick = 1000
 func (f *FSM) readSnapshot(
 	ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables,
 ) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
-	if isStart := f.SeriesCount() == 0; isStart {
+	isStart := f.SeriesCount() == 0
+	if isStart {
 		defer memory.BeginLoad()()
 	}
 	if t, st, err = f.readState(ctx, dir, m, streamed); err != nil {

@@ -168,7 +168,8 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.events["nonexistent ID used"]++
 	}
 	w.addExtras(e)
-	if level := w.model.settings.MinVersion; level >= levelHADedup && level <= twinLevel && w.chance(60) {
+	level := w.model.settings.MinVersion
+	if level >= levelHADedup && level <= twinLevel && w.chance(60) {
 		e.Replica = oneOf(w, []string{"a", "a", "b", "b", "c"})
 	}
 	if w.chance(40) {

@@ -65,7 +65,8 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 	}
 	c := &CatchUp{offer: offer, header: h, base: base}
 	if base != nil {
-		if c.Reason = whyUnusable(base.header, h); c.Reason != "" {
+		c.Reason = whyUnusable(base.header, h)
+		if c.Reason != "" {
 			c.base = nil
 		}
 	}

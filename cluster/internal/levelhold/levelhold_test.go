@@ -20,7 +20,7 @@ func TestApplies(t *testing.T) {
 	}{
 		"a new level after the last release": {entry.LevelPreviousRelease, next, true},
 		"no new level":                       {entry.LevelPreviousRelease, entry.LevelPreviousRelease, false},
-		"old data": {entry.LevelPreviousRelease - 1, next, false},
+		"old data":                           {entry.LevelPreviousRelease - 1, next, false},
 		"a new cluster":                      {0, entry.Level, false},
 	} {
 		require.Equal(t, test.want, Applies(test.level, Members{Level: test.supported}), name)
@@ -43,7 +43,7 @@ func TestElapsedTime(t *testing.T) {
 		"a new leader":                  {func(f *Facts) { elected(f, 20*time.Second) }, day + 20*time.Second},
 		"a restart with a clock ahead":  {func(f *Facts) { elected(f, 30*day) }, day + time.Minute},
 		"a restart with a clock behind": {func(f *Facts) { elected(f, -30*day) }, day},
-		"the previous release has led":      {func(f *Facts) { f.Term, f.PreviousTerm = 9, 7 }, 0},
+		"the previous release has led":  {func(f *Facts) { f.Term, f.PreviousTerm = 9, 7 }, 0},
 		"a member has gone back":        {func(f *Facts) { f.Members.Level, f.Members.Complete = level, false }, 0},
 		"a further upgrade":             {func(f *Facts) { f.Members.Level++ }, 0},
 	} {

@@ -25,7 +25,7 @@ func TestRequestCompletesQuorum(t *testing.T) {
 		"clone of a leader": {readIndexRequest{term: 7, follower: "leader"}, three, false},
 		"later term":        {readIndexRequest{term: 8, follower: "a"}, three, false},
 		"lost term":         {readIndexRequest{follower: "a"}, three, false},
-		"previous release":     {readIndexRequest{}, three, false},
+		"previous release":  {readIndexRequest{}, three, false},
 	} {
 		require.Equal(t, c.want, c.request.completesQuorum("leader", 7, c.voters), name)
 	}

@@ -30,7 +30,7 @@
 //  2. Write a test that forces the situation, asserts that it has arisen, and checks the outcome.
 //     Choose nodes by role, not by name. Copy TestRolloutEndsTargetsWhileVoterIsDown, or
 //     TestStallKeepsQueuedScrapes for crashes and partitions. If the bug needs a certain order of
-//     goroutines, write a unit test instead, like TestNoScrapeFromEmptyState in package fsm.
+//     goroutines, write a unit test instead, like TestBatchOnLaggingNode in package fsm.
 //  3. Check that the test fails every time without the fix, and passes "make stress" with it.
 //
 // # Tests
