@@ -109,11 +109,7 @@ The variable DEUCALION_RESTART in the server's environment says how a node resta
     /etc/default/deucalion and the unit, once systemd has reloaded it.
   - With "exec", the default, the node executes itself again in the same process, so it needs no
     supervisor and its container keeps running. This applies a new binary and argument files, but
-    not a new command line, environment or image.
-
-Nodes of releases that lack this command are restarted through /-/quit. They need the lifecycle API,
-a supervisor, and their own addresses in --url. They do not check the quorum themselves, so run only
-one command at a time.`
+    not a new command line, environment or image.`
 
 const retentionPreviewDetails = `
 With --free-space, the command needs no admin API, and also considers the voters whose disks are
