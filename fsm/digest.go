@@ -41,17 +41,14 @@ type DigestResult struct {
 	Index uint64 `json:"index"` // Log index of the digest entry.
 	// StateHash covers the state other than samples: the series table, settings, exemplars,
 	// metadata and admission parameters.
-	StateHash string        `json:"state_hash,omitempty"`
-	Ranges    []RangeDigest `json:"ranges,omitempty"`
+	StateHash string         `json:"state_hash,omitempty"`
+	Ranges    []digest.Range `json:"ranges,omitempty"`
 	// Policy is the retention policy at Index. The ranges exclude the samples below its cutoffs.
 	Policy  expiry.Policy `json:"retention_policy,omitempty"`
 	Seconds float64       `json:"seconds"`
 	Busy    bool          `json:"busy,omitempty"` // Skipped because of another digest, or abandoned.
 	Err     string        `json:"err,omitempty"`
 }
-
-// RangeDigest is the digest of the samples in a time range.
-type RangeDigest = digest.Range
 
 // digestRunner computes digests in the background. A throttled one can run beside one that a user
 // waits for, so that the cluster's own checks do not make a command fail.

@@ -18,7 +18,7 @@ import (
 // there, they would assume a Prometheus from 2012.
 const prometheusVersion = "3.16.0"
 
-// ownVersion returns Deucalion's version, also in a program that embeds the server.
+// ownVersion returns Deucalion's version, also in a build that does not set it.
 func ownVersion() string { return cmp.Or(version.Version, defaults.Version) }
 
 // buildInfo returns the build information for prometheus_build_info. Deucalion's version is

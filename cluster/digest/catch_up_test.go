@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	fsmdigest "github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -38,7 +39,7 @@ func TestJudge(t *testing.T) {
 		for i, hash := range c.hashes {
 			d := Node{ID: fmt.Sprint(i)}
 			if hash != '-' {
-				d.Result = &fsm.DigestResult{StateHash: "tables", Ranges: []fsm.RangeDigest{{Hash: string(hash)}}}
+				d.Result = &fsm.DigestResult{StateHash: "tables", Ranges: []fsmdigest.Range{{Hash: string(hash)}}}
 			}
 			r.Nodes = append(r.Nodes, d)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	fsmdigest "github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -30,7 +31,7 @@ func reportOf(ranges []entry.TimeRange, nodes ...string) *Report {
 		default:
 			d.Result = &fsm.DigestResult{StateHash: text[:1]}
 			for k := range ranges {
-				d.Result.Ranges = append(d.Result.Ranges, fsm.RangeDigest{TimeRange: ranges[k], Hash: text[k+1 : k+2]})
+				d.Result.Ranges = append(d.Result.Ranges, fsmdigest.Range{TimeRange: ranges[k], Hash: text[k+1 : k+2]})
 			}
 		}
 		r.Nodes = append(r.Nodes, d)

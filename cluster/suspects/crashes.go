@@ -194,7 +194,7 @@ func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 // Crash describes the crash of a node.
 type Crash struct {
 	Node string `json:"node"`
-	inflight.End
+	inflight.Crash
 	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
 	// lists only the work that the node had announced, and may be incomplete.
 	Guessed bool `json:"guessed,omitempty"`

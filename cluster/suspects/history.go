@@ -44,7 +44,7 @@ func (q *Quarantine) loadCrashes() {
 	if last != nil {
 		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "in_flight", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
-		e := Crash{Node: q.id, End: *last}
+		e := Crash{Node: q.id, Crash: *last}
 		slices.SortStableFunc(e.Doing, func(a, b inflight.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)

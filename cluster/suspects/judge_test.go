@@ -18,7 +18,7 @@ func TestJudge(t *testing.T) {
 	minute := func(n float64) time.Time { return start.Add(time.Duration(n * float64(time.Minute))) }
 	const bad = 7
 	at := func(n float64, node string, works ...inflight.Work) Crash {
-		return Crash{Node: node, End: inflight.Crash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
+		return Crash{Node: node, Crash: inflight.Crash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
 	}
 	guessed := func(e Crash) Crash { e.Guessed = true; return e }
 	cleared := func(e Crash) Crash { e.Cleared = []uint64{bad}; return e }

@@ -379,7 +379,7 @@ func (q *Quarantine) checkCrashLocked(id string, p *peer) {
 		q.withdrawLocked(p.run)
 	} else if p.hasCrashed() {
 		q.addLocked(Crash{
-			Node: id, End: inflight.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
+			Node: id, Crash: inflight.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
 			Guessed: true, Witnessed: true, exact: true,
 		})
 		p.doing = nil

@@ -99,7 +99,7 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 // isMemoryShortage reports whether a node has refused a read that can never fit in its memory, or that
 // has waited for memory in vain. On a full node, ingestion may hold that memory at all times.
 func isMemoryShortage(err error) bool {
-	status, ok := errors.AsType[*client.StatusError](err)
+	status, ok := errors.AsType[*apiresponse.StatusError](err)
 	if !ok {
 		return false
 	}

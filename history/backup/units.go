@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/internal/util/timefmt"
@@ -98,7 +99,7 @@ func (u *unitRunner) run(ctx context.Context, mint, maxt int64, work func() erro
 func (u *unitRunner) finishUnit() { u.skipsInARow = 0 }
 
 func affectsAllUnits(err error) bool {
-	status, ok := errors.AsType[*client.StatusError](err)
+	status, ok := errors.AsType[*apiresponse.StatusError](err)
 	if ok && (status.Code == http.StatusUnauthorized || status.Code == http.StatusForbidden) {
 		return true
 	}

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/retry"
 )
 
@@ -34,7 +35,7 @@ func (r *Retrier) Do(ctx context.Context, request func() error) error {
 
 func (r *Retrier) transient(err error) bool {
 	var (
-		status *StatusError
+		status *apiresponse.StatusError
 		local  *fs.PathError
 		conn   *net.OpError
 	)

@@ -26,9 +26,5 @@ func httpClient(ctx context.Context) *http.Client {
 	return http.DefaultClient
 }
 
-// StatusError is an unsuccessful or unexpected response. It has the status Code, and the server's
-// error text in Message.
-type StatusError = apiresponse.StatusError
-
-// ResponseError reads the body of an unsuccessful response and returns a *StatusError.
+// ResponseError reads the body of an unsuccessful response and returns a *apiresponse.StatusError.
 func ResponseError(resp *http.Response) error { return apiresponse.ReadError(resp) }

@@ -13,13 +13,11 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -30,14 +28,6 @@ func (s *Store) Inputs(c catalog.Catalog, inputs []catalog.Block) storage.Querya
 	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
 		return &querier{store: s, catalog: c, blocks: inputs, mint: mint, maxt: maxt, exact: true, internal: true}, nil
 	})
-}
-
-// write writes all series of q as a block into a new directory, and closes q.
-func (s *Store) write(ctx context.Context, q storage.Querier, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	if dir, err = s.TempDir(); err == nil {
-		m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return view.WithoutStartTimestamps(q.Select(ctx, true, nil, everySeries)) })
-	}
-	return dir, m, errors.Join(err, q.Close())
 }
 
 // TempDir creates a directory for one block. The caller removes it, or Open does after a crash.

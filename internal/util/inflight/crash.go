@@ -72,7 +72,3 @@ func read(name string) (*Crash, error) {
 	}
 	return end, nil
 }
-
-// End is an alias of Crash. suspects.Crash embeds the type under this name, which is part of its
-// released API.
-type End = Crash

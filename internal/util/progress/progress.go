@@ -107,16 +107,3 @@ func (r reader) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
-
-type writer struct {
-	io.Writer
-	tracker *Tracker
-}
-
-func (w writer) Write(p []byte) (int, error) {
-	n, err := w.Writer.Write(p)
-	if n > 0 {
-		w.tracker.Tick()
-	}
-	return n, err
-}

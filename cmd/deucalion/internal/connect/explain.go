@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -38,7 +39,7 @@ func Sentinel(err error) error {
 // other errors unchanged.
 func (s *Server) Explain(err error) error {
 	var (
-		status  *client.StatusError
+		status  *apiresponse.StatusError
 		request *url.Error
 		remedy  string
 	)
@@ -59,7 +60,7 @@ func (s *Server) Explain(err error) error {
 	return fmt.Errorf("%w; %s", err, remedy)
 }
 
-func (s *Server) statusRemedy(e *client.StatusError) string {
+func (s *Server) statusRemedy(e *apiresponse.StatusError) string {
 	switch basic := s.cfg.BasicAuth; {
 	case e.Code == http.StatusUnauthorized && basic != nil && basic.Username == "" && basic.UsernameFile == "":
 		return "the user name is empty: set basic_auth.username in --http.config.file"

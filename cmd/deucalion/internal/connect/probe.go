@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 const (
@@ -57,11 +58,11 @@ func (s *Server) probe(ctx context.Context) error {
 
 // isStarting reports whether err is from a node that is still loading its data.
 func isStarting(err error) bool {
-	refusal, ok := errors.AsType[*client.StatusError](err)
+	refusal, ok := errors.AsType[*apiresponse.StatusError](err)
 	return ok && refusal.Starting != nil
 }
 
-func isResponse(err error) bool { return err == nil || errors.As(err, new(*client.StatusError)) }
+func isResponse(err error) bool { return err == nil || errors.As(err, new(*apiresponse.StatusError)) }
 
 // choose makes one of the candidates the current node, or returns nil if none responds. It records
 // the failed probes in errs.

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 // Activation is the last step of "deucalion apply". It makes the nodes load their files, and says what
@@ -138,7 +139,7 @@ func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatu
 }
 
 func hasStatus(err error, code int) bool {
-	response, ok := errors.AsType[*client.StatusError](err)
+	response, ok := errors.AsType[*apiresponse.StatusError](err)
 	return ok && response.Code == code
 }
 
@@ -149,7 +150,7 @@ func awaitStatus(ctx context.Context, s *connect.Server, timeout time.Duration) 
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := client.Get[api.ClusterStatus](requestCtx, s.URL, "api/v1/cluster", nil)
 		cancel()
-		refusal, refused := errors.AsType[*client.StatusError](err)
+		refusal, refused := errors.AsType[*apiresponse.StatusError](err)
 		if refused && refusal.Starting != nil && refusal.Starting.Ticks != ticks {
 			ticks, deadline = refusal.Starting.Ticks, time.Now().Add(timeout)
 		}

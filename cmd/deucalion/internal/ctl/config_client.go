@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -85,7 +86,7 @@ func postConfig[T any](ctx context.Context, c *configClient, route string, r bun
 		return err
 	})
 	// The message is about the user's files, not about the request.
-	status, ok := errors.AsType[*client.StatusError](err)
+	status, ok := errors.AsType[*apiresponse.StatusError](err)
 	if ok && (status.Code == http.StatusBadRequest || status.Code == http.StatusConflict) {
 		return nil, errors.New(status.Message)
 	}
@@ -120,7 +121,7 @@ func (c *configClient) retry(ctx context.Context, request func() error) error {
 
 // cause replaces the bare 503 of a node that is not ready with the reason from its readiness check.
 func (c *configClient) cause(ctx context.Context, err error) error {
-	status, ok := errors.AsType[*client.StatusError](err)
+	status, ok := errors.AsType[*apiresponse.StatusError](err)
 	if !ok || status.Message != http.StatusText(http.StatusServiceUnavailable) {
 		return c.node.Explain(err)
 	}
@@ -137,7 +138,7 @@ func (c *configClient) cause(ctx context.Context, err error) error {
 
 // isTemporary reports whether err may come from a cluster that is starting or has lost its leader.
 func isTemporary(err error) bool {
-	if status, ok := errors.AsType[*client.StatusError](err); ok {
+	if status, ok := errors.AsType[*apiresponse.StatusError](err); ok {
 		return status.Code >= http.StatusBadGateway && status.Code <= http.StatusGatewayTimeout
 	}
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok && lookup.IsNotFound {

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/pushlog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -96,7 +97,7 @@ func (c *configClient) postToEach(ctx context.Context, addresses []*url.URL, rou
 				a.node, err = client.Post[bundle.Override](ctx, one.URL, configRoutes+route, "application/json", body)
 				_, unknownHost := errors.AsType[*net.DNSError](err)
 				a.silent = err != nil && (isTemporary(err) || unknownHost || ctx.Err() != nil)
-				status, ok := errors.AsType[*client.StatusError](err)
+				status, ok := errors.AsType[*apiresponse.StatusError](err)
 				if ok && status.Code == http.StatusBadRequest {
 					return errors.New(status.Message) // It is about the user's files, not about the request.
 				}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/fsm"
+	fsmdigest "github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -22,8 +23,8 @@ func TestDigestComparesOnePartAtATime(t *testing.T) {
 	part := func(mint, maxt int64, result, secondHash string) digest.Report {
 		x := entry.TimeRange{Mint: mint, Maxt: maxt}
 		node := func(id, hash string) digest.Node {
-			hashed := fsm.RangeDigest{TimeRange: x, Series: 2, Samples: 10, Hash: hash}
-			return digest.Node{ID: id, Differs: hash != "x", Result: &fsm.DigestResult{Ranges: []fsm.RangeDigest{hashed}}}
+			hashed := fsmdigest.Range{TimeRange: x, Series: 2, Samples: 10, Hash: hash}
+			return digest.Node{ID: id, Differs: hash != "x", Result: &fsm.DigestResult{Ranges: []fsmdigest.Range{hashed}}}
 		}
 		r := digest.Report{Ranges: []entry.TimeRange{x}, Partial: mint > 0, Result: result}
 		r.Nodes = []digest.Node{node("n1", "x"), node("n2", secondHash), node("n3", "x")}

@@ -13,7 +13,7 @@ import (
 	"os"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 // nodeBackupLogin is the file with which "deucalion init --backup" lets a node call the cluster.
@@ -56,7 +56,7 @@ func (p *receiverPrompt) warn(w io.Writer) {
 // explainLoginOnNode adds the remedy for a restore that a node has refused. It applies on a machine
 // that has the file nodeLogin, unless the operator has passed another configFile.
 func explainLoginOnNode(err error, configFile, nodeLogin string) error {
-	response, ok := errors.AsType[*client.StatusError](err)
+	response, ok := errors.AsType[*apiresponse.StatusError](err)
 	if !ok {
 		return err
 	}

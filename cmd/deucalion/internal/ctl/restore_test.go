@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 func TestSkippedBlocksNameBothRemedies(t *testing.T) {
@@ -71,10 +71,10 @@ func TestWrongPlaceForRestoreNamesRemedy(t *testing.T) {
 	login := filepath.Join(t.TempDir(), "backup-http.yml")
 	_, err := openSource(filepath.Join(t.TempDir(), "share"))
 	require.ErrorContains(t, err, "run the command on a node")
-	unauthorized := &client.StatusError{Code: http.StatusUnauthorized}
+	unauthorized := &apiresponse.StatusError{Code: http.StatusUnauthorized}
 	require.Equal(t, unauthorized, explainLoginOnNode(unauthorized, "", login), "not on a node")
 	require.NoError(t, os.WriteFile(login, nil, 0o600))
 	require.ErrorContains(t, explainLoginOnNode(unauthorized, "", login), "--http.config.file="+login)
-	require.ErrorContains(t, explainLoginOnNode(&client.StatusError{Code: http.StatusForbidden}, login, login), "the role admin")
+	require.ErrorContains(t, explainLoginOnNode(&apiresponse.StatusError{Code: http.StatusForbidden}, login, login), "the role admin")
 	require.ErrorContains(t, explainDenied(&fs.PathError{Path: "/mnt/backup", Err: fs.ErrPermission}), "sudo -u deucalion")
 }

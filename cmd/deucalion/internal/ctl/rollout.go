@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 const (
@@ -38,7 +39,7 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := get(requestCtx)
 		cancel()
-		var response *client.StatusError
+		var response *apiresponse.StatusError
 		isRefused := errors.As(err, &response) && response.Code < http.StatusInternalServerError
 		if isRefused || errors.Is(err, client.ErrOldRelease) {
 			return nil, err // Credentials, the URL or the release are wrong.

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 func TestAwaitAgreement(t *testing.T) {
@@ -47,9 +48,9 @@ func TestAwaitAgreement(t *testing.T) {
 		"files differ":      {outdated, nil, 0, "a restart is pending on n2", 0},
 		"single check":      {straggler, nil, 0, "node n2 differs", 0},
 		"node restarts":     {nil, errors.New("connection refused"), time.Minute, "", 30 * time.Second},
-		"node starts":       {nil, &client.StatusError{Code: http.StatusServiceUnavailable}, time.Minute, "", 30 * time.Second},
+		"node starts":       {nil, &apiresponse.StatusError{Code: http.StatusServiceUnavailable}, time.Minute, "", 30 * time.Second},
 		"node stays down":   {nil, errors.New("connection refused"), time.Second, "connection refused", time.Second},
-		"wrong password":    {nil, fmt.Errorf("denied: %w", &client.StatusError{Code: http.StatusUnauthorized}), time.Minute, "denied", 0},
+		"wrong password":    {nil, fmt.Errorf("denied: %w", &apiresponse.StatusError{Code: http.StatusUnauthorized}), time.Minute, "denied", 0},
 		"older release":     {nil, client.ErrOldRelease, time.Minute, "needs a full stop", 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -24,7 +24,7 @@ func Fetch(ctx context.Context, base *url.URL) (Advice, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := apiresponse.Read[struct{ Nodes []Node }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
-	if unexpected, ok := errors.AsType[*client.StatusError](err); ok && unexpected.Code == http.StatusOK {
+	if unexpected, ok := errors.AsType[*apiresponse.StatusError](err); ok && unexpected.Code == http.StatusOK {
 		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base, err)
 	}
 	if err != nil {

@@ -165,7 +165,7 @@ func (c *Client) startOf(ctx context.Context, id string) progress.Status {
 			continue
 		}
 		err := a.call(ctx, http.MethodGet, "-/ready", nil)
-		refusal, refused := errors.AsType[*client.StatusError](err)
+		refusal, refused := errors.AsType[*apiresponse.StatusError](err)
 		if refused && refusal.Starting != nil {
 			return *refusal.Starting
 		}
@@ -198,7 +198,7 @@ func (c *Client) Restart(ctx context.Context, n Node) error {
 	for i := range c.addresses {
 		a := c.addresses[(c.current+i)%len(c.addresses)]
 		err := a.call(ctx, http.MethodPost, "api/v1/admin/cluster/restart_node", url.Values{"id": {n.ID}, "run": {n.Run}})
-		response, responded := errors.AsType[*client.StatusError](err)
+		response, responded := errors.AsType[*apiresponse.StatusError](err)
 		switch {
 		case err == nil:
 			return nil
