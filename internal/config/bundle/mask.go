@@ -86,10 +86,13 @@ func (m *masker) findSecrets(n *yaml.Node, parent, key string) {
 // mask removes the secrets, comments and styles within n.
 func (m *masker) mask(n *yaml.Node) {
 	n.HeadComment, n.LineComment, n.FootComment, n.Style = "", "", "", 0
-	redacted := redact.URLs(n.Value)
+	redacted := redact.Text(n.Value)
 	switch {
 	case m.secret[n] && n.Value != "":
 		n.Value, n.Tag = m.placeholder(n.Value), "!!str"
+	case m.secret[n] && (n.Tag != "!!null" && n.Tag != "!!str" || n.Anchor != ""):
+		// YAML has taken an unquoted secret for a tag or an anchor.
+		n.Value, n.Tag, n.Anchor = m.placeholder(n.Tag+n.Anchor), "!!str", ""
 	case redacted != n.Value:
 		n.Value = redacted + " " + m.placeholder(n.Value)
 	}

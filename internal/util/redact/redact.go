@@ -99,15 +99,37 @@ func Error(err error) error {
 	text := err.Error()
 	var bad *url.Error
 	if errors.As(err, &bad) && bad.Op == "parse" {
-		// The parse error may also quote part of the password.
-		if at := strings.LastIndex(bad.URL, "@"); at >= 0 {
-			end, _, _ := strings.Cut(bad.URL[at:], "?")
-			text = strings.ReplaceAll(text, bad.Error(), fmt.Sprintf(
-				"the URL that ends in %q cannot be parsed: its port must be a number, and special characters in a password must be percent-encoded", end))
-		}
+		text = strings.ReplaceAll(text, bad.Error(), describeBadURL(bad))
 	}
-	if text = URLs(text); text == err.Error() {
+	text = Text(text)
+	if text == err.Error() {
 		return err
 	}
 	return errors.New(text) // Do not wrap err, because callers might unwrap and print it.
 }
+
+// describeBadURL replaces a parse error, which may also quote part of the password.
+func describeBadURL(bad *url.Error) string {
+	const advice = "cannot be parsed: its port must be a number, and special characters in a password must be percent-encoded"
+	at := strings.LastIndex(bad.URL, "@")
+	switch {
+	case at >= 0:
+		end, _, _ := strings.Cut(bad.URL[at:], "?")
+		return fmt.Sprintf("the URL that ends in %q %s", end, advice)
+	case strings.HasPrefix(bad.Err.Error(), "invalid port"):
+		// The URL is cut off at a #, so a password before that looks like a port.
+		return fmt.Sprintf("the URL that starts with %q %s", beforePort.FindString(bad.URL), advice)
+	}
+	return bad.Error()
+}
+
+var (
+	beforePort = regexp.MustCompile(`^[^/]*//[^:]*`)
+	// gluedSecret matches a secret setting without a space after its colon. YAML takes that for one key,
+	// or for the continuation of the previous value.
+	gluedSecret = regexp.MustCompile(`(?i)((?:^|[\s"])` +
+		`(?:password|credentials|authorization|(?:bearer|session)_token|client_secret|(?:secret|storage_account)_key|[\w-]*api-key):)[^\s"](?:[^\s"\\]|\\.)*`)
+)
+
+// Text redacts the secrets in a message or a value that does not belong to a secret setting.
+func Text(text string) string { return gluedSecret.ReplaceAllString(URLs(text), "${1}<secret>") }

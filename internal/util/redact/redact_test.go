@@ -49,6 +49,16 @@ func TestError(t *testing.T) {
 		require.NotContains(t, err.Error(), "word@")
 		require.NotContains(t, err.Error(), "%z")
 	}
+	for text, want := range map[string]string{
+		"http://u:hunter#2@h/x":                 `the URL that starts with "http://u" cannot be parsed`,
+		"https://h:8000 session_token:hunter/2": `the URL that starts with "https://h" cannot be parsed`,
+	} {
+		_, err := url.Parse(text)
+		require.ErrorContains(t, Error(err), want)
+		require.NotContains(t, Error(err).Error(), "hunter")
+	}
+	require.EqualError(t, Error(fmt.Errorf("unknown unit in duration %q", `5s password:hun"ter`)),
+		`unknown unit in duration "5s password:<secret>"`)
 }
 
 func TestYAML(t *testing.T) {
