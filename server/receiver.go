@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -22,21 +23,23 @@ var errReceiverNotChosen = errors.New("clients have recently written samples to 
 	"or with --no-web.enable-remote-write-receiver if nothing needs it; the data is unchanged, so the previous version can also run again")
 
 // checkReceiver keeps an upgrade from turning off a receiver that is in use. It was on by default up
-// to 0.8.0, and senders do not retry after status 404. Only the first start is checked, because
-// afterward a missing flag is the operator's choice, as in Prometheus.
+// to 0.8.0, and senders do not retry after status 404. The check ends once the receiver is unused or the
+// upgrade is confirmed. After that, a missing flag is the operator's choice, as in Prometheus.
 func (s *Server) checkReceiver(state *fsm.FSM, log fsm.LogSearcher) error {
 	path := filepath.Join(s.cfg.DataDir, receiverFile)
 	if _, err := os.Stat(path); err == nil {
 		return nil
 	}
-	chosen := s.cfg.Web.ReceiverChosen || s.cfg.Web.API.Write.EnableRemoteWrite
-	if !chosen {
+	if state.Settings().MinVersion <= entry.LevelPreviousRelease {
+		chosen := s.cfg.Web.ReceiverChosen || s.cfg.Web.API.Write.EnableRemoteWrite
 		inUse, err := state.HasClientSamples(log)
-		if err != nil {
+		switch {
+		case chosen && (inUse || err != nil):
+			return nil // A downgrade can still bring back the old flags, so the next start checks again.
+		case err != nil:
 			return fmt.Errorf("check whether the remote-write receiver is in use: %w; "+
 				"to skip the check, set --web.enable-remote-write-receiver or --no-web.enable-remote-write-receiver", err)
-		}
-		if inUse {
+		case inUse:
 			return errReceiverNotChosen
 		}
 	}

@@ -50,9 +50,20 @@ func TestUpgradeWithSenders(t *testing.T) {
 		n.AddFlags(choice)
 		restartWith(t, n, os.Getenv("DEUCALION_BIN"))
 		require.Equal(t, choice == receiverOn, pushSample(t, n) == http.StatusNoContent, name)
+
+		// A rollback brings back the old flags.
+		n.RemoveFlag(choice)
+		restartWith(t, n, previous)
+		require.NoError(t, n.Stop())
+		n.SetBinary(os.Getenv("DEUCALION_BIN"))
+		requireReceiverRefusal(t, n)
+
+		n.AddFlags(choice)
+		start(t, n)
+		runCommand(t, "confirm-upgrade", "--url="+n.Addr)
 		n.RemoveFlag(choice)
 		restartWith(t, n, os.Getenv("DEUCALION_BIN"))
-		require.Equal(t, http.StatusNotFound, pushSample(t, n), "only the first start needs the flag")
+		require.Equal(t, http.StatusNotFound, pushSample(t, n), "a confirmed upgrade needs no flag")
 		require.NoError(t, n.Stop())
 	}
 }
