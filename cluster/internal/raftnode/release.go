@@ -29,6 +29,6 @@ func CheckPeerReleases(reports map[string]peers.Report) error {
 		return nil
 	}
 	return fmt.Errorf("this version cannot run beside a release older than 0.8.0, as on %s; "+
-		"to upgrade, take a backup, stop all nodes, and then start them with this version; "+
+		"to upgrade, take a backup, stop all nodes of that release, and then start every node with this version; "+
 		"this node's data is unchanged, so its earlier version can also run again", strings.Join(old, " and "))
 }
