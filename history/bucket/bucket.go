@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // Open opens the bucket that text describes, in the YAML format of Thanos. It sends no request to
@@ -57,7 +58,7 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		c.Prefix = ""
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open %s object storage: %w", c.Type, err)
+		return nil, fmt.Errorf("open %s object storage: %w", c.Type, redact.Error(err))
 	}
 	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }

@@ -117,3 +117,10 @@ func TestCheckConfigRejectsIncompleteFiles(t *testing.T) {
 		require.NotContains(t, err.Error(), "hush42")
 	}
 }
+
+// YAML takes the last line for the rest of the endpoint, which the provider quotes in its error.
+func TestOpenHidesASecretInTheEndpoint(t *testing.T) {
+	_, err := Open([]byte("type: S3\nconfig:\n  bucket: b\n  endpoint: 127.0.0.1:8000\n    session_token:hunter2\n"))
+	require.ErrorContains(t, err, `"https://127.0.0.1"`)
+	require.NotContains(t, err.Error(), "hunter2")
+}
