@@ -42,6 +42,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		w.startCluster()
 		defer w.stopAll()
 		w.awaitHealthy()
+		time.Sleep(time.Second) // Until all nodes know which of them scrape.
 		s := &injection{w: w, rng: w.rng(0, 0)}
 		s.findLeader()
 		slowest, leader := s.followers[0], s.leader
