@@ -73,6 +73,10 @@ func (a *Appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 
 // Commit implements storage.AppenderV2. After an error, the next Maintain turns to the memory tier.
 func (a *Appender) Commit() error {
+	// A series that outlasts a crash without its writer would never get a stale marker.
+	if a.db.memory.Load() == nil {
+		_ = a.db.Writers.Write(a.db.writersFile()) // Save repeats the write, and reports its failure.
+	}
 	err := a.AppenderV2.Commit()
 	if err != nil {
 		a.db.writeFailed.Store(true)

@@ -99,28 +99,51 @@ func (l *Log) replay(payload []byte) bool {
 	return true
 }
 
-// Save appends the new records to the file, and syncs it. Calls must not overlap.
-func (l *Log) Save(file string) error {
+// Write appends the new records to the file, so that they outlast a crash of the process.
+func (l *Log) Write(file string) error {
+	_, err := l.write(file)
+	return err
+}
+
+// write returns how much of l.unsaved is in the file.
+func (l *Log) write(file string) (int, error) {
+	l.writing.Lock()
+	defer l.writing.Unlock()
 	l.mu.RLock()
-	frames, offset := l.unsaved, l.saved
+	frames, offset := l.unsaved[l.written:], l.saved+int64(l.written)
 	l.mu.RUnlock()
 	if len(frames) == 0 {
-		return nil
+		return l.written, nil
 	}
 	if err := durable.MkdirAll(filepath.Dir(file), 0o777); err != nil {
-		return err
+		return 0, err
 	}
 	if err := writeAt(file, frames, offset); err != nil {
+		return 0, err
+	}
+	l.written += len(frames)
+	return l.written, nil
+}
+
+// Save is like Write, and also syncs the file. Its calls must not overlap.
+func (l *Log) Save(file string) error {
+	n, err := l.write(file)
+	if n == 0 || err != nil {
 		return err
 	}
-	if offset == 0 {
-		if err := durable.SyncDir(filepath.Dir(file)); err != nil {
-			return err
-		}
+	err = durable.SyncFile(file)
+	if err == nil && l.saved == 0 {
+		err = durable.SyncDir(filepath.Dir(file))
+	}
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	if err != nil {
+		l.written = 0 // The kernel may have dropped the pages, so they must be written again.
+		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unsaved, l.saved = slices.Clone(l.unsaved[len(frames):]), offset+int64(len(frames))
+	l.unsaved, l.saved, l.written = slices.Clone(l.unsaved[n:]), l.saved+int64(n), l.written-n
 	return nil
 }
 
@@ -133,9 +156,6 @@ func writeAt(file string, b []byte, offset int64) error {
 	err = f.Truncate(offset)
 	if err == nil {
 		_, err = f.WriteAt(b, offset)
-	}
-	if err == nil {
-		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
 }

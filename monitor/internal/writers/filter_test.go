@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -402,6 +403,22 @@ func TestEachIntervalOnce(t *testing.T) {
 		for slot := range int64(intervals) {
 			require.Equal(t, succeeded[slot], x[slot] == 1, "seed %d, interval %d has %d samples", seed, slot, x[slot])
 			require.LessOrEqual(t, up[slot], 1, "seed %d, interval %d", seed, slot)
+		}
+	}
+}
+
+func TestWrittenRecordsOutlastACrash(t *testing.T) {
+	file, w := filepath.Join(t.TempDir(), "writers"), Writer{Job: "j", Hash: 1, Interval: 1000}
+	var log Log
+	for i, persist := range []func(string) error{log.Write, log.Write, log.Save, log.Write, log.Save} {
+		series := func(i int) labels.Labels { return labels.FromStrings("i", strconv.Itoa(i)) }
+		log.Record(w, 0, []Sample{{Hash: labels.StableHash(series(i))}})
+		require.NoError(t, persist(file))
+		var restarted Log
+		require.NoError(t, restarted.Load(file))
+		for earlier := range i + 1 {
+			_, found := restarted.Target(series(earlier))
+			require.True(t, found, "series %d after step %d", earlier, i)
 		}
 	}
 }

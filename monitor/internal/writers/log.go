@@ -70,8 +70,8 @@ func (w Writer) continues(old Writer) bool {
 type ID uint32
 
 const (
-	// unknown is for the series of a store from 0.6.0 or earlier, and for those whose record a crash
-	// has lost.
+	// unknown is for the series of a store from 0.6.0 or earlier, and for those whose record a power
+	// failure has lost.
 	unknown ID = iota
 	// ownTimestamps is for a series whose target exposes timestamps. Each is a real observation.
 	ownTimestamps
@@ -99,6 +99,9 @@ type earlierWriter struct {
 
 // Log holds the writers of a store. The zero value is ready to use. Safe for concurrent use.
 type Log struct {
+	writing sync.Mutex // Held while the file is written. Protects written, and is taken before mu.
+	written int        // How much of unsaved is in the file.
+
 	mu      sync.RWMutex // Protects the fields below.
 	writers []Writer     // By ID, from firstWriter on.
 	ids     map[key]ID
@@ -106,8 +109,8 @@ type Log struct {
 	earlier map[uint64][]earlierWriter
 	// trackers has the targets that end series with exposed timestamps, by the hash of the series.
 	trackers map[uint64]ID
-	unsaved  []byte // The frames that are not in the file yet.
-	saved    int64  // The length of the intact frames in the file.
+	unsaved  []byte // The frames that are not synced yet.
+	saved    int64  // The length of the intact and synced frames in the file.
 }
 
 // Record notes that w has written the samples at the given time, and returns its ID. It must be

@@ -84,6 +84,8 @@ func TestRestartedIslandEndsSeries(t *testing.T) {
 		for _, event := range lowDiskEvents[1:] {
 			t.Run(name+","+event.name, func(t *testing.T) {
 				churningJob{alert: twoWorkers}.run(t, func(s *injection, pages func() []string) {
+					// The first restart then comes after a scrape, and before the store is saved.
+					time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1400 * time.Millisecond)))
 					outage(s)
 					time.Sleep(time.Minute)
 					require.Empty(s.w, pages(), "before the restart")

@@ -42,7 +42,7 @@ var disposableWriters = map[string]string{
 	"internal/util/blockpos.create":             "a hint in the directory of a live block",
 	"internal/util/inflight.create":             "describes a crash of the process, not of the machine",
 	"internal/util/workdir.load":                "a command without its journal only repeats work",
-	"monitor/internal/writers.writeAt":          "syncs what it appends, and readers ignore a torn end",
+	"monitor/internal/writers.writeAt":          "Log.Save syncs what it appends, and readers ignore a torn end",
 	"monitor/internal/localdb.writeLastDelete":  "an empty file whose directory the store syncs with its samples",
 	"server/internal/node.growBallast":          "only occupies space",
 	"server/internal/node.LockDataDir":          "the process ID only feeds a metric",
