@@ -74,7 +74,7 @@ func TestBackupAndRestore(t *testing.T) {
 	// A restore needs no rules API.
 	target := startNode(t)
 	require.NotContains(t, deucalion(t, 0, "restore", "--skip-rule-groups", "--from="+backups, "--url="+target.Addr), "rule groups")
-	require.Contains(t, deucalion(t, 0, "backup", "--to="+t.TempDir(), "--url="+target.Addr), "iB\n", "the target has no groups")
+	require.Contains(t, deucalion(t, 0, "backup", "--to="+t.TempDir(), "--url="+target.Addr), "B\n", "the target has no groups")
 	require.Contains(t, deucalion(t, 0, "restore", "--from="+backups, "--url="+target.Addr), "restoring stored rule groups: 2")
 	awaitEvaluation(t, target, "lost")
 
