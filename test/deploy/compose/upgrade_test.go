@@ -20,7 +20,7 @@ import (
 )
 
 // TestContainerUpgrade follows docs/how-to/docker-compose.md from the last release: it updates the
-// files, and replaces the image of one node at a time. Finally, it returns to the release's files.
+// files, and replaces the image of one node at a time. Finally, it undoes the upgrade.
 func TestContainerUpgrade(t *testing.T) {
 	requireEngine(t)
 	previous := previousTree(t)
@@ -39,11 +39,13 @@ func TestContainerUpgrade(t *testing.T) {
 	w.requireVersion(t, current)
 	w.finish(t)
 
-	// The previous Compose file finds the same data.
+	// The previous Compose file and image find the same data.
 	c.compose(t, "down")
 	c.copyFiles(t, previous)
+	c.image = strings.TrimSuffix(c.image, "-upgraded")
 	c.compose(t, "up", "--detach")
 	w.requireSamples(t)
+	w.requireVersion(t, previous)
 
 	c.copyFiles(t, current)
 	c.compose(t, "down", "--volumes", "--timeout=0")
