@@ -69,7 +69,9 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.Settings:
 		err = f.applySettings(x)
 	case entry.Digest:
-		f.digests.start(index, x)
+		if !f.predatesStart(index, term) {
+			f.digests.start(index, x)
+		}
 	case entry.Shipped:
 		f.positions.advance(x)
 	case entry.Import:

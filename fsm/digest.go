@@ -62,7 +62,6 @@ type digestRunner struct {
 	results jobTracker[DigestResult]
 	// The running digests without and with entry.Digest.Hurry.
 	throttled, hurrying atomic.Pointer[digestRun]
-	skipUpTo            atomic.Uint64 // Digest entries up to this index are skipped.
 }
 
 // digestRun is a running digest.
@@ -71,12 +70,9 @@ type digestRun struct {
 	abandon func()
 }
 
-// start takes a snapshot of the state and hashes it in the background. It skips entries that are
-// replayed at startup. It must be called from the apply goroutine.
+// start takes a snapshot of the state and hashes it in the background. It must be called from the
+// apply goroutine.
 func (d *digestRunner) start(index uint64, e entry.Digest) {
-	if index <= d.skipUpTo.Load() {
-		return
-	}
 	job := d.results.begin(e.ID, maxDigestResults)
 	if job == nil {
 		return
@@ -130,21 +126,6 @@ func (f *FSM) snapshotOfRanges(ranges []entry.TimeRange) (*Snapshot, error) {
 		return slices.ContainsFunc(ranges, func(x entry.TimeRange) bool { return x.Mint <= maxt && mint <= x.Maxt })
 	}
 	return f.snapshotWith(func() *storage.Snapshot { return f.store.PartialSnapshot(wanted) })
-}
-
-// SkipDigests makes this node skip the digest entries up to index, which is the end of the log at
-// startup. Nobody is waiting for their results any more, and replaying the log would start several
-// of them at once. Other optional work waits for that index too.
-func (f *FSM) SkipDigests(index uint64) {
-	f.digests.skipUpTo.Store(index)
-	f.replayEnd.Store(index)
-}
-
-// isReplaying reports whether entries from before the start have yet to be applied. Optional work
-// would then delay the node's readiness.
-func (f *FSM) isReplaying() bool {
-	applied, _ := f.Applied()
-	return applied < f.replayEnd.Load()
 }
 
 // WaitDigest waits for this node's result of a digest. It returns ErrUnknownTask if the entry has

@@ -191,7 +191,7 @@ func TestDigestEntry(t *testing.T) {
 
 	// Replayed digest entries are skipped, so they cannot block a new one.
 	g := newFSM(t, "")
-	g.SkipDigests(uint64(l.len()))
+	g.SetReplayEnd(uint64(l.len()), 1)
 	l.catchUp(g)
 	require.Empty(t, g.digests.results.jobs.known)
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "new", Ranges: whole}))

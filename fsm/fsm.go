@@ -102,8 +102,8 @@ type FSM struct {
 	erasures atomic.Uint64
 	// lowered is nil until this process has lowered the cutoff. See CutoffBeforeLowering.
 	lowered atomic.Pointer[cutoffAtIndex]
-	// replayEnd is the end of the log at startup. See SkipDigests.
-	replayEnd atomic.Uint64
+	// replayEnd is nil until SetReplayEnd is called.
+	replayEnd atomic.Pointer[logEnd]
 	// applyTime is local to this node, and affects no result. See ApplyTime.
 	applyTime atomic.Int64
 	// lateScrapes is local too. See LateScrapes.

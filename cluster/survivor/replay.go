@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -39,7 +40,7 @@ func (d *DataDir) Replay(ctx context.Context) (err error) {
 	if d.fsm, err = fsm.Open(fsm.Options{Dir: d.scratch, Logger: d.logger}, ""); err != nil {
 		return err
 	}
-	d.fsm.SkipDigests(d.end)
+	d.fsm.SetReplayEnd(d.end, math.MaxUint64) // No leader replaces any entry here.
 	r := &replay{DataDir: d, used: map[ulid.ULID]bool{}}
 	r.deletes = sync.OnceValues(r.readDeletes)
 	d.fsm.SetImportFiles(r)

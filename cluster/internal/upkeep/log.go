@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -154,9 +155,21 @@ func (l *Log) open() (err error) {
 		}
 	}
 	l.reader = &raftlog.Reader{Log: l.stores.Log, Applied: l.appliedIndex, Snapshot: snapshotIndex}
-	last, err := l.stores.Log.LastIndex()
-	l.fsm.SkipDigests(last)
-	return err
+	return l.setReplayEnd()
+}
+
+// setReplayEnd tells the state machine which entries are from before the start.
+func (l *Log) setReplayEnd() error {
+	index, err := l.stores.Log.LastIndex()
+	if err != nil || index == 0 {
+		return err
+	}
+	var last raft.Log
+	if err := l.stores.Log.GetLog(index, &last); err != nil {
+		return fmt.Errorf("read the last log entry: %w", err)
+	}
+	l.fsm.SetReplayEnd(last.Index, last.Term)
+	return nil
 }
 
 // beginRecovery is called before a corrupt part of the Raft state is discarded. It puts the node
