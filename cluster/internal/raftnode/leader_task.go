@@ -74,10 +74,7 @@ func (l *Leadership) runTask(ctx context.Context, task *leaderTask) {
 			ticks = time.Tick(task.spec.Every)
 		}
 		err := task.spec.Do(ctx)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotLeader) {
-			l.taskFailures.WithLabelValues(task.spec.Name).Inc()
-			l.logger.Warn("Leader task failed, will retry", "duty", task.spec.Name, "err", err)
-		}
+		l.ReportFailure(ctx, task.spec.Name, err)
 		var changed <-chan struct{}
 		if task.members != nil && err == nil {
 			ticks, changed = ReviewTimer(task.members)
@@ -90,6 +87,14 @@ func (l *Leadership) runTask(ctx context.Context, task *leaderTask) {
 		case done := <-task.trigger:
 			done <- task.spec.Do(ctx)
 		}
+	}
+}
+
+// ReportFailure logs and counts the error of a leader task, unless it is nil or the term has ended.
+func (l *Leadership) ReportFailure(ctx context.Context, task string, err error) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotLeader) {
+		l.taskFailures.WithLabelValues(task).Inc()
+		l.logger.Warn("Leader task failed, will retry", "duty", task, "err", err)
 	}
 }
 

@@ -99,7 +99,7 @@ func New(c Config) *Manager {
 	}
 	m.replicator = &replicator{
 		identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
-		poller: m.poller, requests: c.Requests, logger: c.Logger,
+		poller: m.poller, requests: c.Requests, leadership: c.Leadership, logger: c.Logger,
 		hold: &levelHold{fsm: c.FSM, levels: c.Levels, clock: c.Clock, put: put, logger: c.Logger},
 	}
 	m.config = &configRollout{

@@ -82,6 +82,8 @@ type replicator struct {
 	requests *request.Path
 	logger   *slog.Logger
 
+	leadership *raftnode.Leadership
+
 	// inDoubt is set after a failed proposal of a higher level, which may still be committed.
 	inDoubt bool
 }
@@ -111,7 +113,8 @@ func (s *replicator) initCluster(ctx context.Context) bool {
 			s.logger.Info("Raising the log format level of old data", "from", s.fsm.Settings().MinVersion, "to", want.MinVersion)
 		}
 		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(want)); err != nil {
-			tick.Sleep(ctx, raftnode.MaxBackoff)
+			s.leadership.ReportFailure(ctx, settingsTask, err)
+			tick.Sleep(ctx, raftnode.ReviewInterval)
 		}
 	}
 	return false
