@@ -188,8 +188,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	for peerID, p := range q.peers { // A client may retry here sooner than followMembers wakes up.
 		q.checkCrashLocked(peerID, p)
 	}
-	last, ok := q.successes[id]
-	known, epoch := ok && last.epoch == q.epoch, q.epoch
+	known, epoch := q.isKnownLocked(id), q.epoch
 	// All writes are new work, so they are announced only after a recent crash.
 	skipAnnounce := kind == Write && time.Since(q.lastCrash) > crashWindow
 	q.mu.Unlock()
@@ -212,6 +211,28 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 			q.finishTrial(id)
 		}
 	}, nil
+}
+
+// Check returns the error of Begin for quarantined work, without recording a start. It is for work
+// that first waits for another system, which cannot crash a node and must not be blamed for a crash.
+func (q *Quarantine) Check(kind Kind, name string) error {
+	if q == nil {
+		return nil
+	}
+	id := inflight.ID(string(kind), name)
+	q.mu.Lock()
+	known := q.isKnownLocked(id)
+	q.mu.Unlock()
+	if known {
+		return nil
+	}
+	return q.checkQuarantine(inflight.Work{ID: id, Kind: string(kind)}, true)
+}
+
+// isKnownLocked reports whether the work has succeeded on this node since the last crash of any node.
+func (q *Quarantine) isKnownLocked(id uint64) bool {
+	last, ok := q.successes[id]
+	return ok && last.epoch == q.epoch
 }
 
 // beginTrial blocks until the work has been announced and this node may try it.

@@ -45,24 +45,33 @@ type scrapeGuard struct {
 	done func() // Ends the tracking for crash-loop protection. May be nil.
 }
 
-// BeforeRequest starts to meter the scrape, and registers it with crash-loop protection. If the
-// target is quarantined or its job exceeds target_limit, it returns a canceled context, so that the
-// request fails with the reason.
+// BeforeRequest starts to meter the scrape. If the target is quarantined or its job exceeds
+// target_limit, it returns a canceled context, so that the request fails with the reason.
 func (a *scrapeGuard) BeforeRequest(ctx context.Context) context.Context {
 	if a.limitErr != nil {
 		return canceledContext(ctx, a.limitErr)
 	}
-	if a.loop != nil {
-		a.loop.startScrape()
+	var err error
+	if a.loop == nil { // Only a metered loop sees the response arrive.
+		err = a.startTracking()
+	} else {
+		a.loop.startScrape(a)
+		err = a.scraper.suspects.Check(suspects.Scrape, a.attempt.loop.redactedURL)
 	}
-	if err := a.startTracking(ctx); err != nil {
+	if err != nil {
 		return canceledContext(ctx, err)
 	}
 	return ctx
 }
 
-func (a *scrapeGuard) startTracking(ctx context.Context) (err error) {
-	a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.attempt.loop.redactedURL)
+// startTracking registers the scrape with crash-loop protection, unless it is registered already.
+// That waits until the response is complete or large. A slow target has a request open most of the
+// time, so it would otherwise be blamed for any two crashes.
+func (a *scrapeGuard) startTracking() (err error) {
+	if a.done == nil {
+		// The scrape's timeout may be about to expire, and Begin has its own.
+		a.done, err = a.scraper.suspects.Begin(a.scraper.ctx, suspects.Scrape, a.attempt.loop.redactedURL)
+	}
 	return err
 }
 

@@ -49,6 +49,7 @@ type meteredLoop struct {
 // currentScrape is the state of the running scrape. It is zero between scrapes.
 type currentScrape struct {
 	running       bool
+	guard         *scrapeGuard
 	reservation   reservation
 	cancelRequest context.CancelFunc
 
@@ -65,8 +66,8 @@ type currentScrape struct {
 	task     *scheduler.Task // Nil until the response has been read.
 }
 
-func (l *meteredLoop) startScrape() {
-	l.running, l.reservation.budget = true, l.memory.budget
+func (l *meteredLoop) startScrape(guard *scrapeGuard) {
+	l.running, l.guard, l.reservation.budget = true, guard, l.memory.budget
 	l.cache.startScrape()
 }
 

@@ -28,6 +28,8 @@ const (
 	// A response of unknown size is read in parts whose size grows within these bounds.
 	minPartBytes = 16 << 10
 	maxPartBytes = 1 << 20
+	// maxHarmlessBytes is the memory that a response can take without being suspected of a crash.
+	maxHarmlessBytes = 1 << 20
 	// maxZstdWindowBytes is the same limit as in Prometheus.
 	maxZstdWindowBytes = 8 << 20
 )
@@ -62,6 +64,9 @@ func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*htt
 	} else if errors.Is(err, context.DeadlineExceeded) && l.reservation.waited > timeLeft/10 {
 		// As a timeout, this would move the target to another node.
 		err = lowMemoryError("it timed out after waiting for other scrapes to free memory")
+	}
+	if err == nil {
+		err = l.guard.startTracking()
 	}
 	if err == nil {
 		l.lastBodyBytes = cmp.Or(int64(len(l.body.bytes)), l.lastBodyBytes)
@@ -142,6 +147,11 @@ func (l *meteredLoop) read(r io.Reader, size int64) error {
 		}
 	}()
 	for total, allocated := int64(0), int64(0); ; {
+		if allocated+capacity > maxHarmlessBytes {
+			if err := l.guard.startTracking(); err != nil {
+				return err
+			}
+		}
 		part := l.memory.buffers.get(capacity)
 		parts, allocated = append(parts, part), allocated+capacity
 		err := part.fill(r)

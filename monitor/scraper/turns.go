@@ -144,7 +144,7 @@ func (a *attempt) awaitTurn() error {
 	}
 	if err == nil && !start.IsZero() {
 		l.task.Yield(context.Background())
-		err = a.guard.startTracking(s.ctx)
+		err = a.guard.startTracking()
 	}
 	a.turn.end = end
 	if err != nil {
