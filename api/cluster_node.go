@@ -58,6 +58,7 @@ type nodeStatus struct {
 	ClockOff        bool     `json:"clock_off,omitempty"`
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
+	Addresses           *reported[[]string]                   `json:"addresses,omitempty"`
 	Migration           *reported[adopt.Progress]             `json:"adopting,omitempty"`
 	AlertRelabelingHash *reported[string]                     `json:"alert_relabeling_hash,omitempty"`
 	Alertmanagers       *reported[[]string]                   `json:"alertmanagers,omitempty"`
@@ -232,6 +233,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	}
 	decodeAttribute(d, "adopting", &node.Migration)
 	decodeAttribute(d, "alert_relabeling_hash", &node.AlertRelabelingHash)
+	decodeAttribute(d, "addresses", &node.Addresses)
 	decodeAttribute(d, "alertmanagers", &node.Alertmanagers)
 	decodeAttribute(d, "blocks_bytes", &node.BlocksBytes)
 	decodeAttribute(d, "bucket", &node.Bucket)

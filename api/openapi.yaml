@@ -150,6 +150,10 @@
                                           reclaiming: {type: boolean, description: Whether a node that is low on disk space expects to recover without dropping samples.}
                                           clock_offset_seconds: {type: number, description: How far the clock is ahead of the time that the nodes agree on.}
                                           clock_off: {type: boolean, description: Whether the clock offset is too large for the node to be ready.}
+                                          addresses:
+                                            type: array
+                                            description: IP addresses of the node's machine. Set only if the cluster spans several machines.
+                                            items: {type: string}
                                           adopting:
                                             type: object
                                             description: Progress of a running migration of a Prometheus data directory.

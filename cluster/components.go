@@ -140,7 +140,7 @@ func (n *Node) buildMembership(place membership.Placement) {
 	n.membership = membership.New(membership.Config{
 		ID: n.id, Started: n.started, Placement: place, Dir: c.Dir, RaftDir: n.raftDir(), HTTPAddress: c.HTTPAddress, Version: c.Version,
 		Peers: c.Peers, Siblings: c.Siblings, BootstrapExpect: c.BootstrapExpect, BootstrapExpectSet: c.bootstrapExpectSet,
-		EphemeralDir: c.EphemeralDir, RecoveryWait: c.RecoveryWait, Loopback: c.loopback,
+		EphemeralDir: c.EphemeralDir, RecoveryWait: c.RecoveryWait, Loopback: c.loopback, InterfaceIPs: c.interfaceIPs,
 		Identity: n.identity, Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader,
 		Leadership: n.leadership, Reporter: n.status, Requests: n.requests, Settings: n.settings,
 		Failover: n.failover, Freshness: n.freshness, Recovery: n.recovery, Conditions: n.conditions,

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/hashicorp/raft-wal/types"
@@ -171,6 +172,8 @@ type Config struct {
 	Now func() time.Time
 	// loopback is the result of membership.LoopbackID, unless a test sets it.
 	loopback string
+	// interfaceIPs is gossip.InterfaceIPs, unless a test sets it.
+	interfaceIPs func() []net.IP
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -201,6 +204,9 @@ func (c Config) ExpectsPeers() bool {
 // withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	c.loopback = cmp.Or(c.loopback, membership.LoopbackID())
+	if c.interfaceIPs == nil {
+		c.interfaceIPs = gossip.InterfaceIPs
+	}
 	if c.Dir == "" {
 		return c, errors.New("no data directory")
 	}

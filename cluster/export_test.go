@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"context"
+	"net"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -94,6 +95,9 @@ func (n *Node) Campaign() bool { return n.raft.Transport().Campaign(n.life.Conte
 
 // SetLoopback makes the node appear to have the loopback interface with the given ID.
 func (c *Config) SetLoopback(id string) { c.loopback = id }
+
+// SetInterfaceIPs replaces the function that lists the addresses of the machine.
+func (c *Config) SetInterfaceIPs(list func() []net.IP) { c.interfaceIPs = list }
 
 // ScaleDownTrailingLog leaves TrailingLogBytes unset, but makes any log exceed its default size.
 func (c *Config) ScaleDownTrailingLog() { c.TrailingLogBytes, c.defaultTrailingLogBytes = 0, 1 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/netip"
 
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/internal/membership"
@@ -40,6 +41,10 @@ func (n *Node) Machines() (machines map[string]string, many bool) {
 	machines, many = n.network.Machines()
 	return machines, many || n.fsm.Settings().ManyMachines
 }
+
+// SharedAddresses returns the sorted IP addresses that several of the machines have on an interface,
+// such as that of Docker's bridge. It does not change while a node is down.
+func (n *Node) SharedAddresses() []netip.Addr { return n.membership.SharedAddresses() }
 
 // PublishAttribute publishes the JSON encoding of value's result as a node attribute, which other
 // nodes see within a second through Members and Reports. A nil result is not reported. The attribute

@@ -82,7 +82,7 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 	if _, many := m.repl.Cluster.Machines(); !many {
 		return
 	}
-	for _, r := range scraper.LocalReceivers(m.reloader.config().file) {
+	for _, r := range scraper.LocalReceivers(m.reloader.config().file, m.repl.Cluster.SharedAddresses()) {
 		if r[0] == "alertmanagers" {
 			m.env.Logger.Info("Sending alerts to the Alertmanager on each node's machine; "+
 				"these Alertmanagers must form a cluster to deduplicate their notifications", "address", r[1])

@@ -18,7 +18,7 @@ type machine struct {
 }
 
 func localMachine() machine {
-	return machine{interfaceIPs, sourceIP, hasIP, net.DefaultResolver.LookupIP}
+	return machine{InterfaceIPs, sourceIP, hasIP, net.DefaultResolver.LookupIP}
 }
 
 // evidence is the reason to believe that the peers can reach a local address. Higher is better.
@@ -105,8 +105,8 @@ func sourceIP(ip net.IP) net.IP {
 	return c.LocalAddr().(*net.UDPAddr).IP
 }
 
-// interfaceIPs returns the addresses of all interfaces that are up.
-func interfaceIPs() (ips []net.IP) {
+// InterfaceIPs returns the addresses of all interfaces that are up.
+func InterfaceIPs() (ips []net.IP) {
 	interfaces, _ := net.Interfaces() // On error, the caller falls back to loopback.
 	for _, i := range interfaces {
 		if i.Flags&net.FlagUp == 0 {
@@ -122,7 +122,7 @@ func interfaceIPs() (ips []net.IP) {
 	return ips
 }
 
-// hasIP reports whether ip is assigned to this machine. It is much cheaper than interfaceIPs.
+// hasIP reports whether ip is assigned to this machine. It is much cheaper than InterfaceIPs.
 func hasIP(ip net.IP) bool {
 	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
 	if err != nil {

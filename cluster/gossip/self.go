@@ -50,5 +50,5 @@ func (g *Gossip) isSelf(ip net.IP, port int) bool {
 	if listen.Port != port {
 		return false
 	}
-	return listen.IP.Equal(ip) || listen.IP.IsUnspecified() && (ip.IsLoopback() || containsIP(interfaceIPs(), ip))
+	return listen.IP.Equal(ip) || listen.IP.IsUnspecified() && (ip.IsLoopback() || containsIP(InterfaceIPs(), ip))
 }

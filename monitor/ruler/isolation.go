@@ -95,7 +95,7 @@ func (i *isolation) isAlone() bool {
 
 // remoteAlertmanagers returns the URLs of the discovered Alertmanagers that need a network.
 func (i *isolation) remoteAlertmanagers() []string {
-	return slices.DeleteFunc(i.discovery.relayURLs(), isOnThisMachine)
+	return slices.DeleteFunc(i.discovery.relayURLs(), i.isOnThisMachine)
 }
 
 // pingAlertmanagers reports whether a remote Alertmanager responds to an empty batch, with any status.
@@ -132,7 +132,7 @@ func (i *isolation) holdsAlerts() bool {
 func (i *isolation) await(ctx context.Context, queue string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, maxHoldTime, errIsolated)
 	defer cancel()
-	for !isOnThisMachine(queue) && i.holdsAlerts() {
+	for i.holdsAlerts() && !i.isOnThisMachine(queue) {
 		if cluster.Sleep(ctx, holdPollInterval); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

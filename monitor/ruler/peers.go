@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -36,6 +37,7 @@ type Peers interface {
 	Members() []cluster.Member
 	MembersChanged() <-chan struct{}
 	Machines() (byNode map[string]string, many bool)
+	SharedAddresses() []netip.Addr
 	PublishAttribute(name string, value func() any)
 	AddHealthCheck(reason health.Reason, check health.Check)
 	HandlePeers(pattern string, h http.Handler)

@@ -60,7 +60,8 @@ func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
 		if err != nil {
 			continue
 		}
-		if local, _ := localhost.Classify(u.Hostname()); local {
+		local, _ := localhost.Classify(u.Hostname(), p.SharedAddresses())
+		if local {
 			u.Path += suffixFor(p, m.ID)
 		}
 		urls = append(urls, u.String())
@@ -87,12 +88,12 @@ func suffixFor(p Peers, peer string) string {
 func isOnOtherMachine(queue string) bool { return strings.Contains(queue, machineSuffix) }
 
 // isOnThisMachine reports whether a queue is for an Alertmanager at this node's localhost.
-func isOnThisMachine(queue string) bool {
+func (i *isolation) isOnThisMachine(queue string) bool {
 	u, err := url.Parse(queue)
 	if err != nil || isOnOtherMachine(queue) {
 		return false
 	}
-	local, _ := localhost.Classify(u.Hostname())
+	local, _ := localhost.Classify(u.Hostname(), i.peers.SharedAddresses())
 	return local
 }
 

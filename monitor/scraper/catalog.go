@@ -6,6 +6,7 @@ package scraper
 import (
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -57,7 +58,17 @@ type catalog struct {
 	sets       targetSets             // Nil before the first configuration.
 	completeAt map[string][]time.Time // By job, the completionTime of each mechanism when sets was read.
 	relabeled  map[string]*jobTargets
+	shared     []netip.Addr // See Cluster.SharedAddresses.
 	logger     *slog.Logger
+}
+
+// setSharedAddresses reports whether shared has changed, and then classifies all targets again.
+func (c *catalog) setSharedAddresses(shared []netip.Addr) (changed bool) {
+	if slices.Equal(shared, c.shared) {
+		return false
+	}
+	c.shared, c.relabeled = shared, nil
+	return c.update(c.sets)
 }
 
 // update replaces the discovered targets, and reports whether any job has changed.
@@ -106,7 +117,7 @@ func (c *catalog) relabelGroup(b *labels.Builder, cfg *config.ScrapeConfig, g *t
 	g = DropOversizedLabels(targetSets{cfg.JobName: {g}}, c.logger)[cfg.JobName][0]
 	targets := make([]target, 0, len(g.Targets))
 	for _, own := range g.Targets {
-		t, panicked := newTarget(b, cfg, own, g.Labels)
+		t, panicked := newTarget(b, cfg, own, g.Labels, c.shared)
 		if panicked != nil {
 			c.logger.Error("Ignoring target because relabeling it panicked",
 				"job", cfg.JobName, "address", addressOf(own, g.Labels), "err", panicked)
@@ -127,7 +138,7 @@ func addressOf(own, group model.LabelSet) string {
 
 // newTarget relabels a target as the scrape manager will. A target that is dropped or invalid is
 // keyed by its discovered address, so that exactly one node lists it as dropped or logs the error.
-func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.LabelSet) (_ target, panicked any) {
+func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.LabelSet, shared []netip.Addr) (_ target, panicked any) {
 	defer func() { panicked = recover() }() // The same panic would crash the scrape manager.
 	ls, err := scrape.PopulateLabels(b, cfg, own, group)
 	if err != nil || ls.IsEmpty() {
@@ -141,7 +152,7 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 		job: cfg, own: own, group: group,
 		key:   targetKey(cfg.JobName, u.String()),
 		hash:  targetHash(t),
-		local: localTarget(cfg, t.DiscoveredLabels(b), ls),
+		local: localTarget(cfg, t.DiscoveredLabels(b), ls, shared),
 
 		labelsHash: ls.Hash(),
 		socket:     ls.Get(scrape.UnixSocketLabel) != "",

@@ -6,6 +6,7 @@ package scraper
 import (
 	"errors"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -75,9 +76,10 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 func (s *Scraper) effectiveJobs() jobConfigs {
 	v, jobs, running := s.agreement.Binding(), maps.Clone(s.loaded), s.effective.Load()
 	_, manyMachines := s.cluster.Machines()
+	shared := s.cluster.SharedAddresses()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
-		if v.Agreed[rollout.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned[name] {
+		if v.Agreed[rollout.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines, shared) && !s.inventory.Load().onlyPinned[name] {
 			job.kept, job.loaded = true, loaded
 			jobs[name] = job
 		}
@@ -87,10 +89,10 @@ func (s *Scraper) effectiveJobs() jobConfigs {
 
 // dropsAgreed reports whether next changes or lacks the agreed settings or an agreed static target of
 // job. Machine-local targets do not count, because they follow their own node.
-func dropsAgreed(v *rollout.View, job, next jobConfig, manyMachines bool) bool {
+func dropsAgreed(v *rollout.View, job, next jobConfig, manyMachines bool, shared []netip.Addr) bool {
 	for id, hash := range job.statics {
 		dropped := next.statics[id] != hash && v.Agreed[rollout.StaticTargets][id] == hash
-		if dropped && !(manyMachines && job.isLocalStatic(id)) {
+		if dropped && !(manyMachines && job.isLocalStatic(id, shared)) {
 			return true
 		}
 	}

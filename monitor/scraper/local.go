@@ -6,6 +6,7 @@ package scraper
 import (
 	"maps"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -53,23 +54,24 @@ func splitHost(s string) (before, host, after string) {
 	return before, s, after
 }
 
-func isLocal(address string) bool {
+// isLocal reports whether address is machine-local, given the addresses that several machines have.
+func isLocal(address string, shared []netip.Addr) bool {
 	_, host, _ := splitHost(address)
-	local, _ := localhost.Classify(host)
+	local, _ := localhost.Classify(host, shared)
 	return local
 }
 
 // localTarget reports whether a target is local. discovered holds its labels before relabeling, and
 // ls those after relabeling.
-func localTarget(cfg *config.ScrapeConfig, discovered, ls labels.Labels) bool {
-	if ls.Get(scrape.UnixSocketLabel) != "" || discovered.Get(containerLabel) != "" && localDocker(cfg) {
+func localTarget(cfg *config.ScrapeConfig, discovered, ls labels.Labels, shared []netip.Addr) bool {
+	if ls.Get(scrape.UnixSocketLabel) != "" || discovered.Get(containerLabel) != "" && localDocker(cfg, shared) {
 		return true
 	}
-	return isLocal(ls.Get(model.AddressLabel)) && !remoteProxy(cfg, ls) && !probesRemoteTarget(discovered, ls)
+	return isLocal(ls.Get(model.AddressLabel), shared) && !remoteProxy(cfg, ls, shared) && !probesRemoteTarget(discovered, ls, shared)
 }
 
 // localDocker reports whether a job discovers the containers of the local Docker daemon.
-func localDocker(cfg *config.ScrapeConfig) bool {
+func localDocker(cfg *config.ScrapeConfig, shared []netip.Addr) bool {
 	for _, sd := range cfg.ServiceDiscoveryConfigs {
 		if sd.Name() != "docker" {
 			continue
@@ -79,7 +81,7 @@ func localDocker(cfg *config.ScrapeConfig) bool {
 			Host string `yaml:"host"`
 		}
 		text, err := yaml.Marshal(sd)
-		if err == nil && yaml.Unmarshal(text, &c) == nil && (strings.HasPrefix(c.Host, "unix:") || isLocal(c.Host)) {
+		if err == nil && yaml.Unmarshal(text, &c) == nil && (strings.HasPrefix(c.Host, "unix:") || isLocal(c.Host, shared)) {
 			return true
 		}
 	}
@@ -88,25 +90,25 @@ func localDocker(cfg *config.ScrapeConfig) bool {
 
 // remoteProxy reports whether a target is scraped through a proxy on another machine. In that case
 // localhost means the proxy's machine, whichever node scrapes.
-func remoteProxy(cfg *config.ScrapeConfig, ls labels.Labels) bool {
+func remoteProxy(cfg *config.ScrapeConfig, ls labels.Labels, shared []netip.Addr) bool {
 	proxy := cfg.HTTPClientConfig.ProxyConfig // Copy it, because Proxy modifies its receiver.
 	find := proxy.Proxy()
 	if find == nil {
 		return false
 	}
 	via, err := find(&http.Request{URL: &url.URL{Scheme: ls.Get(model.SchemeLabel), Host: ls.Get(model.AddressLabel)}})
-	return err == nil && via != nil && !isLocal(via.Host)
+	return err == nil && via != nil && !isLocal(via.Host, shared)
 }
 
 // probesRemoteTarget reports whether a target is a multi-target exporter, such as the blackbox
 // exporter, that probes something other than its own machine. Relabeling passes the probe's target
 // in a URL parameter, by convention named target. One scrape per cluster is enough for such a
 // target.
-func probesRemoteTarget(discovered, ls labels.Labels) bool {
+func probesRemoteTarget(discovered, ls labels.Labels, shared []netip.Addr) bool {
 	if probed := ls.Get(model.ParamLabelPrefix + "target"); probed != "" {
-		return !isLocal(probed)
+		return !isLocal(probed, shared)
 	}
-	if isLocal(discovered.Get(model.AddressLabel)) {
+	if isLocal(discovered.Get(model.AddressLabel), shared) {
 		return false
 	}
 	other := false
@@ -128,7 +130,8 @@ func nameMachine(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 	out := maps.Clone(own)
 	address := plain.Get(model.AddressLabel)
 	_, host, rest := splitHost(address)
-	if _, usual := localhost.Classify(host); usual && plain.Get(model.InstanceLabel) == address {
+	_, usual := localhost.Classify(host, nil)
+	if usual && plain.Get(model.InstanceLabel) == address {
 		out[model.InstanceLabel] = model.LabelValue(name + rest)
 		named, err := scrape.PopulateLabels(b, cfg, out, group)
 		if err == nil && named.Get(model.InstanceLabel) == name+rest && !replacesInstance(cfg) {
@@ -192,10 +195,10 @@ func (s *Scraper) machineLocalItems() map[rollout.Section][]string {
 // LocalReceivers returns the Alertmanagers and the remote-write and remote-read endpoints of c that
 // have a machine-local address, as pairs of setting and address. Such an address refers to a
 // different service on each machine.
-func LocalReceivers(c *config.Config) [][2]string {
+func LocalReceivers(c *config.Config, shared []netip.Addr) [][2]string {
 	var out [][2]string
 	add := func(setting, address string) {
-		if isLocal(address) {
+		if isLocal(address, shared) {
 			out = append(out, [2]string{setting, address})
 		}
 	}

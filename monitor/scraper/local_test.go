@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"log/slog"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -156,6 +157,18 @@ func TestLocalTargetsOfOneMachine(t *testing.T) {
 	require.Empty(t, h, "the old series must not be handed over, because it needs a stale marker")
 }
 
+func TestTargetsAtSharedAddress(t *testing.T) {
+	c := catalogOf(t, "", addresses("172.17.0.1:9100", "10.0.0.1:9100"))
+	all := func() []string {
+		return append(publicLabels(t, c, "n1", "n1", "n2"), publicLabels(t, c, "n2", "n1", "n2")...)
+	}
+	require.ElementsMatch(t, []string{`instance="172.17.0.1:9100"`, `instance="10.0.0.1:9100"`}, all())
+	require.True(t, c.setSharedAddresses([]netip.Addr{netip.MustParseAddr("172.17.0.1")}))
+	require.ElementsMatch(t, []string{
+		`deucalion_node="n1", instance="172.17.0.1:9100"`, `deucalion_node="n2", instance="172.17.0.1:9100"`, `instance="10.0.0.1:9100"`,
+	}, all())
+}
+
 func TestMachines(t *testing.T) {
 	require.Equal(t, []machine{{"n1", []string{"n1", "n3"}}, {"n2", []string{"n2"}}}, machinesOf(map[string]string{"n3": "a", "n2": "b", "n1": "a"}))
 }
@@ -167,5 +180,5 @@ remote_write: [{url: 'http://user:secret@127.0.0.1:1/w'}, {url: 'http://far/w'}]
 remote_read: [{url: 'http://[::1]:2/r'}]
 `, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	require.Equal(t, [][2]string{{"alertmanagers", "localhost:9093"}, {"remote_write", "127.0.0.1:1"}, {"remote_read", "[::1]:2"}}, LocalReceivers(cfg))
+	require.Equal(t, [][2]string{{"alertmanagers", "localhost:9093"}, {"remote_write", "127.0.0.1:1"}, {"remote_read", "[::1]:2"}}, LocalReceivers(cfg, nil))
 }

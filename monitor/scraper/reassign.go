@@ -30,13 +30,14 @@ func (s *Scraper) runAssignment() {
 	handingOver, withholding := handover{}, &withholder{}
 	var nextRead time.Time
 	for {
+		reclassified := c.setSharedAddresses(s.cluster.SharedAddresses())
 		allJobs := s.retryPools.Swap(false)
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
 			c.jobs, allJobs = jobs, true
 			c.readDiscovery() // New settings apply only to their own discovery results.
 			s.targetLimit.update(&c)
 		}
-		outdated := allJobs
+		outdated := allJobs || reclassified
 		if !time.Now().Before(nextRead) && s.discovered.Swap(false) && c.sets != nil {
 			if c.readDiscovery() {
 				outdated = true

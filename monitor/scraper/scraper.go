@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +55,7 @@ type Cluster interface {
 	Exited(id string) bool
 	MembersChanged() <-chan struct{}
 	Machines() (byNode map[string]string, many bool)
+	SharedAddresses() []netip.Addr
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 	AttributesChanged()

@@ -83,11 +83,11 @@ func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 		if len(nodes) == 0 {
 			continue
 		}
-		instance, panicked := newTarget(b, t.job, nameMachine(b, t.job, t.own, t.group, m.name), t.group)
+		instance, panicked := newTarget(b, t.job, nameMachine(b, t.job, t.own, t.group, m.name), t.group, nil)
 		if panicked != nil {
 			continue
 		}
-		instance.key, instance.source = t.key, t.source // Relabeling may have put the machine's name into the URL.
+		instance.key, instance.source, instance.local = t.key, t.source, true // Relabeling may have put the machine's name into the URL.
 		owner, down := s.localOwner(nodes, t)
 		unknownContainer := down && t.own[containerLabel] != ""
 		yield(assignedTarget{

@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -40,10 +41,10 @@ func splitStaticID(id string) (job, address string) {
 
 // isLocalStatic reports whether a static target is machine-local. If the job lacks the target, its
 // address alone decides.
-func (job jobConfig) isLocalStatic(id string) bool {
+func (job jobConfig) isLocalStatic(id string, shared []netip.Addr) bool {
 	_, address := splitStaticID(id)
 	own := model.LabelSet{model.AddressLabel: model.LabelValue(address)}
-	target, _ := newTarget(labels.NewBuilder(labels.EmptyLabels()), job.ScrapeConfig, own, job.staticLabels[id])
+	target, _ := newTarget(labels.NewBuilder(labels.EmptyLabels()), job.ScrapeConfig, own, job.staticLabels[id], shared)
 	return target.local
 }
 

@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
 	"time"
@@ -44,7 +45,7 @@ type disagreement struct {
 	partial  map[string]bool // Agreed jobs of which it lacks an agreed static target.
 }
 
-func findDisagreement(v *rollout.View, jobs jobConfigs, manyMachines bool) disagreement {
+func findDisagreement(v *rollout.View, jobs jobConfigs, manyMachines bool, shared []netip.Addr) disagreement {
 	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for name, hash := range v.Agreed[rollout.Jobs] {
 		if _, ok := jobs[name]; !ok && hash != rollout.Removed {
@@ -55,7 +56,7 @@ func findDisagreement(v *rollout.View, jobs jobConfigs, manyMachines bool) disag
 		name, _ := splitStaticID(id)
 		job, has := jobs[name]
 		lacksTarget := has && job.hash == v.Agreed[rollout.Jobs][name] && job.statics[id] == ""
-		if lacksTarget && hash != rollout.Removed && !(manyMachines && job.isLocalStatic(id)) {
+		if lacksTarget && hash != rollout.Removed && !(manyMachines && job.isLocalStatic(id, shared)) {
 			d.partial[name] = true
 		}
 	}
@@ -67,7 +68,7 @@ func findDisagreement(v *rollout.View, jobs jobConfigs, manyMachines bool) disag
 			d.outvoted[name] = true
 		case ok:
 			for id, hash := range job.statics {
-				if !v.Allows(rollout.StaticTargets, id, hash) && !(manyMachines && job.isLocalStatic(id)) {
+				if !v.Allows(rollout.StaticTargets, id, hash) && !(manyMachines && job.isLocalStatic(id, shared)) {
 					d.statics[id] = true
 				}
 			}
@@ -86,6 +87,7 @@ type item struct {
 type withholder struct {
 	view         *rollout.View
 	jobs         *jobConfigs
+	shared       []netip.Addr
 	disagreement disagreement // Between view and jobs.
 
 	// unserved holds since when no participating node has the agreed settings of an item.
@@ -108,8 +110,9 @@ type withholdInputs struct {
 // update returns the withheld targets. catalogChanged says whether c has changed since the last call.
 func (w *withholder) update(v *rollout.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) withheld {
 	peers, manyMachines := comparer.latest(), len(a.machines) > 0
-	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines {
-		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines)
+	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines || !slices.Equal(c.shared, w.shared) {
+		w.shared = c.shared
+		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines, c.shared)
 	}
 	in := withholdInputs{
 		disagreement: w.disagreement, manyMachines: manyMachines, voters: len(v.Voters),

@@ -6,8 +6,11 @@ package membership
 import (
 	"context"
 	"log/slog"
+	"net"
+	"net/netip"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -43,7 +46,8 @@ type Config struct {
 	BootstrapExpectSet   bool // Whether BootstrapExpect is not just the default.
 	EphemeralDir         bool
 	RecoveryWait         time.Duration
-	Loopback             string // The result of LoopbackID.
+	Loopback             string          // The result of LoopbackID.
+	InterfaceIPs         func() []net.IP // Returns the addresses of this machine.
 
 	Identity   *raftnode.Identity
 	Raft       *raftnode.Raft
@@ -93,6 +97,9 @@ type Manager struct {
 	discovery    gossip.Config
 	rejoin       recovery.Node
 
+	interfaceIPs func() []net.IP
+	addresses    atomic.Pointer[[]netip.Addr] // The value of addressesAttr. May be nil.
+
 	changeMu     sync.Mutex     // Held during a membership change. Protects passedChecks.
 	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
 }
@@ -104,7 +111,7 @@ func New(c Config) *Manager {
 		id: c.ID, loopback: c.Loopback, siblings: c.Siblings, identity: c.Identity, raft: c.Raft, fsm: c.FSM, life: c.Life,
 		network: c.Network, peers: table, leader: c.Leader, leadership: c.Leadership, requests: c.Requests,
 		settings: c.Settings, failover: c.Failover, recovery: c.Recovery, logger: c.Logger,
-		rejoin: rejoiningNode(c), passedChecks: make(map[string]int),
+		rejoin: rejoiningNode(c), passedChecks: make(map[string]int), interfaceIPs: c.InterfaceIPs,
 	}
 	m.bootstrapper = &bootstrapper{
 		id: c.ID, identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
@@ -123,6 +130,7 @@ func New(c Config) *Manager {
 	}
 	c.Conditions.AddHealthCheck(health.OtherCluster, m.bootstrapper.checkOtherClusters)
 	loopbackAttr.PublishOptional(c.Reporter, func() (string, bool) { return c.Loopback, c.Loopback != "" })
+	addressesAttr.PublishOptional(c.Reporter, m.ownAddresses)
 
 	wire.HandleJSON(calls, gossip.CallIdentity, m.clones.handleIdentity)
 	wire.HandleJSON(calls, callReserve, m.bootstrapper.handleReserve)
@@ -159,6 +167,7 @@ func (m *Manager) Discover() error { return m.network.StartGossip(m.discovery) }
 // and the leadership must not have started.
 func (m *Manager) Start() {
 	m.leadership.AddTask(raftnode.LeaderTask{Name: "machines", Every: raftnode.ReviewInterval, Do: m.tagMachines})
+	m.leadership.AddTask(raftnode.LeaderTask{Name: "addresses", Every: raftnode.ReviewInterval, Do: m.recordSharedAddresses})
 	m.leadership.AddTask(raftnode.LeaderTask{Name: "membership", Every: membershipInterval, Do: m.reconcile})
 	if m.siblings != nil {
 		s := &scaleDown{id: m.id, siblings: m.siblings, raft: m.raft, membership: m, logger: m.logger}
@@ -168,6 +177,7 @@ func (m *Manager) Start() {
 	m.life.Go(func(ctx context.Context) { m.recovery.Rejoin(ctx, m.rejoin) })
 	m.life.Go(m.clones.run)
 	m.life.Go(m.awaitLevel)
+	m.life.Go(m.watchAddresses)
 }
 
 // WaitingFor explains why the node has not yet caught up with a leader since it started.

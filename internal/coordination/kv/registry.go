@@ -128,6 +128,9 @@ var (
 // MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
 var MachineTags = newJSONKey("machines/tags")
 
+// SharedAddresses holds the IP addresses that several machines have. It is owned by cluster.
+var SharedAddresses = newJSONKey("machines/shared-addresses")
+
 // UpgradeHold holds the progress of the undo window of an upgrade. It is owned by cluster.
 var UpgradeHold = newJSONKey("upgrade/hold")
 

@@ -34,6 +34,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	}
 	BindJSON[map[string]int](ScrapeMembers).Set(&c, object)
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
+	BindJSON[map[string]int](SharedAddresses).Set(&c, object)
 	BindJSON[map[string]int](UpgradeHold).Set(&c, object)
 	BindJSON[map[string]int](DigestProgress).Set(&c, object)
 	BindJSON[map[string]int](DigestFindings).Set(&c, object)
@@ -93,6 +94,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"island/record":                   asJSON,
 		"scraper/members":                 asJSON,
 		"machines/tags":                   asJSON,
+		"machines/shared-addresses":       asJSON,
 		"removed/id":                      {0xac, 0x02},
 		"retention/policy":                raw,
 		"retention/grace":                 raw,

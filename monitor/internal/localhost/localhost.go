@@ -6,6 +6,7 @@ package localhost
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -18,8 +19,9 @@ var localNames = map[string]bool{
 }
 
 // Classify reports whether host refers to something different on each machine, and whether it is
-// one of the usual names or addresses of the machine itself.
-func Classify(host string) (local, usual bool) {
+// one of the usual names or addresses of the machine itself. shared holds the addresses that several
+// machines have.
+func Classify(host string, shared []netip.Addr) (local, usual bool) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	if localNames[host] || strings.HasSuffix(host, ".localhost") {
 		return true, true
@@ -30,5 +32,5 @@ func Classify(host string) (local, usual bool) {
 	}
 	ip = ip.Unmap()
 	usual = ip.IsUnspecified() || ip == netip.IPv6Loopback() || ip == netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	return usual || ip.IsLoopback() || ip.IsLinkLocalUnicast(), usual
+	return usual || ip.IsLoopback() || ip.IsLinkLocalUnicast() || slices.Contains(shared, ip), usual
 }

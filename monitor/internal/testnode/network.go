@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -88,6 +89,9 @@ func (*Peer) Ready() error { return nil }
 
 // Machines reports that all nodes share a machine.
 func (*Peer) Machines() (map[string]string, bool) { return nil, false }
+
+// SharedAddresses reports that no address is on several machines.
+func (*Peer) SharedAddresses() []netip.Addr { return nil }
 
 // MembersChanged returns a channel that is closed at the next whole second, when a real node would
 // look for changes.
