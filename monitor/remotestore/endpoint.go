@@ -122,16 +122,27 @@ func (r *endpoint) batchDeadline() time.Duration {
 
 // sentEarlyBy returns how much longer Prometheus would have waited before sending req, up to a minute.
 func (r *endpoint) sentEarlyBy(req []byte) time.Duration {
-	var samples int
-	if r.config.ProtobufMessage == remoteapi.WriteV1MessageType {
-		decoded, _ := remote.DecodeWriteRequest(bytes.NewReader(req)) // The queue has encoded it.
-		samples = len(decoded.GetTimeseries())
-	} else {
-		decoded, _ := remote.DecodeWriteV2Request(bytes.NewReader(req))
-		samples = len(decoded.GetTimeseries())
-	}
-	if samples >= r.config.QueueConfig.MaxSamplesPerSend {
+	samples, exemplars := r.contentOf(req)
+	if samples+exemplars >= r.config.QueueConfig.MaxSamplesPerSend {
 		return 0
 	}
 	return min(time.Duration(r.config.QueueConfig.BatchSendDeadline), time.Minute) - r.batchDeadline()
+}
+
+// contentOf returns the numbers of samples, including histograms, and of exemplars in a queue's request.
+func (r *endpoint) contentOf(req []byte) (samples, exemplars int) {
+	if r.config.ProtobufMessage == remoteapi.WriteV1MessageType {
+		decoded, _ := remote.DecodeWriteRequest(bytes.NewReader(req)) // The queue has encoded it.
+		for _, s := range decoded.GetTimeseries() {
+			samples += len(s.Samples) + len(s.Histograms)
+			exemplars += len(s.Exemplars)
+		}
+		return samples, exemplars
+	}
+	decoded, _ := remote.DecodeWriteV2Request(bytes.NewReader(req))
+	for _, s := range decoded.GetTimeseries() {
+		samples += len(s.Samples) + len(s.Histograms)
+		exemplars += len(s.Exemplars)
+	}
+	return samples, exemplars
 }

@@ -121,6 +121,8 @@ func (f *feed) run(ctx context.Context) {
 	f.fillQueue(ctx)
 	wg.Wait()
 	if flushed {
+		status, _ := q.status() // It fails only because the queue is closed.
+		f.countUnsent(status)
 		f.markDelivered(f.enqueued)
 	}
 }
@@ -158,6 +160,7 @@ func (f *feed) markDelivered(to logPosition) {
 	f.delivered.Store(&to)
 	f.marked, f.markedAt = f.enqueued, time.Now()
 	f.queue.client.setMark()
+	f.queue.client.overlaps.Store(to.index < f.resendUntil)
 }
 
 // advance moves the position past the entries that have left the queue, and reports whether it knows
@@ -171,19 +174,24 @@ func (f *feed) advance(ctx context.Context) bool {
 	if err != nil || status.pending && !passedMark {
 		return false
 	}
-	counter := f.shipper.metrics.dropped
-	samplesRejected := f.queue.client.samplesRejected.Swap(false)
-	if samplesRejected && f.delivered.Load().index < f.resendUntil {
-		counter = f.shipper.metrics.rejected // The endpoint may just have them already.
-	}
-	counter.WithLabelValues(f.endpoint.name).Add(max(status.failed-f.queue.counted, 0))
-	f.queue.counted = status.failed
+	f.countUnsent(status)
 	if status.pending {
 		f.markDelivered(f.marked)
 	} else {
 		f.markDelivered(f.enqueued)
 	}
 	return true
+}
+
+// countUnsent adds the samples that the queue has given up on to the metrics.
+func (f *feed) countUnsent(status queueStatus) {
+	q, name := f.queue, f.endpoint.name
+	// The client counts a repeat before the queue counts its failure, so dropped is never too high.
+	repeats := float64(q.client.repeats.Load())
+	dropped := max(status.failed+status.discarded-repeats, q.countedDropped)
+	f.shipper.metrics.rejected.WithLabelValues(name).Add(repeats - q.countedRepeats)
+	f.shipper.metrics.dropped.WithLabelValues(name).Add(dropped - q.countedDropped)
+	q.countedDropped, q.countedRepeats = dropped, repeats
 }
 
 // fillQueue feeds the queue until ctx is done.
@@ -265,6 +273,7 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 	}
 	if added.Lost > 0 {
 		f.shipper.metrics.lost.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
+		f.shipper.metrics.dropped.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
 	}
 	if added.Lost > 0 && f.sender.limiter.Allow("lost") {
 		f.shipper.opts.Logger.Warn("Cannot send samples by remote write because their idle series were evicted before the samples were read",

@@ -27,28 +27,40 @@ const lateTrialInterval = 5 * time.Minute
 // newestSamples holds the newest timestamp that a feed has read for each series.
 type newestSamples map[chunks.HeadSeriesRef]int64
 
-// advance records a sample, and reports whether it is older than an earlier one of its series.
-func (n newestSamples) advance(ref chunks.HeadSeriesRef, t int64) (isLate bool) {
-	newest, seen := n[ref]
-	if seen && t < newest {
-		return true
+// takeLate records the samples in s, and moves the late ones from s to the result. It removes those
+// that repeat the newest sample of their series, as a client's retry does.
+func (n newestSamples) takeLate(s *entry.Samples) (late entry.Samples) {
+	s.Floats, late.Floats = splitLate(n, s.Floats, floatKey)
+	for i := range s.Histograms {
+		s.Histograms[i], late.Histograms[i] = splitLate(n, s.Histograms[i], histogramKey)
+		s.FloatHistograms[i], late.FloatHistograms[i] = splitLate(n, s.FloatHistograms[i], floatHistogramKey)
 	}
-	n[ref] = t
-	return false
+	return late
 }
 
-// takeLate records the samples in s, and moves the late ones from s to the result.
-func (n newestSamples) takeLate(s *entry.Samples) (late entry.Samples, count int) {
-	s.Floats, late.Floats = partition(s.Floats, func(x walrecord.RefSample) bool { return n.advance(x.Ref, x.T) })
-	count = len(late.Floats)
-	for i := range s.Histograms {
-		s.Histograms[i], late.Histograms[i] = partition(s.Histograms[i],
-			func(x walrecord.RefHistogramSample) bool { return n.advance(x.Ref, x.T) })
-		s.FloatHistograms[i], late.FloatHistograms[i] = partition(s.FloatHistograms[i],
-			func(x walrecord.RefFloatHistogramSample) bool { return n.advance(x.Ref, x.T) })
-		count += len(late.Histograms[i]) + len(late.FloatHistograms[i])
+func floatKey(x walrecord.RefSample) (chunks.HeadSeriesRef, int64) { return x.Ref, x.T }
+
+func histogramKey(x walrecord.RefHistogramSample) (chunks.HeadSeriesRef, int64) { return x.Ref, x.T }
+
+func floatHistogramKey(x walrecord.RefFloatHistogramSample) (chunks.HeadSeriesRef, int64) {
+	return x.Ref, x.T
+}
+
+// splitLate does the work of takeLate for one type of sample. inOrder overwrites all.
+func splitLate[T any](n newestSamples, all []T, key func(T) (chunks.HeadSeriesRef, int64)) (inOrder, late []T) {
+	inOrder = all[:0]
+	for _, x := range all {
+		ref, t := key(x)
+		newest, seen := n[ref]
+		switch {
+		case !seen || t > newest:
+			n[ref] = t
+			inOrder = append(inOrder, x)
+		case t < newest:
+			late = append(late, x)
+		}
 	}
-	return late, count
+	return inOrder, late
 }
 
 // only returns the timestamps of the given series.
@@ -62,41 +74,28 @@ func (n newestSamples) only(series []walrecord.RefSeries) newestSamples {
 	return kept
 }
 
-// partition splits all into the elements that match and the others, which overwrite all.
-func partition[T any](all []T, match func(T) bool) (others, matching []T) {
-	others = all[:0]
-	for _, x := range all {
-		if match(x) {
-			matching = append(matching, x)
-		} else {
-			others = append(others, x)
-		}
-	}
-	return others, matching
-}
-
 // enqueue is like queue.append, but keeps late samples from failing the requests of the others.
 func (f *feed) enqueue(ctx context.Context, added *fsm.Added) bool {
-	if f.endpoint.config.ProtobufMessage != remoteapi.WriteV1MessageType || f.sender.resender.supported.Load() {
-		return f.queue.append(added)
-	}
-	samples, count := f.newest.takeLate(&added.Samples)
+	late := &fsm.Added{Samples: f.newest.takeLate(&added.Samples)}
+	count := late.Len()
 	accepted := f.queue.append(added)
 	if !accepted || count == 0 {
 		return accepted
 	}
-	late := &fsm.Added{Samples: samples}
+	f.queue.client.hasLate.Store(true)
 	switch {
+	case f.endpoint.config.ProtobufMessage != remoteapi.WriteV1MessageType, f.sender.resender.supported.Load():
+		return f.queue.append(late)
 	case f.sender.resender.lostRequestWithin(lateTrialInterval):
 		f.dropLate(count)
 		return true
 	case time.Since(f.lastTrial) < lateTrialInterval:
 		return f.queue.append(late)
 	}
+	f.lastTrial = time.Now()  // Before a refusal, so that this expires first.
 	_, _ = f.queue.drain(ctx) // It fails only once the feed stops.
 	accepted = ctx.Err() == nil && f.queue.append(late)
 	_, _ = f.queue.drain(ctx)
-	f.lastTrial = time.Now()
 	return accepted
 }
 

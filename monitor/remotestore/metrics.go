@@ -70,9 +70,9 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		lost: counter("deucalion_remote_storage_lost_samples_total",
 			"Samples that were never sent to the remote-write endpoint because their series had been evicted from the series table.", "remote_name"),
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
-			"Samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
+			"Samples that were sent again after a failover, a reload or a retry, and that the remote-write endpoint rejected as duplicate or out of order.", "remote_name"),
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
-			"Samples that were dropped because the remote-write endpoint rejected them and no other node was found that could send them.", "remote_name"),
+			"Samples that the remote-write endpoint rejected, or that could not be sent to it. Excludes relabeling, repeats, and the samples of skipped log entries.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
 		unsent: p.NewCounter(prometheus.CounterOpts{

@@ -146,7 +146,7 @@ func (s *Shipper) sendRange(ctx context.Context, e *endpoint, r *rangeReader) (r
 	// endpoint's capacity. Its log would have a line for each rejected request.
 	settings := e.config.QueueConfig
 	settings.MaxShards, settings.BatchSendDeadline = settings.MinShards, model.Duration(offerBatchDeadline)
-	q, err := s.openQueueWith(e, settings, newQueueClient(client), slog.DiscardHandler)
+	q, err := s.openQueueWith(e, settings, newQueueClient(e, client), slog.DiscardHandler)
 	if err != nil {
 		return rangeResult{}, err
 	}

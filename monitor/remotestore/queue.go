@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	promconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -37,14 +38,20 @@ type queue struct {
 	client   *queueClient
 	registry *prometheus.Registry // Holds only this queue's metrics.
 	epoch    int
-	counted  float64 // Failed samples that the feed has added to its metrics.
+	// These are the samples that the feed has added to its metrics.
+	countedDropped, countedRepeats float64
 }
+
+// keepingRegisterer keeps the metrics of a closed queue, because its last requests can fail too.
+type keepingRegisterer struct{ prometheus.Registerer }
+
+func (keepingRegisterer) Unregister(prometheus.Collector) bool { return true }
 
 // openQueue creates and starts a queue for r that sends through client.
 func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, error) {
 	settings := r.config.QueueConfig
 	settings.BatchSendDeadline = model.Duration(r.batchDeadline())
-	watched := newQueueClient(client)
+	watched := newQueueClient(r, client)
 	return s.openQueueWith(r, settings, watched, mutingHandler{s.opts.Logger.Handler(), &watched.abandoned})
 }
 
@@ -54,7 +61,7 @@ func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client
 	logger := slog.New(log)
 	// In Prometheus 3.17.0-rc.0, NewWriteStorage also takes enableMetadataWALRecords and
 	// enableSTStorage. shipper.go and the tests of internal/prompatch call it too.
-	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, noFlushDeadline, nil, s.opts.TypeAndUnitLabels)
+	q.storage = remote.NewWriteStorage(logger, keepingRegisterer{q.registry}, s.dir, noFlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.URL = redactQuery(conf.URL) // The queue's metrics show it.
 	conf.Name, conf.QueueConfig = r.name, settings
@@ -107,6 +114,8 @@ func (q *queue) pruneSeries(remaining []walrecord.RefSeries) {
 type queueStatus struct {
 	pending bool    // Whether any enqueued data has been neither sent nor dropped.
 	failed  float64 // The samples that the queue has given up on since it was opened.
+	// discarded counts the samples that the queue has not tried to send, other than by relabeling.
+	discarded float64
 	// These are the highest timestamps in seconds, or 0.
 	newestEnqueued, newestSent float64
 }
@@ -122,6 +131,10 @@ func (q *queue) status() (s queueStatus, _ error) {
 				s.pending = s.pending || m.GetGauge().GetValue() != 0
 			case "prometheus_remote_storage_samples_failed_total", "prometheus_remote_storage_histograms_failed_total":
 				s.failed += m.GetCounter().GetValue()
+			case "prometheus_remote_storage_samples_dropped_total", "prometheus_remote_storage_histograms_dropped_total":
+				if !slices.ContainsFunc(m.GetLabel(), isRelabelingReason) {
+					s.discarded += m.GetCounter().GetValue()
+				}
 			case queueHighestTimestamp:
 				s.newestEnqueued = m.GetGauge().GetValue()
 			case queueHighestSent:
@@ -133,6 +146,10 @@ func (q *queue) status() (s queueStatus, _ error) {
 		return s, errAbandoned
 	}
 	return s, err
+}
+
+func isRelabelingReason(l *dto.LabelPair) bool {
+	return l.GetName() == "reason" && l.GetValue() == "dropped_series"
 }
 
 // awaitRequest waits until the queue has finished a request, or until the next poll.

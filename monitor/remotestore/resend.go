@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,20 +17,16 @@ import (
 	"github.com/klauspost/compress/snappy"
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// Requests repeat samples after a failover or a reload, and after a client has retried a write. Most
-// receivers reject those samples and store the others. Prometheus stores nothing of such a request
-// with Remote-Write 1.0, but does with 2.0, so the request is resent in that form.
-//
-// deucalion_remote_storage_repeats_refused_total counts the samples that are rejected while a new
-// queue sends the backlog of its predecessor. A lost request counts as dropped instead, including
-// its repeated samples.
+// Most receivers refuse single samples, and store the others. With Remote-Write 1.0, Prometheus
+// rolls back the whole request for any refused sample. It does not with 2.0, so the request is
+// resent in that form. If the endpoint lacks 2.0, a request with repeats is split (split.go).
 
 const (
 	// resendPause precedes the second try of a resend. The first follows the original request at once,
@@ -40,31 +37,63 @@ const (
 	resendPatience = 20 * time.Second
 )
 
-var errCannotResend = errors.New("the whole request is lost; give the endpoint an out-of-order window, or let it accept remote write 2.0")
+var errCannotResend = errors.New("other samples of the request may be lost too, because the endpoint does not accept remote write 2.0")
 
-// isBareOrderingError reports whether err is the response of Prometheus's 1.0 receiver to an old
-// sample. Receivers that store the rest of the request name the series.
-func isBareOrderingError(err error) bool {
-	switch bodyOf(err) {
-	case storage.ErrOutOfOrderSample.Error(), storage.ErrOutOfBounds.Error(), storage.ErrTooOldSample.Error():
-		return statusOf(err) == http.StatusBadRequest
-	}
-	return false
-}
-
-// resender resends requests to one endpoint. The zero value is ready to use. Safe for concurrent use.
+// resender sends the requests of one queue, and keeps a refused sample from taking the rest of its
+// request with it. The zero value is ready to use. Safe for concurrent use.
 type resender struct {
-	supported    atomic.Bool // Whether the endpoint has confirmed a resend.
+	supported atomic.Bool // Whether the endpoint has confirmed a resend.
+	// refusing is set while the endpoint refuses samples of each resend. The 1.0 request is then
+	// omitted, because it would halve the throughput.
+	refusing     atomic.Bool
 	firstFailure atomic.Pointer[time.Time]
-	lastLoss     atomic.Pointer[time.Time] // When a resend last showed that the endpoint lacks 2.0.
+	lastLoss     atomic.Pointer[time.Time] // When an endpoint without 2.0 last refused an old sample.
+	splitter     splitter
 }
 
-// resend sends a 1.0 request that has failed with rejection as 2.0, and returns the result that
-// replaces rejection.
-func (r *resender) resend(ctx context.Context, v1 *remote.Client, req []byte, rejection error) (remote.WriteResponseStats, error) {
-	converted, err := convertToV2(req)
+// store is like the Store method of e's client.
+func (r *resender) store(ctx context.Context, e *endpoint, req []byte, attempt int) (stats remote.WriteResponseStats, err error) {
+	client := e.client.Load()
+	if !r.refusing.Load() {
+		stats, err = client.Store(ctx, req, attempt)
+		if e.config.ProtobufMessage != remoteapi.WriteV1MessageType || !mayBeRolledBack(stats, err) {
+			return stats, err
+		}
+	}
+	rejection := err
+	decoded, err := remote.DecodeWriteRequest(bytes.NewReader(req))
 	if err != nil {
-		return remote.WriteResponseStats{}, errors.Join(rejection, errCannotResend, err)
+		return stats, cmp.Or(rejection, err)
+	}
+	stats, err = r.storeAsV2(ctx, client, decoded.Timeseries)
+	r.refusing.Store(stats.Confirmed && err != nil)
+	switch {
+	case !errors.Is(err, errCannotResend):
+		return stats, err
+	case rejection == nil: // The endpoint has stopped accepting 2.0.
+		return r.store(ctx, e, req, attempt)
+	case bodyOf(rejection) == "": // See probedRejections.add.
+		return stats, rejection
+	case oldSample.MatchString(bodyOf(rejection)):
+		r.lastLoss.Store(new(time.Now()))
+	}
+	if mayRepeat(ctx) && refusesOnlyRepeats(rejection) {
+		return r.splitter.split(ctx, client, decoded.Timeseries, rejection)
+	}
+	return stats, lostRequest(rejection)
+}
+
+// lostRequest marks a rejection that has also cost acceptable samples.
+func lostRequest(rejection error) error {
+	return fmt.Errorf("%s; %w", strings.TrimSpace(rejection.Error()), errCannotResend)
+}
+
+// storeAsV2 sends the series of a 1.0 request as 2.0. It returns errCannotResend unless the endpoint
+// confirms the request, or a retry may succeed.
+func (r *resender) storeAsV2(ctx context.Context, v1 *remote.Client, series []prompb.TimeSeries) (remote.WriteResponseStats, error) {
+	converted, exemplars, err := convertToV2(series)
+	if err != nil {
+		return remote.WriteResponseStats{}, errors.Join(errCannotResend, err)
 	}
 	client, httpClient := *v1, *v1.Client
 	httpClient.Transport = v2Transport{httpClient.Transport}
@@ -74,16 +103,19 @@ func (r *resender) resend(ctx context.Context, v1 *remote.Client, req []byte, re
 		cluster.Sleep(ctx, resendPause)
 		stats, err = client.Store(ctx, converted, 1)
 		if isRecoverable(err) {
-			return stats, err
+			return remote.WriteResponseStats{}, err
 		}
 	}
 	// Prometheus 2 takes a 2.0 request for an empty one, so only the counts show a success.
-	if stats.Confirmed && (err == nil || rejectsSamples(statusOf(err))) {
-		r.supported.Store(true)
-		return stats, err
+	if !stats.Confirmed || err != nil && !rejectsSamples(statusOf(err)) {
+		return remote.WriteResponseStats{}, errCannotResend
 	}
-	r.lastLoss.Store(new(time.Now()))
-	return remote.WriteResponseStats{}, fmt.Errorf("%s; %w", strings.TrimSpace(rejection.Error()), errCannotResend)
+	r.supported.Store(true)
+	if len(exemplars) > 0 {
+		written, _ := storeV1(ctx, v1, exemplars) // The queue counts the exemplars that are not written.
+		stats = stats.Add(written)
+	}
+	return stats, err
 }
 
 // lostRequestWithin reports whether the endpoint has recently lost a whole request to an old sample.
@@ -109,25 +141,25 @@ func (t v2Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(r)
 }
 
-// convertToV2 converts a compressed request of a queue from Remote-Write 1.0 to 2.0.
-func convertToV2(req []byte) ([]byte, error) {
-	in, err := remote.DecodeWriteRequest(bytes.NewReader(req))
-	if err != nil {
-		return nil, err
-	}
+// convertToV2 returns a compressed 2.0 request for the series of a queue's 1.0 request. It leaves out
+// the exemplars whose sample is in another request, because Prometheus accepts them only with 1.0.
+func convertToV2(series []prompb.TimeSeries) (req []byte, leftOut []prompb.TimeSeries, _ error) {
 	var out []writev2.TimeSeries
 	var b labels.ScratchBuilder
 	symbols, latest := writev2.NewSymbolTable(), map[string]int{}
-	for _, from := range in.Timeseries {
+	for _, from := range series {
 		ls := from.ToLabels(&b, nil)
 		key := string(ls.Bytes(nil))
-		// With 2.0, Prometheus rejects exemplars that come without a sample.
-		_, seen := latest[key]
-		if !seen || len(from.Samples)+len(from.Histograms) > 0 {
+		if len(from.Samples)+len(from.Histograms) > 0 {
 			latest[key] = len(out)
 			out = append(out, writev2.TimeSeries{LabelsRefs: symbols.SymbolizeLabels(ls, nil)})
 		}
-		to := &out[latest[key]]
+		n, hasSample := latest[key]
+		if !hasSample {
+			leftOut = append(leftOut, from)
+			continue
+		}
+		to := &out[n]
 		for _, x := range from.Samples {
 			to.Samples = append(to.Samples, writev2.Sample{Value: x.Value, Timestamp: x.Timestamp})
 		}
@@ -144,5 +176,5 @@ func convertToV2(req []byte) ([]byte, error) {
 		}
 	}
 	encoded, err := (&writev2.Request{Symbols: symbols.Symbols(), Timeseries: out}).Marshal()
-	return snappy.Encode(nil, encoded), err
+	return snappy.Encode(nil, encoded), leftOut, err
 }

@@ -95,7 +95,7 @@ func TestOverlapWithoutV2IsCounted(t *testing.T) {
 				case overlapEnded.Load():
 					to.ServeHTTP(w, r)
 				default:
-					http.Error(w, "out of order sample", http.StatusBadRequest)
+					http.Error(w, "out of bounds", http.StatusBadRequest)
 				}
 				return w.Result(), nil
 			})

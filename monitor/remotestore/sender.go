@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -131,19 +130,15 @@ func (c *sender) contentRejected(status int) {
 // send tries a request, and records the outcome unless it takes a probe to interpret it.
 func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
 	slow := time.AfterFunc(slowRequest, func() { c.shipper.access.requestFailed(c.endpoint.id) })
-	client := c.endpoint.client.Load()
-	stats, err := client.Store(ctx, req, attempt)
+	stats, err := c.resender.store(ctx, c.endpoint, req, attempt)
 	slow.Stop()
 	// maxBatchDeadline must not cost samples at an endpoint that limits the rate of requests.
 	if statusOf(err) == http.StatusTooManyRequests && !isRecoverable(err) {
 		early := c.endpoint.sentEarlyBy(req)
 		if early > 0 {
 			cluster.Sleep(ctx, early)
-			stats, err = client.Store(ctx, req, attempt+1)
+			stats, err = c.resender.store(ctx, c.endpoint, req, attempt+1)
 		}
-	}
-	if isBareOrderingError(err) && c.endpoint.config.ProtobufMessage == remoteapi.WriteV1MessageType {
-		stats, err = c.resender.resend(ctx, client, req, err)
 	}
 	if senderAccepted(err) {
 		c.succeeded()

@@ -27,11 +27,13 @@ type metadataKey struct{}
 type queueClient struct {
 	remote.WriteClient
 	callingShard func() prompatch.Shard
-	abandoned    atomic.Bool // Set before the queue drops any data.
-	// samplesRejected is set when the endpoint has rejected samples, and has stored the rest of their
-	// request. The feed resets it.
-	samplesRejected atomic.Bool
-	requestEnded    chan struct{} // Signals that a request of a shard has ended.
+	abandoned    atomic.Bool   // Set before the queue drops any data.
+	requestEnded chan struct{} // Signals that a request of a shard has ended.
+	endpoint     *endpoint
+
+	overlaps atomic.Bool  // Set while the queue holds samples that an earlier queue may have sent.
+	hasLate  atomic.Bool  // Set once the queue has held a sample that is out of order but no repeat.
+	repeats  atomic.Int64 // The refused samples that the endpoint already had.
 
 	mu     sync.Mutex      // Protects the fields below.
 	latest prompatch.Shard // The shard that has begun the latest batch.
@@ -39,8 +41,8 @@ type queueClient struct {
 	passed int             // The shards that have finished all batches that they had at setMark.
 }
 
-func newQueueClient(inner remote.WriteClient) *queueClient {
-	return &queueClient{WriteClient: inner, requestEnded: make(chan struct{}, 1), begun: map[uint64]int{}}
+func newQueueClient(e *endpoint, inner remote.WriteClient) *queueClient {
+	return &queueClient{WriteClient: inner, endpoint: e, requestEnded: make(chan struct{}, 1), begun: map[uint64]int{}}
 }
 
 // Store implements remote.WriteClient.
@@ -55,9 +57,14 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	if c.abandoned.Load() {
 		return remote.WriteResponseStats{}, errAbandoned
 	}
-	stats, err := c.WriteClient.Store(ctx, req, attempt)
-	if rejectsSamples(statusOf(err)) && !errors.Is(err, errCannotResend) {
-		c.samplesRejected.Store(true)
+	if attempt == 0 && !c.overlaps.Load() { // The endpoint may have stored an attempt that timed out.
+		return c.WriteClient.Store(ctx, req, attempt)
+	}
+	stats, err := c.WriteClient.Store(context.WithValue(ctx, repeatKey{}, true), req, attempt)
+	mayBeLate := c.hasLate.Load() && outOfOrder.MatchString(bodyOf(err))
+	if refusesOnlyRepeats(err) && !mayBeLate {
+		samples, _ := c.endpoint.contentOf(req)
+		c.repeats.Add(int64(max(samples-stats.Samples-stats.Histograms, 0)))
 	}
 	return stats, err
 }
