@@ -7,8 +7,10 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -47,16 +49,11 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island
 // mode, and to the Raft log otherwise.
-//
-// An island's first scrape of a target is prepared as a log entry too. Its loop may be new, but the
-// replicated record of the target adds the stale markers for the series that have ended.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	claim := appender.ClaimOf(ctx)
-	if e := i.active.Load(); e != nil && e.hasScraped(claim.Slot) {
-		if app := i.localScrape(ctx); app != nil {
-			return app
-		}
+	if app := i.localScrape(ctx); app != nil {
+		return app
 	}
+	claim := appender.ClaimOf(ctx)
 	redirected, redirect := context.WithCancel(context.Background())
 	app := &logAppender{ctx: ctx, island: i, redirect: redirect}
 	app.AppenderV2 = i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
@@ -73,10 +70,6 @@ type target struct {
 
 func targetOf(s entry.ScrapeSlot) target { return target{s.Job, s.Target} }
 
-func (e *episode) hasScraped(s entry.ScrapeSlot) bool {
-	return e.live.has(targetOf(s)) || s.Job == "" // Such a scrape has no record.
-}
-
 // report is the sample of up that ends a scrape. It is a stale marker if the target has been removed.
 type report struct {
 	up        labels.Labels // Empty if there is none.
@@ -92,6 +85,14 @@ func (r *report) observe(ctx context.Context, ls labels.Labels, t int64, v float
 }
 
 func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.v) }
+
+// has reports whether a sample is one of the report metrics.
+func (r report) has(ls labels.Labels, t int64) bool {
+	if t != r.at || !writers.IsReportName(ls.Get(model.MetricNameLabel)) {
+		return false
+	}
+	return labels.Equal(labels.NewBuilder(ls).Set(model.MetricNameLabel, "up").Labels(), r.up)
+}
 
 // logAppender writes a scrape that started outside island mode.
 type logAppender struct {
@@ -149,16 +150,41 @@ func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples it
 	return app.storeAll(r, samples)
 }
 
-// storeAll commits a whole scrape, and reports whether it has succeeded.
+// storeAll commits a whole scrape, or its failure if it does not fit. It reports whether it has stored
+// either.
 func (a *localAppender) storeAll(r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	a.report = r
 	a.task.Yield(a.island.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
 		if _, err := a.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
+			failed := a.island.localScrape(a.ctx) // First, so that a merge keeps waiting for the scrape.
 			_ = a.Rollback()
-			return false
+			return failed != nil && failed.storeFailure(r, samples)
 		}
+	}
+	return a.Commit() == nil
+}
+
+// storeFailure commits what a scrape loop writes after a failed append: the report metrics with up
+// at 0, and stale markers.
+func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
+	if r.isScrape() {
+		r.v, r.isPartial = 0, false
+	}
+	a.report, a.copy = r, nil // The scrape has failed only on this node.
+	for ls, x := range samples {
+		_, isReplicated := a.island.opts.FSM.StoredLabels(ls)
+		v := math.Float64frombits(value.StaleNaN)
+		switch {
+		case labels.Equal(ls, r.up):
+			v = r.v
+		case r.has(ls, x.T):
+			v = x.V
+		case x.T != r.at, !isReplicated && a.Find(0, ls) == 0:
+			continue
+		}
+		_, _ = a.Append(0, ls, 0, r.at, v, nil, nil, storage.AOptions{}) // It counts and logs a lack of memory.
 	}
 	return a.Commit() == nil
 }
@@ -224,7 +250,8 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		return known, err
 	}
 	class := largeTargetSeries
-	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) || labels.Equal(ls, a.report.up) {
+	isReport := appender.IsReportMetric(o.MetricFamilyName) || a.report.has(ls, t)
+	if a.fromRule || isReport {
 		class = essentialSeries
 	} else if a.samples <= smallTargetSamples && !value.IsStaleNaN(v) {
 		class = smallTargetSeries
@@ -233,9 +260,9 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		a.store.db.NoteRefused(ls, len(a.pending))
 		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
 		if a.island.logLimiter.Allow("full") {
-			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
+			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "series", ls, "err", errStoreFull)
 		}
-		if a.limitReported || appender.IsReportMetric(o.MetricFamilyName) || value.IsStaleNaN(v) {
+		if a.limitReported || isReport || value.IsStaleNaN(v) {
 			return 0, nil // In a scrape, an error would also discard the other report metrics.
 		}
 		a.limitReported = a.fromRule

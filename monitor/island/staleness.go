@@ -65,13 +65,6 @@ func (l *liveSeries) load(ctx context.Context, db *localdb.DB) error {
 	return set.Err()
 }
 
-func (l *liveSeries) has(t target) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, found := l.latest[t]
-	return found
-}
-
 // advance records a scrape and returns the previous one, whose slot is zero if it precedes the episode.
 func (l *liveSeries) advance(next scrapedSeries) scrapedSeries {
 	l.mu.Lock()
@@ -119,7 +112,7 @@ func (a *localAppender) endMissingSeries() {
 	for ls := range previous.series {
 		end(ls)
 	}
-	if isFirst && a.received != nil { // Island.AppenderV2 does this for the node's own scrapes.
+	if isFirst {
 		// An empty scrape lacks all series of the target's last replicated one.
 		empty := a.island.opts.FSM.NewBatch()
 		defer empty.Release()
