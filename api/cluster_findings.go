@@ -168,6 +168,7 @@ func (d *diagnosis) checkFaults(n nodeStatus) {
 			d.add(diskSeverity, n.ID, c.Warning(n.ID)+diskRemedy)
 		case health.Clock:
 			d.add(criticalIf(wrongClock), n.ID, c.Warning(n.ID)+clockRemedy)
+		case health.CorruptData: // Reported above.
 		default:
 			d.add(criticalIf(c.Reason == health.OtherCluster), n.ID, c.Warning(n.ID))
 		}

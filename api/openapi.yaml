@@ -255,7 +255,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write and other_cluster. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write, corrupt_snapshot, corrupt_data and other_cluster. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:

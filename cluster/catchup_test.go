@@ -189,7 +189,7 @@ func TestCatchUpAfterPartition(t *testing.T) {
 // A file that is corrupt on the source's disk is never installed.
 func TestCatchUpRejectsCorruptSourceFile(t *testing.T) {
 	simulate(t, func(t *sim) {
-		l := newLagging(t, nil)
+		l := newLagging(t, func(c *cluster.Config) { c.OnFatal = func(error) {} }) // The source asks for a repair.
 		n := l.behind
 		n.wipe()
 		files := l.leader.chunkFiles()
@@ -334,7 +334,7 @@ func TestCatchUpSlowerThanTheLog(t *testing.T) {
 	})
 }
 
-// The leader stops offering a snapshot that cannot be fetched, if it has a newer one.
+// The leader replaces a snapshot that cannot be fetched, and stops offering it.
 func TestCatchUpPassesOverCorruptSnapshot(t *testing.T) {
 	simulate(t, func(t *sim) {
 		l := newLagging(t, nil)
@@ -342,10 +342,8 @@ func TestCatchUpPassesOverCorruptSnapshot(t *testing.T) {
 		dir, m := l.leader.newestSnapshot()
 		flipBit(t, filepath.Join(dir, m.State.Path))
 		n.start()
-		n.eventually("the download keeps failing", func() bool { return n.metric("deucalion_raft_catchup_completed_total") >= 3 })
-		l.leader.padLog()
-		require.NoError(t, l.leader.Snapshot(t.Context()))
 		l.requireCaughtUp(t)
+		require.Positive(t, n.metric("deucalion_raft_catchup_failures_total"))
 	})
 }
 

@@ -120,7 +120,7 @@ func (n *Node) buildUpkeep(usageFailures prometheus.Counter) {
 		SnapshotMaxRate: c.SnapshotMaxRate, DiskSpace: c.Hooks.Room, BeforeSnapshot: c.Hooks.Snapshot,
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Reporter: n.status, Requests: n.requests,
 		Log: n.log, Snapshots: n.snapshots, Clock: n.clock, Disk: n.disk, Freshness: n.freshness, Recovery: n.recovery,
-		Machine: n.machine, Logger: n.logger, Registerer: c.Registerer, UsageFailures: usageFailures,
+		Machine: n.machine, Conditions: n.conditions, Logger: n.logger, Registerer: c.Registerer, UsageFailures: usageFailures,
 	})
 	n.machine.Restored = n.upkeep.SnapshotRestored
 }

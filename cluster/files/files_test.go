@@ -47,7 +47,7 @@ func serve(t *testing.T, keep time.Duration, rate int64) *testServer {
 			return Set{}, os.ErrNotExist
 		}
 		return Set{
-			Dir: s.dir, Sizes: map[string]int64{"a/b": 9, "big": int64(len(big))},
+			Dir: s.dir, Files: map[string]blocks.File{"a/b": {Size: 9}, "big": {Size: int64(len(big))}},
 			Release: func() error { s.released++; return nil },
 		}, nil
 	}}}, rate, prometheus.NewCounter(prometheus.CounterOpts{Name: "sent"}), slog.New(slog.DiscardHandler))

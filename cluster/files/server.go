@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"net/http"
@@ -28,6 +29,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -44,17 +46,26 @@ const (
 // Set is a group of files that are served together.
 type Set struct {
 	Dir string
-	// File sizes by slash-separated path within Dir. Only these files are served.
-	Sizes map[string]int64
+	// Files lists the files that are served, by their slash-separated path within Dir.
+	Files map[string]blocks.File
+	// Failed, if not nil, is called with the path of a file that cannot be read, or whose content has
+	// the wrong checksum. It must not block.
+	Failed func(path string)
 	// Release is called once, when the lease on the set expires.
 	Release func() error
+}
+
+func (s *Set) reportFailure(path string) {
+	if s.Failed != nil {
+		s.Failed(path)
+	}
 }
 
 // AddBlocks adds the files of blocks, which are in the subdirectory under.
 func (s *Set) AddBlocks(under string, blocks []blocks.Files) {
 	for _, b := range blocks {
 		for _, x := range b.Files {
-			s.Sizes[blockFile(under, b, x)] = x.Size
+			s.Files[blockFile(under, b, x)] = x
 		}
 	}
 }
@@ -218,13 +229,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer func() { s.release(l, sent) }()
 	path := q.Get("path")
-	size, ok := l.Sizes[path]
+	x, ok := l.Files[path]
 	switch {
 	case !ok:
 		http.Error(w, "no such file", http.StatusNotFound)
 		return
-	case offset > size:
-		http.Error(w, fmt.Sprintf("offset beyond the end at %d", size), http.StatusRequestedRangeNotSatisfiable)
+	case offset > x.Size:
+		http.Error(w, fmt.Sprintf("offset beyond the end at %d", x.Size), http.StatusRequestedRangeNotSatisfiable)
 		return
 	}
 	f, err := os.Open(filepath.Join(l.Dir, filepath.FromSlash(path)))
@@ -233,11 +244,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, err = f.Seek(offset, io.SeekStart)
 	}
 	if err != nil {
+		l.reportFailure(path)
 		writeError(w, err)
 		return
 	}
-	w.Header().Set("Content-Length", strconv.FormatInt(size-offset, 10))
-	if sent, err = s.send(r.Context(), w, f, size-offset); err != nil {
+	w.Header().Set("Content-Length", strconv.FormatInt(x.Size-offset, 10))
+	sent, crc, err := s.send(r.Context(), w, f, x.Size-offset)
+	// After a mismatch, a client downloads the whole file again, so no corrupt file goes unnoticed.
+	isCorrupt := sent == x.Size && offset == 0 && crc != x.CRC32C
+	if isCorrupt || errors.Is(err, errUnreadable) {
+		l.reportFailure(path)
+	}
+	if err != nil {
 		s.logger.Debug("File transfer aborted", "file", path, "sent", sent, "err", err)
 		panic(http.ErrAbortHandler) // Make the client notice the truncated body immediately.
 	}
@@ -252,21 +270,25 @@ func writeError(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), code)
 }
 
-// send copies n bytes from f to w, subject to the rate limit.
-func (s *Server) send(ctx context.Context, w http.ResponseWriter, f *os.File, n int64) (sent int64, err error) {
+// errUnreadable distinguishes a failure of the local file from one of the connection.
+var errUnreadable = errors.New("cannot read the file")
+
+// send copies n bytes from f to w, subject to the rate limit, and returns their checksum.
+func (s *Server) send(ctx context.Context, w http.ResponseWriter, f *os.File, n int64) (sent int64, crc uint32, err error) {
 	control := http.NewResponseController(w)
 	buf := make([]byte, s.chunk)
 	for sent < n {
 		b := buf[:min(int64(len(buf)), n-sent)]
 		if _, err := io.ReadFull(f, b); err != nil {
-			return sent, err
+			return sent, crc, fmt.Errorf("%w: %w", errUnreadable, err)
 		}
 		fault.Read(f.Name(), len(b))
+		crc = crc32.Update(crc, durable.Castagnoli, b)
 		if err := s.limiter.WaitN(ctx, len(b)); err != nil {
-			return sent, err
+			return sent, crc, err
 		}
 		if err := control.SetWriteDeadline(time.Now().Add(wire.StallTimeout)); err != nil {
-			return sent, err
+			return sent, crc, err
 		}
 		k, err := w.Write(b)
 		sent += int64(k)
@@ -275,8 +297,8 @@ func (s *Server) send(ctx context.Context, w http.ResponseWriter, f *os.File, n 
 			err = control.Flush()
 		}
 		if err != nil {
-			return sent, err
+			return sent, crc, err
 		}
 	}
-	return sent, nil
+	return sent, crc, nil
 }

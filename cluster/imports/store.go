@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const (
@@ -132,7 +133,7 @@ func (s *store) files() files.Kind {
 		if err != nil {
 			return set, err
 		}
-		set = files.Set{Dir: s.path(id), Sizes: make(map[string]int64), Release: func() error { return nil }}
+		set = files.Set{Dir: s.path(id), Files: map[string]blocks.File{}, Release: func() error { return nil }}
 		set.AddBlocks("", x.Blocks)
 		return set, nil
 	}}

@@ -27,11 +27,15 @@ const maxNewerOffers = 3
 // errOfferTooOld means that the source has taken a newer snapshot, for which less must be fetched.
 var errOfferTooOld = errors.New("the offer is older than the local snapshots")
 
-// checkOfferAge returns errOfferTooOld if a newer offer lets a repair keep its intact blocks. A base
-// must not be newer than the offer, and each node takes its snapshots at its own times.
+// checkOfferAge returns errOfferTooOld if a newer offer lets this node keep the intact blocks of a
+// corrupt or partial snapshot. A base must not be newer than the offer, and each node takes its
+// snapshots at its own times.
 func (f *fetch) checkOfferAge(ctx context.Context) error {
-	index := f.store.CorruptIndex()
-	if index <= f.offer.Index || f.newerOffers >= maxNewerOffers || len(f.candidates()) > 0 {
+	index := f.newestPartial()
+	if len(f.candidates()) == 0 {
+		index = max(index, f.store.CorruptIndex())
+	}
+	if index <= f.offer.Index || f.newerOffers >= maxNewerOffers {
 		return nil
 	}
 	f.newerOffers++
@@ -39,7 +43,7 @@ func (f *fetch) checkOfferAge(ctx context.Context) error {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	if err := f.node.RequestSnapshot(ctx, f.offer.Node, index); err != nil {
-		f.logger.Warn("Failed to get a newer snapshot for a repair; all blocks will be fetched", "peer", f.offer.Node, "err", err)
+		f.logger.Warn("Failed to get a newer snapshot, so intact blocks will be fetched again", "peer", f.offer.Node, "err", err)
 		return nil
 	}
 	return errOfferTooOld

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
@@ -32,6 +34,7 @@ type fetch struct {
 	logged time.Time    // When progress was last logged.
 	unpin  func() error // Releases the base snapshot.
 	space  *diskbudget.Reservation
+	lost   map[ulid.ULID]error // The blocks that the source cannot send. See partial.go.
 }
 
 // run downloads and assembles the snapshot. It can be retried after any error, even after a
@@ -58,8 +61,16 @@ func (f *fetch) run(ctx context.Context) error {
 	if err := f.fetchBlocks(ctx, missing, before); err != nil {
 		return err
 	}
+	if len(f.lost) > 0 {
+		return f.keepPartial(ctx, plan)
+	}
 	fault.Point(fault.CatchUpFetched)
-	return f.assemble(ctx, plan)
+	if err := f.assemble(ctx, plan); err != nil {
+		return err
+	}
+	f.metrics.kept.Add(float64(plan.KeepBytes()))
+	f.logger.Info("Snapshot download complete; waiting for the leader to install it", f.logAttrs()...)
+	return nil
 }
 
 // fetchBlocks downloads the missing blocks. before is the size of the files that are complete.
@@ -68,7 +79,9 @@ func (f *fetch) fetchBlocks(ctx context.Context, missing []blocks.Files, before 
 	defer step.End()
 	step.Skip(before)
 	var counted int64 // A file that is downloaded again counts once.
-	return f.source().FetchBlocks(ctx, blocksName, missing, f.blocksDir(), func(n int, have int64) {
+	var done int64    // The size of the blocks before the current one.
+	report := func(n int, have int64) {
+		have += done
 		f.received(n, before+have)
 		switch {
 		case have <= counted:
@@ -79,7 +92,18 @@ func (f *fetch) fetchBlocks(ctx context.Context, missing []blocks.Files, before 
 			step.Add(have - counted)
 		}
 		counted = have
-	})
+	}
+	for i, b := range missing {
+		err := f.source().FetchBlocks(ctx, blocksName, missing[i:i+1], f.blocksDir(), report)
+		if err != nil && !f.mayContinueAfter(ctx, err) {
+			return err
+		}
+		if err != nil {
+			f.lost[b.ULID] = err
+		}
+		done += b.Bytes()
+	}
+	return nil
 }
 
 // withoutDownloaded returns the blocks without the indexes and chunk segments that an earlier attempt
@@ -221,7 +245,7 @@ func (f *fetch) removeUnneeded(plan *snapshot.CatchUp) error {
 	return err
 }
 
-// assemble builds the snapshot from fetched and reused blocks. The final rename marks it complete.
+// assemble builds the snapshot from fetched and reused blocks.
 func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 	defer progress.Begin(ctx, "Assembling the snapshot", 0, progress.Percent).End()
 	dir := f.dataDir(f.offer)
@@ -241,10 +265,5 @@ func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	if err := durable.Rename(tmp, dir); err != nil {
-		return err
-	}
-	f.metrics.kept.Add(float64(plan.KeepBytes()))
-	f.logger.Info("Snapshot download complete; waiting for the leader to install it", f.logAttrs()...)
-	return nil
+	return durable.Rename(tmp, dir)
 }

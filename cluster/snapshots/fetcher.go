@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/files"
@@ -32,7 +33,7 @@ import (
 //
 //	<snapshot>/offer    the encoded offer
 //	<snapshot>/state    the snapshot's state file
-//	<snapshot>/data/    the assembled snapshot, once it is complete and verified
+//	<snapshot>/data/    the assembled snapshot, whose files are verified; see also partial.go
 //	blocks/<ULID>/...   downloaded files; blocks are immutable, so other offers can reuse them
 //	<file>.<crc>.part   a partially downloaded file
 const (
@@ -135,8 +136,8 @@ func (c *Fetcher) Wake() {
 
 func (c *Fetcher) stageDir(o *offer) string { return filepath.Join(c.dir, o.Snapshot) }
 
-// dataDir returns the directory of the assembled snapshot. It exists only once the snapshot is
-// complete.
+// dataDir returns the directory of the assembled snapshot. It is complete if the offer is
+// Fetcher.ready.
 func (c *Fetcher) dataDir(o *offer) string { return filepath.Join(c.stageDir(o), dataName) }
 
 // Run fetches offered snapshots until ctx is done.
@@ -227,7 +228,7 @@ func (c *Fetcher) abandon(o *offer) {
 func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc, tracker *progress.Tracker) *fetch {
 	now := time.Now()
 	f := &fetch{
-		Fetcher: c, offer: o, start: now, logged: now, unpin: func() error { return nil },
+		Fetcher: c, offer: o, start: now, logged: now, unpin: func() error { return nil }, lost: map[ulid.ULID]error{},
 		status: &Progress{Snapshot: o.Snapshot, Source: o.Node, Index: o.Index, Started: now.UTC().Format(time.RFC3339)},
 	}
 	c.mu.Lock()
@@ -241,7 +242,11 @@ func (c *Fetcher) finish(o *offer) {
 	c.mu.Lock()
 	c.ready = o
 	c.mu.Unlock()
-	c.tooLarge = nil
+	c.tooLarge, c.newerOffers = nil, 0
+	c.removeStagedExcept(o)
+}
+
+func (c *Fetcher) removeStagedExcept(o *offer) {
 	for _, id := range c.staged() {
 		if id.String() != o.Snapshot {
 			c.remove(filepath.Join(c.dir, id.String()))

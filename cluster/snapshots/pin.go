@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const (
@@ -39,18 +40,24 @@ func (s *Store) Files() files.Kind {
 			return set, err
 		}
 		s.setLeased(x, true)
+		set = s.filesOf(x)
+		set.Failed = s.reportFailure
 		set.Release = func() error {
 			s.setLeased(x, false)
 			return unpin()
 		}
-		set.Dir = s.dataDir(id)
-		set.Sizes = map[string]int64{}
-		for _, file := range x.manifest.TableFiles() {
-			set.Sizes[file.Path] = file.Size
-		}
-		set.AddBlocks(blocksName, x.manifest.Blocks)
 		return set, nil
 	}}
+}
+
+// filesOf returns the files that the manifest of x lists.
+func (s *Store) filesOf(x *storedSnapshot) files.Set {
+	set := files.Set{Dir: s.dataDir(x.Raft.ID), Files: map[string]blocks.File{}}
+	for _, file := range x.manifest.TableFiles() {
+		set.Files[file.Path] = file
+	}
+	set.AddBlocks(blocksName, x.manifest.Blocks)
+	return set
 }
 
 func (s *Store) setLeased(x *storedSnapshot, leased bool) {
@@ -83,6 +90,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m := x.Raft
 	offer, err := s.offer(m, s.dataDir(id))
 	if err != nil {
+		s.reportFailure(snapshot.ManifestName)
 		return nil, nil, errors.Join(err, unpin())
 	}
 	m.Size = int64(len(offer)) // Recompute the size, because the snapshot may predate the node's ID.
@@ -93,6 +101,10 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 func (s *Store) offer(m raft.SnapshotMeta, dir string) ([]byte, error) {
 	manifest, err := os.ReadFile(filepath.Join(dir, snapshot.ManifestName))
 	if err != nil {
+		return nil, err
+	}
+	// A follower would reject a corrupt manifest, but this node would not learn why.
+	if _, err := snapshot.ParseManifest(manifest); err != nil {
 		return nil, err
 	}
 	return encodeOffer(s.node, m, manifest), nil

@@ -60,6 +60,7 @@ type Store struct {
 
 	dropAfter uint64            // See DropAfter.
 	suspects  snapshot.Suspects // See VerifyBlocks.
+	failures  chan string       // See Failures.
 
 	mu           sync.Mutex        // Protects the fields below and the entries of dir.
 	corruptIndex uint64            // See CorruptIndex.
@@ -132,7 +133,7 @@ func OpenContext(ctx context.Context, dir string, logger *slog.Logger) (_ *Store
 }
 
 func open(dir string, logger *slog.Logger, suspects snapshot.Suspects, verify func(dir string) error) (*Store, error) {
-	s := &Store{dir: filepath.Join(dir, "snapshots-raft"), logger: logger, suspects: suspects}
+	s := &Store{dir: filepath.Join(dir, "snapshots-raft"), logger: logger, suspects: suspects, failures: make(chan string, maxLostBlocks)}
 	// Snapshots hold the secrets of a pushed configuration.
 	if err := durable.MkdirPrivate(s.dir); err != nil {
 		return nil, err

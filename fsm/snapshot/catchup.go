@@ -12,6 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
@@ -39,8 +41,17 @@ type CatchUp struct {
 	Reason string
 
 	offer  Manifest
-	header Header // Of the offer.
-	base   *Base  // Nil if no blocks are kept.
+	header Header         // Of the offer.
+	base   *Base          // Nil if no blocks are kept.
+	lost   []blocks.Files // See Lose.
+}
+
+// Lose removes a block that cannot be fetched from c.Fetch. Assemble lists the block without its
+// files, so the result fails verification, and is only usable as the Base of another catch-up.
+func (c *CatchUp) Lose(id ulid.ULID) {
+	i := slices.IndexFunc(c.Fetch, func(f blocks.Files) bool { return f.ULID == id })
+	c.lost = append(c.lost, c.Fetch[i])
+	c.Fetch = slices.Concat(c.Fetch[:i], c.Fetch[i+1:])
 }
 
 // PlanCatchUp determines which blocks of the offered snapshot this node must fetch. statePath is
@@ -187,6 +198,7 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 		keepsDeleted := slices.ContainsFunc(m.Blocks[len(c.Fetch):], blocks.Files.Tombstoned)
 		m.Clean = m.Clean || keepsDeleted && c.missedCleanup()
 	}
+	m.Blocks = append(m.Blocks, c.lost...)
 	if err := durable.Link(statePath, filepath.Join(dst, StateName)); err != nil {
 		return err
 	}
@@ -216,7 +228,7 @@ func (c *CatchUp) state() CatchUpState {
 	}
 	// If all blocks are fetched, their checksums prove that the older samples equal the source's.
 	absentSince := newest
-	if len(c.Keep) > 0 || len(c.Fetch) < len(c.offer.Blocks) {
+	if len(c.Keep) > 0 || len(c.Fetch)+len(c.lost) < len(c.offer.Blocks) {
 		absentSince = min(newest, c.base.header.MaxT)
 	}
 	unchecked := entry.TimeRange{Mint: earlier(absentSince, checkedBeforeAbsence), Maxt: newest}

@@ -50,6 +50,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
+	add(health.CorruptData, func() health.Result { return resultOf(m.fsm.Corruption()) })
 	for ; ctx.Err() == nil; tick.Sleep(ctx, raftnode.UntilCheck(m.peers)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations())

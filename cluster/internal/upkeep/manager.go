@@ -27,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 )
@@ -65,7 +66,8 @@ type Config struct {
 	Freshness *flow.Freshness
 	Recovery  *recovery.State
 	// Machine adapts FSM to Raft.
-	Machine *machine.Machine
+	Machine    *machine.Machine
+	Conditions *health.Tracker
 
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer // May be nil.
@@ -93,6 +95,8 @@ type Manager struct {
 	eraser      *eraser
 	keeper      *usersnapshot.Keeper
 	repairer    *repairer
+
+	snapshotRepairer *snapshotRepairer
 }
 
 // New creates the components of this package, registers their RPC handlers and configures
@@ -106,6 +110,8 @@ func New(c Config) *Manager {
 	sentBytes := metric.Counter(c.Registerer, "deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes.")
 	m.files = files.NewServer(m.fileKinds, c.SnapshotMaxRate, sentBytes, c.Logger)
 	m.snapshotter = newSnapshotter(c, m.files)
+	m.snapshotRepairer = newSnapshotRepairer(c, m.snapshotter)
+	c.Conditions.AddHealthCheck(health.CorruptSnapshot, m.snapshotRepairer.check)
 	m.reclaimer = newReclaimer(c, m.snapshotter)
 	m.eraser = &eraser{
 		fsm: c.FSM, log: c.Log.Stores(), reclaimer: m.reclaimer, propose: c.Requests.Propose, caughtUp: m.reclaimer.caughtUp,
@@ -163,6 +169,7 @@ func (m *Manager) Start() {
 	m.life.Go(m.fetcher.Run)
 	m.life.Go(m.watchFSM)
 	m.life.Go(m.repairer.run)
+	m.life.Go(m.snapshotRepairer.run)
 }
 
 // Close releases the files that other nodes were fetching. The network must be closed.

@@ -35,6 +35,8 @@ const (
 	BucketAccess       Reason = "bucket_access"
 	RemoteWriteDiffers Reason = "remote_write_differs"
 	CannotRemoteWrite  Reason = "cannot_remote_write"
+	CorruptSnapshot    Reason = "corrupt_snapshot"
+	CorruptData        Reason = "corrupt_data"
 )
 
 // Reasons that are only reported, because the affected work moves to other nodes by itself.
@@ -50,8 +52,13 @@ const (
 const OtherCluster Reason = "other_cluster"
 
 var (
-	// Ranked lists the reasons that make a node unfit to lead, most severe first.
-	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SeriesCapacity, SlowFsync, NoConfiguration, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers, CannotRemoteWrite}
+	// Ranked lists the reasons that make a node unfit to lead, most severe first. A new reason goes
+	// last. Nodes of the previous release ignore it, so they could otherwise undo a transfer that it
+	// has caused.
+	Ranked = []Reason{
+		DiskSpace, Clock, Unreachable, FileDescriptors, SeriesCapacity, SlowFsync, NoConfiguration, RulesDiffer, StoredRules,
+		BucketAccess, RemoteWriteDiffers, CannotRemoteWrite, CorruptSnapshot, CorruptData,
+	}
 	// Reasons lists all reasons.
 	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, OtherCluster})
 )
