@@ -24,6 +24,7 @@ func (n *Node) openLog(isNew bool) (err error) {
 		ID: n.id, IsNew: isNew, ExpectsPeers: hasPeers && c.BootstrapExpect > 1, Dir: c.Dir, RaftDir: n.raftDir(),
 		LogStore: c.LogStore, LogSegmentBytes: c.LogSegmentBytes, LogWriteTimeout: c.LogWriteTimeout,
 		UnshippedLogBytes: c.UnshippedLogBytes, KeepForEndpoints: !c.unshippedLogSet, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
+		TrailingLogBytes: c.TrailingLogBytes, SnapshotLogBytes: c.SnapshotLogBytes,
 		KeepForMembers: !c.trailingLogSet, Members: n.lastReports, LogFiles: c.Hooks.LogFiles, BeforeWrite: c.Hooks.BeforeWrite,
 		FSM: n.fsm, Life: n.life, Snapshots: n.snapshots, Disk: n.disk, Freshness: n.freshness, Recovery: n.recovery,
 		Logger: n.logger, Registerer: c.Registerer,

@@ -89,7 +89,7 @@ type Config struct {
 	// LogStore is raftlog.WAL (default) or raftlog.BoltDB. It cannot be changed for an existing
 	// data directory.
 	LogStore string
-	// LogSegmentBytes is the segment size of the WAL (default 64 MiB). Disk space is freed in whole
+	// LogSegmentBytes is the segment size of the log (default 64 MiB). Disk space is freed in whole
 	// segments.
 	LogSegmentBytes int
 	// ElectionTimeout is how long the leader may be silent before it is replaced (default

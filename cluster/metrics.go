@@ -8,8 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // registerGauges registers the gauges that read the node's state when they are collected.
@@ -39,7 +37,7 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 		func() float64 { return float64(n.FirstLogIndex()) })
 	gauge("deucalion_raft_last_log_index", "Last index in this node's log.", func() float64 { return float64(n.raft.Get().LastIndex()) })
 	gauge("deucalion_raft_log_size_bytes", "Size on disk of the Raft log and the stable store (term and vote).",
-		func() float64 { return float64(durable.Size(n.raftDir())) })
+		func() float64 { return float64(n.log.Stores().DiskBytes()) })
 	gauge("deucalion_raft_snapshot_index", "Index of the newest Raft snapshot. Later log entries are replayed after a crash.",
 		func() float64 { index, _ := n.snapshots.Newest(); return float64(index) })
 	gauge("deucalion_raft_snapshot_age_seconds", "Age of the newest Raft snapshot, or 0 if there is none.", func() float64 {

@@ -86,6 +86,9 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := n.log.DiscardIfStuck(cfg.dialer(), n.clock); err != nil {
+		return nil, err
+	}
 	if err := n.listen(); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,7 @@ type Disk struct {
 	current        atomic.Int32 // Holds a Level.
 	quorumHasSpace atomic.Bool  // This node is low on space and a quorum of the others is not.
 	shortage       atomic.Bool
+	dispensable    atomic.Bool
 }
 
 // New returns a Disk for the data directory dir. minFree is the number of bytes to keep free, and 0
@@ -146,9 +148,12 @@ func (d *Disk) QuorumHasSpace() bool { return d.quorumHasSpace.Load() }
 // Shortage reports whether the cluster rejects new samples for lack of disk space.
 func (d *Disk) Shortage() bool { return d.shortage.Load() }
 
+// Dispensable reports whether the other voters that respond and have space form a quorum.
+func (d *Disk) Dispensable() bool { return d.dispensable.Load() }
+
 // Watch runs one monitoring step and must be called frequently. It measures free space at most once
-// per second and calls changed when the level changes. It also updates QuorumHasSpace and
-// Shortage from the reports of the other voters.
+// per second and calls changed when the level changes. It also updates QuorumHasSpace,
+// Dispensable and Shortage from the reports of the other voters.
 func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed func(Level)) {
 	if d.minFree > 0 && time.Since(d.measured) >= measureInterval {
 		startsLow := d.measured.IsZero() && d.Level() != OK
@@ -160,12 +165,14 @@ func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed 
 	}
 	var c census
 	for _, id := range voters {
-		if id == self {
-			c.add(d.Level().String(), true)
-			continue
+		if id != self {
+			r, fresh := others.Get(id)
+			c.add(r.Disk, fresh && r.CanVote())
 		}
-		r, fresh := others.Get(id)
-		c.add(r.Disk, fresh && r.CanVote())
+	}
+	d.dispensable.Store(c.withSpace >= peers.Majority(len(voters)))
+	if slices.Contains(voters, self) {
+		c.add(d.Level().String(), true)
 	}
 	d.UpdateQuorum(c.voters, c.withSpace)
 	d.shortage.Store(c.shortage())

@@ -28,7 +28,7 @@
 // A node needs some free space before it can free more: expired blocks are freed by a Raft
 // snapshot, a tombstone cleanup writes a new copy of each affected block, and an upload builds its
 // block on the disk. On a completely full disk, it can only free the parts of the Raft log that it
-// can spare.
+// can spare. A node that starts with a disk full of log deletes that log if the others can replace it.
 //
 // Inodes cannot be reserved. If another program takes the very last one, the node exits when its
 // Raft log needs a new file, and starts again once an inode is free.

@@ -10,10 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// sectorBytes is the unit of unix.Stat_t.Blocks.
+const sectorBytes = 512
+
+// allocatedBytes returns the disk space that a file takes, or 0 if that is unknown.
+func allocatedBytes(path string) int64 {
+	var file unix.Stat_t
+	if unix.Stat(path, &file) != nil {
+		return 0
+	}
+	return file.Blocks * sectorBytes
+}
+
 // inspectAllocation returns the size of f and its allocated bytes, or zeros if they are unknown.
 // inPlace is false unless the file system is known not to copy on write.
 func inspectAllocation(f *os.File) (size, allocated int64, inPlace bool) {
-	const sectorBytes = 512
 	var file unix.Stat_t
 	var fs unix.Statfs_t
 	if unix.Stat(f.Name(), &file) != nil || unix.Statfs(f.Name(), &fs) != nil {

@@ -13,4 +13,6 @@ import (
 func inspectAllocation(*os.File) (size, allocated int64, inPlace bool) { return 0, 0, false }
 func allocate(*os.File, int64, int64) error                            { return errors.ErrUnsupported }
 
+func allocatedBytes(string) int64 { return 0 }
+
 func deallocate(*os.File, int64, int64) error { return errors.ErrUnsupported }

@@ -130,6 +130,9 @@ type boltPages struct {
 	pageSize uint64
 	high     uint64          // High-water mark: the number of pages in use.
 	seen     map[uint64]bool // Pages visited so far.
+	// skipLeaves visits the leaves below a branch without reading their contents. They hold nearly all
+	// of the data, and in raft-boltdb no nested bucket.
+	skipLeaves bool
 }
 
 // checkBolt verifies the structure of a bbolt file, but not the stored values. It returns an error
@@ -151,13 +154,18 @@ func checkBolt(path string) error {
 // walkBolt visits all pages of a bbolt file that are in use or on a stored freelist. It panics if the
 // file is corrupt.
 func walkBolt(f io.ReaderAt) *boltPages {
-	p := &boltPages{file: f, seen: map[uint64]bool{0: true, 1: true}}
+	p := &boltPages{file: f}
+	p.walkFile()
+	return p
+}
+
+func (p *boltPages) walkFile() {
+	p.seen = map[uint64]bool{0: true, 1: true}
 	root, freelist := p.meta()
 	p.walk(p.page(root), &keyOrder{})
 	if freelist != boltNoFreelist {
 		p.checkFreelist(p.page(freelist))
 	}
-	return p
 }
 
 // must panics with the formatted error unless ok is true.
@@ -198,6 +206,12 @@ func (p *boltPages) visit(id uint64) {
 
 // page returns the contents of page id, including its overflow pages.
 func (p *boltPages) page(id uint64) []byte {
+	size, _ := p.visitPage(id)
+	return p.read(id*p.pageSize, size)
+}
+
+// visitPage marks page id and its overflow pages as visited, and reads only the header.
+func (p *boltPages) visitPage(id uint64) (size uint64, isLeaf bool) {
 	p.visit(id)
 	head := p.read(id*p.pageSize, boltHeaderSize)
 	must(le.Uint64(head) == id, "page %d: corrupt header", id)
@@ -205,7 +219,7 @@ func (p *boltPages) page(id uint64) []byte {
 	for i := range overflow {
 		p.visit(id + 1 + i)
 	}
-	return p.read(id*p.pageSize, (1+overflow)*p.pageSize)
+	return (1 + overflow) * p.pageSize, le.Uint16(head[8:]) == boltLeaf
 }
 
 // keyOrder checks that the keys of one bucket ascend. If bbolt finds a key out of order, it closes
@@ -232,8 +246,13 @@ func (p *boltPages) walk(page []byte, keys *keyOrder) {
 		field := func(at int) uint64 { return uint64(le.Uint32(e[at:])) }
 		if flags == boltBranch {
 			keys.next(e[field(0) : field(0)+field(4)])
+			child := le.Uint64(e[8:])
+			size, isLeaf := p.visitPage(child)
+			if isLeaf && p.skipLeaves {
+				continue
+			}
 			keys.mayRepeat = true
-			p.walk(p.page(le.Uint64(e[8:])), keys)
+			p.walk(p.read(child*p.pageSize, size), keys)
 			keys.mayRepeat = false
 			continue
 		}

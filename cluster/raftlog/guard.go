@@ -41,6 +41,7 @@ type guard struct {
 	sizes   meanSize
 	replay  atomic.Bool
 	latency recentWrites
+	grown   chan struct{} // See Stores.Grown.
 
 	mu     sync.Mutex                  // Protects the fields below.
 	writes map[*inflightWrite]struct{} // Writes in flight.
@@ -61,6 +62,7 @@ type inflightWrite struct {
 
 func newGuard(log LogStore, o Options) *guard {
 	g := &guard{LogStore: log, options: o, writes: make(map[*inflightWrite]struct{}), done: make(chan struct{})}
+	g.grown = make(chan struct{}, 1)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	go g.watchdog()
 	return g
@@ -149,10 +151,21 @@ func (g *guard) StoreLogs(ls []*raft.Log) error {
 	for _, l := range ls {
 		n += int64(len(l.Data))
 	}
-	g.bytes.Add(n)
+	g.countWritten(n)
 	g.sizes.add(len(ls), n)
 	g.options.Metrics.bytes.Add(float64(n))
 	return nil
+}
+
+func (g *guard) countWritten(bytes int64) {
+	total, step := g.bytes.Add(bytes), max(int64(g.options.SegmentBytes)/2, 1)
+	if total/step == (total-bytes)/step {
+		return
+	}
+	select {
+	case g.grown <- struct{}{}:
+	default:
+	}
 }
 
 // GetLog implements raft.LogStore. Raft panics if it cannot read an entry that it must apply, so

@@ -87,13 +87,15 @@ type Stores struct {
 
 	endSegment atomic.Bool // See EndSegment.
 	boltFiles  []*boltFile
+
+	listSegments func() (Segments, error) // See Segments.
 }
 
 // Options configures Open. All fields except WriteTimeout, Files and BeforeWrite are required.
 type Options struct {
 	Dir          string // Directory for all files.
 	Kind         string // WAL or BoltDB. Cannot change for an existing directory.
-	SegmentBytes int    // WAL segment size. Disk space is freed in whole segments.
+	SegmentBytes int    // Disk space is freed in whole segments.
 	// WriteTimeout is the time limit for one write. Exceeding it is fatal. 0 means no limit.
 	WriteTimeout time.Duration
 	// KeepFrom returns the highest index that log compaction may delete, regardless of the range
@@ -204,12 +206,14 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	o := s.options
 	path := filepath.Join(o.Dir, logName(o.Kind))
 	if o.Kind == BoltDB {
-		db, err := s.openBoltFile(path, PartLog, nil)
+		db, err := s.openBoltLog(path)
 		if err != nil {
 			return nil, err
 		}
-		return boltLog{db}, nil
+		s.listSegments = db.listSegments
+		return db, nil
 	}
+	s.listSegments = func() (Segments, error) { return listWALSegments(path) }
 	if err := durable.MkdirAll(path, 0o755); err != nil {
 		return nil, err
 	}
@@ -290,13 +294,6 @@ func (s *Stores) Close() error {
 	s.closers = nil
 	return errors.Join(errs...)
 }
-
-// boltLog is the bbolt log store. It claims to be monotonic although it could hold gaps. That makes
-// Raft clear the log after InstallSnapshot, as it does for the WAL, so that a later startup never
-// finds a gap after an older snapshot.
-type boltLog struct{ *boltFile }
-
-func (boltLog) IsMonotonic() bool { return true }
 
 // Read is like Log.GetLog, but a corrupt entry is returned as an error instead of being fatal.
 func (s *Stores) Read(i uint64, l *raft.Log) error { return s.base.GetLog(i, l) }

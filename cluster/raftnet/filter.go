@@ -23,6 +23,7 @@ const holdTime = 500 * time.Millisecond
 var (
 	errRecovering = errors.New("this node is recovering its Raft state and cannot participate yet")
 	errDiskFull   = errors.New("this node's disk is full and it cannot accept log entries")
+	errLogFull    = errors.New("this node must apply and truncate its log before it accepts more entries")
 )
 
 // filter sits between the transport and Raft. It intercepts RPCs from outside the cluster (see
@@ -77,20 +78,29 @@ func (f *filter) handle(rpc raft.RPC) {
 			case <-f.recovery.MinTermKnown():
 			case <-time.After(holdTime):
 			}
-			if resp, err, hold := f.decide(rpc); hold {
-				f.reject(rpc, nil, errRecovering)
-			} else if resp != nil || err != nil {
-				f.reject(rpc, resp, err)
-			} else {
-				f.forward(rpc)
-			}
+			resp, err, hold := f.decide(rpc)
+			f.conclude(rpc, resp, err, hold)
 		})
+	case lacksSpace(rpc, err):
+		f.wg.Go(func() { f.awaitSpace(rpc, err) })
 	case resp != nil || err != nil:
 		if rpc.Reader == nil {
 			f.reject(rpc, resp, err)
 			return
 		}
 		f.wg.Go(func() { f.reject(rpc, resp, err) })
+	default:
+		f.forward(rpc)
+	}
+}
+
+// conclude acts on the results of decide for a request that has already been delayed.
+func (f *filter) conclude(rpc raft.RPC, resp any, err error, hold bool) {
+	switch {
+	case hold:
+		f.reject(rpc, nil, errRecovering)
+	case resp != nil || err != nil:
+		f.reject(rpc, resp, err)
 	default:
 		f.forward(rpc)
 	}
@@ -146,7 +156,7 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 		case !ok:
 			return &raft.AppendEntriesResponse{RPCHeader: header(), Term: stale}, nil, false
 		case len(c.Entries) > 0:
-			return nil, f.recordSpace(f.space().Follows(c)), false
+			return nil, f.checkSpace(c), false
 		}
 	case *raft.InstallSnapshotRequest:
 		ok, wait, stale := f.recovery.MayFollow(string(c.ID), c.Term)
@@ -161,15 +171,6 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 		return nil, f.recordSpace(!f.space().Exhausted()), false
 	}
 	return nil, nil, false
-}
-
-// recordSpace records whether the leader's request fits on the disk, and returns an error if not.
-func (f *filter) recordSpace(fits bool) error {
-	f.diskFull.Store(!fits)
-	if !fits {
-		return errDiskFull
-	}
-	return nil
 }
 
 // header returns the RPC header for the filter's responses.

@@ -8,6 +8,7 @@ package raftnet
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -48,6 +49,8 @@ type Transport struct {
 	limits     *batchLimits
 	log        raft.LogStore  // See Config.Log.
 	followers  *followerWatch // A pointer, because Transport must stay comparable.
+
+	segmentBytes int // See Config.SegmentBytes.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -118,7 +121,7 @@ func (t Transport) AppendEntries(
 	if t.isStopped() {
 		return raft.ErrTransportShutdown
 	}
-	size, full, err := t.loadBatch(args, t.limits.get(id))
+	size, full, err := t.loadBatch(args, min(t.limits.get(id), t.segmentBytes))
 	if err != nil {
 		return err
 	}
@@ -168,8 +171,11 @@ type Config struct {
 	// FollowerState reports whether this node replicates to id in term, and whether id is down. Optional.
 	FollowerState func(id string, term uint64) (isFollower, isDown bool)
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
-	Log    raft.LogStore
-	Logger hclog.Logger
+	Log raft.LogStore
+	// SegmentBytes limits the size of a request, because a follower can only limit the growth of its log
+	// between two requests. Optional.
+	SegmentBytes int
+	Logger       hclog.Logger
 }
 
 // New returns a Transport that delivers no RPCs until Start is called. Raft closes the Transport
@@ -200,6 +206,7 @@ func New(c Config) Transport {
 	t.filter.commitLimit, t.log, t.followers = c.CommitLimit, c.Log, &followerWatch{c.FollowerState}
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() * 3 / 10} // Longer than an idle pause.
+	t.segmentBytes = cmp.Or(c.SegmentBytes, maxBatchBytes)
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }

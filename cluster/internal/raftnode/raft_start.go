@@ -56,6 +56,7 @@ func (h *Raft) Start(c RaftConfig) error {
 		IdlePause:     func(id string) time.Duration { return h.idlePause(table, id, c.ElectionTimeout) },
 		FollowerState: func(id string, term uint64) (bool, bool) { return h.followerState(table, id, term) },
 		Log:           c.Log.Log,
+		SegmentBytes:  c.Log.SegmentBytes(),
 		View:          raftnet.View{Cluster: c.Identity.ClusterID, Term: h.Term, Servers: h.Servers},
 		Logger:        liblog.New(c.Network.peerLogger(), "raft-net", snapshots.ErrFetching),
 	})

@@ -12,14 +12,16 @@
 //
 //   - The log reaches back to the oldest retained snapshot, because Log.keepLogFrom limits every
 //     compaction of the log. Package raftlog makes exceptions for conflicting and for corrupt
-//     entries.
+//     entries, and Log.DiscardIfStuck for a log that fills the disk.
 //   - While the disk has space, the log also covers an hour of a member's absence, and the download of
-//     a snapshot. For a member that is down, an erasure and the removal of an import override that.
+//     a snapshot. For a member that is down, any reservation of disk space, an erasure and the
+//     removal of an import override that.
+//   - The replay of a backlog needs no more disk space than the normal log; see logLimiter.
 //   - Nothing is released early, for disk space or for an erasure, while the FSM has failed or has
 //     found corruption, because it may be the only intact copy. Regular snapshots continue until
 //     the FSM fails.
 //   - Freeing space for a full disk needs no quorum and no new log entry, because full disks may
-//     prevent both. An erasure needs both.
+//     prevent both. An erasure needs both, and Log.DiscardIfStuck needs a quorum.
 //   - The files of an import are deleted only after the log can no longer send its entry.
 //   - Corrupt Raft state is moved aside only if other nodes have a copy, and the node then does not
 //     vote until it has caught up.

@@ -45,6 +45,8 @@ type LogConfig struct {
 	LogSegmentBytes   int
 	LogWriteTimeout   time.Duration
 	UnshippedLogBytes int64
+	TrailingLogBytes  int64
+	SnapshotLogBytes  int64
 	NormalBytes       int64 // The size of the log without a backlog for remote-write endpoints.
 	MinFree           int64
 	KeepForMembers    bool      // Whether to keep the entries that other members lack; see neededByMembers.
@@ -80,6 +82,7 @@ type Log struct {
 	opened    time.Time
 	// released is the index up to which truncateBefore has given up the entries that other nodes lack.
 	released atomic.Uint64
+	full     atomic.Bool // See reserve.Space.LogFull.
 
 	stores        *raftlog.Stores
 	reader        *raftlog.Reader

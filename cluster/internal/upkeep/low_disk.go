@@ -35,18 +35,16 @@ func (r *reclaimer) lowFollowers() map[string]uint64 {
 	return positions
 }
 
-// trimLog gives up the parts of the log that would fill the disk, or that keep a full disk from
-// freeing itself, until ctx is done.
+// trimLog gives up the parts of the log that keep a full disk from freeing itself, until ctx is done.
 func (m *Manager) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
 	for ; ctx.Err() == nil; tick.Sleep(ctx, tick.Until(reclaimInterval)) {
-		mayBeCorrupt := m.fsm.Err() != nil || m.fsm.Corruption() != nil
-		if mayBeCorrupt || m.recovery.Active() || m.life.IsStopped() {
+		if m.log.mayBeOnlyCopy() || m.recovery.Active() || m.life.IsStopped() {
 			continue
 		}
 		now := m.reclaimer.lowFollowers()
-		err := errors.Join(m.log.offerSnapshot(before, now), m.log.trimUnaffordableLog(), m.log.freeOwnLog())
+		err := errors.Join(m.log.offerSnapshot(before, now), m.log.freeOwnLog())
 		before = now
 		if err == nil {
 			continue

@@ -129,6 +129,7 @@ func New(c Config) *Manager {
 		LogBytes:      c.LogSegmentBytes, // The next segment is allocated at once.
 		WritesStopped: c.Disk.Shortage,
 		GiveWay:       m.keeper.GiveWay,
+		OptionalLog:   c.Log.optionalBytes, TrimLog: c.Log.trimOptional,
 	})
 
 	wire.HandleLongPoll(calls, callHoldsDeletes, m.handleHoldsDeletes)
@@ -165,6 +166,7 @@ func (m *Manager) Start() {
 	m.life.Go(m.eraser.run)
 	m.life.Go(m.keeper.Run)
 	m.life.Go(m.trimLog)
+	m.life.Go(newLogLimiter(m.log, m.snapshotter, m.reclaimer.failures).run)
 	m.life.Go(m.files.Expire)
 	m.life.Go(m.fetcher.Run)
 	m.life.Go(m.watchFSM)

@@ -6,7 +6,9 @@ package upkeep
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
@@ -20,30 +22,40 @@ func ConfirmRebuild(dir string, grounds rebuild.Grounds, dialer raftnode.DialerC
 	if len(grounds.Voters) == 0 {
 		return rebuild.Cancel(dir)
 	}
-	clusterID := identity.Cluster(filepath.Join(dir, "raft"))
-	calls, release, err := raftnode.OpenDialer(dialer, wire.Identity{
-		Node: grounds.Self, Cluster: func() string { return clusterID }, Address: func(id string) string { return grounds.Voters[id] },
-	})
+	voters, err := pollAtStartup(dir, grounds.Self, grounds.Voters, dialer, clock)
 	if err != nil {
 		return err
 	}
-	defer release()
-	table := peers.NewTable(calls, clock)
-	var voters []peers.Status
-	for id := range grounds.Voters {
-		voter := peers.Status{ID: id}
-		if id != grounds.Self {
-			voter.Report, err = table.PollOne(context.Background(), peers.PollRequest{All: true}, id)
-			if err != nil {
-				voter.Role = peers.RoleUnreachable
-			}
-		}
-		voters = append(voters, voter)
-	}
-	stillSafe := rebuild.Shortage{Index: grounds.Index}.Safe(grounds.Self, voters)
+	stillSafe := rebuild.Shortage{Index: grounds.Index}.Safe(grounds.Self, slices.Collect(maps.Values(voters)))
 	if stillSafe {
 		return nil
 	}
 	logger.Warn("Keeping this node's outdated data, because not all other voters are known to be healthy")
 	return rebuild.Cancel(dir)
+}
+
+// pollAtStartup returns the status of the nodes with the given addresses, before this node listens. Both
+// maps are keyed by ID.
+func pollAtStartup(dir, self string, addresses map[string]string, dialer raftnode.DialerConfig, clock *peers.Clock) (map[string]peers.Status, error) {
+	clusterID := identity.Cluster(filepath.Join(dir, "raft"))
+	calls, release, err := raftnode.OpenDialer(dialer, wire.Identity{
+		Node: self, Cluster: func() string { return clusterID }, Address: func(id string) string { return addresses[id] },
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	table := peers.NewTable(calls, clock)
+	nodes := map[string]peers.Status{}
+	for id := range addresses {
+		node := peers.Status{ID: id}
+		if id != self {
+			node.Report, err = table.PollOne(context.Background(), peers.PollRequest{All: true}, id)
+			if err != nil {
+				node.Role = peers.RoleUnreachable
+			}
+		}
+		nodes[id] = node
+	}
+	return nodes, nil
 }

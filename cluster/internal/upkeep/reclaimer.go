@@ -203,7 +203,7 @@ func (r *reclaimer) urgency() reclaim.Urgency {
 	_, snapshotBytes := r.store.Contents()
 	return reclaim.Usage{
 		Pinned: pinned, Live: r.fsm.Storage().BlocksSize(), Snapshot: snapshotBytes,
-		Available: budget.Available(), MaxBlock: budget.MaxBlockBytes(),
+		Available: max(0, budget.Headroom()), MaxBlock: budget.MaxBlockBytes(),
 		Low: r.isLow() || len(r.lowFollowers()) > 0, // They may need a snapshot without those blocks.
 	}.Urgency()
 }

@@ -83,6 +83,8 @@ type snapshotter struct {
 	results   *prometheus.CounterVec
 	duration  prometheus.Histogram
 
+	isLogOvergrown func() bool // See Log.isOvergrown.
+
 	limits       snapshotLimits
 	beingFetched func(id string) bool // Reports whether another node is fetching the snapshot.
 	testHook     func() error         // cluster.Hooks.Snapshot.
@@ -96,7 +98,7 @@ type snapshotter struct {
 func newSnapshotter(c Config, served *files.Server) *snapshotter {
 	return &snapshotter{
 		raft: c.Raft, fsm: c.FSM, machine: c.Machine, life: c.Life, log: c.Log.Stores(), store: c.Snapshots, freshness: c.Freshness,
-		logger: c.Logger, turn: semaphore.NewWeighted(1), testHook: c.BeforeSnapshot,
+		logger: c.Logger, turn: semaphore.NewWeighted(1), testHook: c.BeforeSnapshot, isLogOvergrown: c.Log.isOvergrown,
 		limits: snapshotLimits{
 			logBytes: c.SnapshotLogBytes, entries: c.SnapshotEntries, age: c.SnapshotAge, trailingBytes: c.TrailingLogBytes,
 		},
@@ -117,10 +119,10 @@ func (s *snapshotter) run(ctx context.Context) {
 	jitter := snapshotJitter()
 	var retryAt time.Time
 	for tick.Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; tick.Sleep(ctx, tick.Until(snapshotCheckInterval)) {
-		// A snapshot during the replay would delay readiness, and would not shorten the log until
-		// the replay is over.
+		// A snapshot would delay readiness after a short replay. After a long one, it limits the disk
+		// space of the log, and the work that another crash repeats.
 		_, caughtUp := s.freshness.Age()
-		if !caughtUp && time.Since(start) < maxReplayWait {
+		if !caughtUp && time.Since(start) < maxReplayWait && !s.isLogOvergrown() {
 			continue
 		}
 		index, _ := s.store.Newest()
@@ -158,11 +160,7 @@ type counters struct {
 // threshold, multiplied by scale.
 func (s *snapshotter) isDue(last, now counters, entries uint64, age time.Duration, scale float64) bool {
 	limits := s.limits
-	series, deduplicated := s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount()
-	// A snapshot links the labels of its predecessor, which halves the cost of a series, except for
-	// HA deduplication.
-	series = (series + deduplicated) / 2
-	limits.logBytes = logBytesThreshold(limits.logBytes, series, deduplicated)
+	limits.logBytes = snapshotLogBytes(s.fsm, limits.logBytes)
 	return limits.reached(last, now, entries, age, scale)
 }
 
@@ -173,6 +171,14 @@ func (l snapshotLimits) reached(last, now counters, entries uint64, age time.Dur
 		float64(now.deletes-last.deletes) >= scale*deletesPerSnapshot ||
 		float64(now.applyTime-last.applyTime) >= scale*float64(applyTimePerSnapshot) ||
 		age >= time.Duration(scale*float64(l.age))
+}
+
+// snapshotLogBytes returns the log size that triggers a snapshot of the current state of f.
+func snapshotLogBytes(f *fsm.FSM, configured int64) int64 {
+	series, deduplicated := f.SeriesCount(), f.DeduplicatedSeriesCount()
+	// A snapshot links the labels of its predecessor, which halves the cost of a series, except for
+	// HA deduplication.
+	return logBytesThreshold(configured, (series+deduplicated)/2, deduplicated)
 }
 
 // logBytesThreshold returns the log size that triggers a snapshot of the given number of series, of

@@ -59,7 +59,7 @@ func (r *spaceRequester) measure() *blockspace.Request {
 	}
 	store, low := r.fsm.Storage(), r.disk.Level() != diskspace.OK
 	budget := store.DiskBudget()
-	if !low && budget.Available() > 0 { // The next flush fits, if necessary in place of the cache.
+	if !low && budget.Headroom() > 0 { // The next flush fits, if necessary in place of the cache.
 		return nil
 	}
 	agreed := r.agreedMinFree()
@@ -73,8 +73,7 @@ func (r *spaceRequester) measure() *blockspace.Request {
 		request.Purged = index
 	}
 	disk := blockspace.Disk{Blocks: store.BlocksSize(), MinFree: agreed, Segment: r.segment, Low: low}
-	_, log := r.log.measureLog()
-	soonFree := r.reclaimer.pins().Bytes + budget.Reserved() + log.Excess()
+	soonFree := r.reclaimer.pins().Bytes + budget.Reserved() + r.log.excess(r.log.segments()).Bytes()
 	disk.Free = r.minFree + budget.Spare() + soonFree
 
 	var asks, exceeded bool

@@ -27,5 +27,5 @@ func newSnapshotKeeper(c Config) *usersnapshot.Keeper {
 // samples, which it does at a quarter above minFree.
 func hasSpaceForSnapshots(budget *diskbudget.Budget, minFree int64) bool {
 	maxBlock := budget.MaxBlockBytes()
-	return maxBlock == diskbudget.Unlimited || budget.Available() >= maxBlock+minFree/2
+	return maxBlock == diskbudget.Unlimited || budget.Headroom() >= maxBlock+minFree/2
 }

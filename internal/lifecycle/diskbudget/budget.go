@@ -22,6 +22,9 @@
 //   - The object storage cache leaves as much as a compaction, and its pages also leave space for
 //     the largest block. When the cache is cleared, the index headers in use stay.
 //
+// A reservation that does not fit takes the space of optional data: first of the cache, and then of the
+// log entries that only spare an absent member a snapshot. Both stay if it would not fit without them.
+//
 // The budget never stops the ingestion of samples. Package cluster/diskspace does that, and its
 // comment lists the other packages that manage disk space.
 package diskbudget
@@ -84,6 +87,11 @@ type Config struct {
 	// GiveWay deletes files that nobody needs, until enough reports true. It is called before each
 	// reservation, under the same rules as Cache.Clear. It may be nil.
 	GiveWay func(enough func() bool)
+	// OptionalLog returns the size of the Raft log entries that reservations may displace. TrimLog
+	// deletes at least the given size of them if it can, under the same rules as Cache.Clear, and
+	// returns the deleted size. Both may be nil.
+	OptionalLog func() int64
+	TrimLog     func(bytes int64) int64
 
 	paused bool
 }
@@ -137,10 +145,12 @@ func (b *Budget) MaxBlockBytes() int64 {
 }
 
 // Available returns the size of the largest reservation that Reserve would grant now, if it can
-// clear the whole cache.
-func (b *Budget) Available() int64 {
-	return max(0, b.measure().available()+b.cacheBytes())
-}
+// delete all optional data.
+func (b *Budget) Available() int64 { return max(0, b.Headroom()+b.optionalLogBytes()) }
+
+// Headroom is like Available, but leaves the Raft log as it is. It is negative if the disk lacks the
+// space that reservations have to leave.
+func (b *Budget) Headroom() int64 { return b.measure().available() + b.cacheBytes() }
 
 // Free returns the free disk space, and reports whether the disk is low.
 func (b *Budget) Free() (bytes int64, low bool) {
@@ -240,10 +250,11 @@ func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Rese
 	if giveWay != nil {
 		giveWay(func() bool { return r.bytes <= limit(b.measure()) })
 	}
-	b.clearCacheToFit(r.bytes, limit)
+	expectedFree := b.makeSpace(r.bytes, limit)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.measureLocked()
+	s.free = max(s.free, expectedFree)
 	available := limit(s)
 	if r.bytes > available {
 		kept := s.free - available

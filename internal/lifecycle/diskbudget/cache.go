@@ -45,18 +45,6 @@ func (b *Budget) ClearCacheIfShort() {
 	}
 }
 
-// clearCacheToFit clears the cache if a reservation fits only without it.
-func (b *Budget) clearCacheToFit(bytes int64, limit func(space) int64) {
-	cached := b.cacheBytes()
-	if cached == 0 {
-		return
-	}
-	missing := bytes - limit(b.measure())
-	if missing > 0 && missing <= cached {
-		b.cache.Load().Clear()
-	}
-}
-
 func (b *Budget) cacheBytes() int64 {
 	if b == nil || b.cache.Load() == nil || b.config.Load().paused {
 		return 0

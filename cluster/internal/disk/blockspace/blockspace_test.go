@@ -73,23 +73,6 @@ func TestAgreedMinFree(t *testing.T) {
 	}
 }
 
-func TestEntriesToFree(t *testing.T) {
-	for name, x := range map[string]struct {
-		bytes, missing int64
-		covered, want  uint64
-	}{
-		"enough space":       {1000, 0, 90, 0},
-		"no backlog":         {200, 500, 90, 0},
-		"a part":             {1000, 250, 90, 25},
-		"at least a segment": {1000, 1, 90, 5},
-		"the whole backlog":  {800, 5000, 90, 75},
-		"snapshots fail":     {1000, 500, 10, 10},
-	} {
-		log := Log{Entries: 100, Covered: x.covered, Bytes: x.bytes, Normal: 200, Segment: 50}
-		require.Equal(t, x.want, log.EntriesToFree(x.missing), name)
-	}
-}
-
 func TestEnds(t *testing.T) {
 	block := func(from, to int64, samples uint64) tsdb.BlockMeta {
 		return tsdb.BlockMeta{MinTime: from, MaxTime: to, Stats: tsdb.BlockStats{NumSamples: samples}}

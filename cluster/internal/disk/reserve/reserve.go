@@ -12,6 +12,7 @@ package reserve
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -43,6 +44,8 @@ type Space struct {
 	Preallocated int64
 	// These are the results of the methods of diskspace.Disk.
 	Shortage, QuorumHasSpace bool
+	// LogFull is set while the log has to shrink before it takes more of a backlog.
+	LogFull bool
 }
 
 // Of returns the fields that d reports.
@@ -86,15 +89,13 @@ func (s Space) Follows(r *raft.AppendEntriesRequest) bool {
 		return true
 	}
 	var bytes int
-	var grows bool
 	for _, e := range r.Entries {
 		bytes += len(e.Data)
-		grows = grows || e.Type == raft.LogCommand && entry.AddsData(e.Data)
 	}
 	switch {
 	case !s.fits(bytes):
 		return false
-	case !grows, s.Level == diskspace.Low:
+	case !slices.ContainsFunc(r.Entries, addsData), s.Level == diskspace.Low:
 		return true
 	case s.QuorumHasSpace:
 		return false
@@ -103,3 +104,14 @@ func (s Space) Follows(r *raft.AppendEntriesRequest) bool {
 	makesCurrent := r.Entries[len(r.Entries)-1].Index >= r.LeaderCommitIndex
 	return makesCurrent || s.Free >= s.MinFree/backlogDivisor
 }
+
+// Postpones reports whether a follower makes the entries of a request wait for its log to shrink. Only
+// committed entries wait, because no write depends on them directly.
+func (s Space) Postpones(r *raft.AppendEntriesRequest) bool {
+	if !s.LogFull || !slices.ContainsFunc(r.Entries, addsData) {
+		return false
+	}
+	return r.Entries[len(r.Entries)-1].Index <= r.LeaderCommitIndex
+}
+
+func addsData(e *raft.Log) bool { return e.Type == raft.LogCommand && entry.AddsData(e.Data) }
