@@ -142,6 +142,8 @@ type (
 		FailedScrapes int64     `json:"failed_scrapes,omitempty"`
 		Oldest        time.Time `json:"oldest,omitzero"`
 		MergedFrom    time.Time `json:"merged_from,omitzero"`
+		MergeSteps    int64     `json:"merge_steps,omitempty"`
+		Unopened      bool      `json:"unopened,omitempty"`
 		Changed       time.Time `json:"changed,omitzero"`
 	}
 

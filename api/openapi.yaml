@@ -352,6 +352,8 @@
                                               failed_scrapes: {type: integer, description: How many scrapes have failed in island mode since the node opened its local store.}
                                               oldest: {type: string, format: date-time, description: Time of the oldest of those samples.}
                                               merged_from: {type: string, format: date-time, description: The samples from this time on have been merged. Absent before the first two-hour window.}
+                                              merge_steps: {type: integer, description: A number that grows while the merge makes progress.}
+                                              unopened: {type: boolean, description: Whether the node has started with samples from island mode and has yet to open them.}
                                               changed: {type: string, format: date-time, description: When the samples that are not merged yet may have last changed. Absent in island mode.}
                                           island_ended: {type: string, format: date-time, description: 'When the node left island mode, if it had alerts. Reported for a minute, in which the leader fetches those alerts.'}
                                           last_end:

@@ -545,12 +545,17 @@ data:
           description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
           runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
       # A new leader can lose samples before its counters are first scraped, which increase() misses.
+      # The samples of an island merge count as dropped too, unless their endpoint is no longer known.
       - alert: DeucalionRemoteWriteLosing
         expr: |
           group by (job, remote_name) (
             (deucalion_remote_storage_skipped_entries_total > 0 unless deucalion_remote_storage_skipped_entries_total == last_over_time(deucalion_remote_storage_skipped_entries_total[1d] offset 15m))
             or (deucalion_remote_storage_lost_samples_total > 0 unless deucalion_remote_storage_lost_samples_total == last_over_time(deucalion_remote_storage_lost_samples_total[1d] offset 15m))
             or (deucalion_remote_storage_dropped_samples_total > 0 unless deucalion_remote_storage_dropped_samples_total == last_over_time(deucalion_remote_storage_dropped_samples_total[1d] offset 15m))
+          )
+          or on (job) label_replace(
+            group by (job) (deucalion_island_unsent_samples_total > 0 unless deucalion_island_unsent_samples_total == last_over_time(deucalion_island_unsent_samples_total[1d] offset 15m)),
+            "remote_name", "unknown", "", ""
           )
         labels:
           severity: warning

@@ -652,6 +652,27 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: merged samples that an endpoint has missed fire one alert, with its name if that is known
+  interval: 1m
+  input_series:
+  - series: deucalion_island_unsent_samples_total{job="named",instance="a"}
+    values: 0x20 5x40
+  - series: deucalion_remote_storage_dropped_samples_total{job="named",instance="a",remote_name="far"}
+    values: _x21 5x40
+  - series: deucalion_island_unsent_samples_total{job="restarted",instance="a"}
+    values: 0x20 5x40
+  - series: deucalion_island_unsent_samples_total{job="healthy",instance="a"}
+    values: 0x60
+  promql_expr_test:
+  - expr: count by (job, remote_name) (ALERTS{alertstate="firing",alertname="DeucalionRemoteWriteLosing"})
+    eval_time: 25m
+    exp_samples:
+    - {labels: '{job="named",remote_name="far"}', value: 1}
+    - {labels: '{job="restarted",remote_name="unknown"}', value: 1}
+  - expr: ALERTS{alertname="DeucalionRemoteWriteLosing"}
+    eval_time: 45m
+    exp_samples: []
+
 - name: a growing remote-write delay fires early and through a failover, a short one does not
   interval: 1m
   input_series:

@@ -430,11 +430,14 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
-      description: 'Read the response in the log of the leader. The endpoint rejected the samples with a 4xx status, and no other node was found that could send them. They are not sent again.'
+      description: 'Read the response in the log of the leader. Usually, the endpoint rejected the samples with a 4xx status, and no other node was found that could send them. They are not sent again.'
       #> - For status 400, check the client certificates and the samples. Raise the endpoint's
       #> limits, or drop the series with `write_relabel_configs`.
       #> - For 401, 403 or 404, correct the credentials or the URL.
       #> - For 429, set `retry_on_http_429`.
-      #> - If the alert follows a failover, give the endpoint an [out-of-order
-      #> window](../background/how-it-works.md#repeated-samples).
+      #> - If the alert follows a failover or island mode, give the endpoint an [out-of-order
+      #> window](../background/failures.md#merged-samples).
+      #> - If the log has no response, see the reason in `prometheus_remote_storage_samples_dropped_total`
+      #> and `prometheus_remote_storage_histograms_dropped_total`. Samples may exceed
+      #> `sample_age_limit`, and histograms with custom buckets need remote write 2.0.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping

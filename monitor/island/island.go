@@ -84,6 +84,10 @@ type Island struct {
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
+	unopened      atomic.Bool // See nodeStatus.Unopened.
+	mergeProgress mergeProgress
+	recordCache   recordCache
+
 	// untilIsland is canceled and replaced by enter, for the scrapes that wait for the log.
 	untilIsland atomic.Pointer[progress]
 	// The new series of the scrapes in progress.
@@ -152,10 +156,11 @@ func New(o Options) *Island {
 	o.Cluster.HandlePeers(copies.Path, &i.outbox)
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
-	statusAttribute.Publish(o.Cluster, i.status)
 	if _, err := os.Stat(i.dir()); err == nil {
 		i.holdDeletes()
+		i.unopened.Store(true)
 	}
+	statusAttribute.Publish(o.Cluster, i.status)
 	return i
 }
 
@@ -223,6 +228,7 @@ func (i *Island) ensureStore() error {
 	}
 	i.holdDeletes()
 	i.store.Store(s)
+	i.unopened.Store(false)
 	return nil
 }
 

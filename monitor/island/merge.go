@@ -114,8 +114,12 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 	}
 	defer os.RemoveAll(dir)
 	lastDelete := s.db.LastDelete()
-	pacer := digest.NewPacer(false)        // The merge must not slow a cluster that has just recovered.
-	step := func() { _ = pacer.Step(ctx) } // The filter checks ctx itself.
+	pacer := digest.NewPacer(false) // The merge must not slow a cluster that has just recovered.
+	countStep := i.mergeProgress.begin(mint, maxt)
+	step := func() {
+		countStep()
+		_ = pacer.Step(ctx) // The filter checks ctx itself.
+	}
 	filter, err := i.newFilter(s, writers.Options{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
 	if err != nil {
 		return err

@@ -28,6 +28,10 @@ type nodeStatus struct {
 	Oldest time.Time `json:"oldest,omitzero"`
 	// MergedFrom is the time from which the samples are merged. Zero before the first window.
 	MergedFrom time.Time `json:"merged_from,omitzero"`
+	// MergeSteps grows while the node's merge makes progress. Zero without a local store.
+	MergeSteps int64 `json:"merge_steps,omitempty"`
+	// Unopened is set if the node has started with a local store, and has yet to open it.
+	Unopened bool `json:"unopened,omitempty"`
 	// Changed is when the samples that the cluster lacks may have last changed. Zero in island mode.
 	Changed time.Time `json:"changed,omitzero"`
 }
@@ -35,11 +39,13 @@ type nodeStatus struct {
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
 func (s nodeStatus) hasRejoined() bool { return s.Since.IsZero() }
 
+func (s nodeStatus) mayHaveSamples() bool { return s.Store || s.Unopened }
+
 // statusAttribute publishes a node's nodeStatus to its peers.
 var statusAttribute = attribute.NewKey[nodeStatus]("island")
 
 func (i *Island) status() nodeStatus {
-	var status nodeStatus
+	status := nodeStatus{Unopened: i.unopened.Load()}
 	if e, err := i.active.Load(), i.opts.Cluster.Ready(); e != nil {
 		status.Since, status.Covers = e.entered, !scraper.MustStopScraping(err) && !i.lacksTargets.Load()
 	} else {
@@ -49,7 +55,7 @@ func (i *Island) status() nodeStatus {
 	}
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
-		status.FailedScrapes = s.failedScrapes.Load()
+		status.FailedScrapes, status.MergeSteps = s.failedScrapes.Load(), i.mergeProgress.steps.Load()
 		if oldest, newest := s.db.Bounds(); oldest <= newest {
 			status.Oldest = time.UnixMilli(max(oldest, 0))
 		}

@@ -58,6 +58,7 @@ type feed struct {
 	markedAt    time.Time
 	resendUntil uint64 // An earlier queue may have sent the entries up to this index.
 	newest      newestSamples
+	outages     knownOutages
 	lastTrial   time.Time // When late samples were last sent in requests of their own.
 }
 
@@ -200,6 +201,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 	f.resendUntil, _ = f.shipper.opts.FSM.Applied()
 	f.newest = newestSamples{}
 	f.enqueued = *f.delivered.Load()
+	f.resetOutages()
 	f.markDelivered(f.enqueued)
 	for ctx.Err() == nil {
 		applied, _ := f.shipper.opts.FSM.Applied()
@@ -261,6 +263,11 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 		return
 	case err != nil:
 		f.retryLater(ctx, "read", err)
+		return
+	}
+	f.passOutages(ctx, next)
+	switch {
+	case ctx.Err() != nil:
 		return
 	case entry.KindOf(data) != entry.KindAppend:
 		f.enqueued.index = next

@@ -74,10 +74,10 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
 			"Samples that the remote-write endpoint rejected, or that could not be sent to it. Excludes relabeling, repeats, and the samples of skipped log entries.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
-			"Remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
+			"Remote-write failures that are retried, by step: read (reading the Raft log or the samples of an outage), queue (starting a queue), position (recording the position).", "step"),
 		unsent: p.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_unsent_samples_total",
-			Help: "Samples that this node merged into the cluster after island mode, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
+			Help: "Samples that this node merged after island mode, that the leader did not send before the live ones, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
 		}),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {
 			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp && name != queueHighestTimestamp && name != queueHighestSent

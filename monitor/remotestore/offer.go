@@ -4,40 +4,31 @@
 package remotestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// An offer is sent with the same labels, relabeling and protocol as the live samples, through a
-// queue of its own with min_shards shards, so that neither the live samples nor the merge wait for
-// it.
+// An offer is a block that this node has merged after island mode, and keeps for the endpoints. After
+// an outage, the leader reads it, and sends it before the live samples (outage.go). Once the position
+// of an endpoint has passed the merge, as it does at once if this node was only cut off, the node
+// sends the rest itself (offer_send.go).
 //
-//   - It waits until the endpoint has the log's samples from before the merge, which the endpoint
-//     might otherwise reject. It also waits while the node is not ready, or lacks the agreed
-//     write_relabel_configs.
-//   - It continues after a rejected request, and retries while the endpoint is down or responds
-//     with a 5xx status.
-//   - After status 429, it leaves the rate limit to the live samples: it pauses if
-//     retry_on_http_429 is set, and gives up otherwise.
-//   - It omits deleted samples, and gives up if a tombstone cleanup follows the delete.
-//   - After a crash, the next start counts all samples of a partly sent block as unsent.
+// An offer survives a restart. It ends early if a tombstone cleanup follows a delete of its time, or
+// for one of the other reasons below.
 
 const (
 	// offerLifetime is how long an offer waits for an endpoint. Prometheus's write-ahead log covers
@@ -45,8 +36,6 @@ const (
 	offerLifetime = 2 * time.Hour
 	// maxOffers exceeds the number of two-hour windows in the local store of an island.
 	maxOffers = 1024
-	// markerPrefix starts the name of each result of offer.marker.
-	markerPrefix = "waiting-"
 )
 
 // The reasons for which an offer ends early.
@@ -54,125 +43,101 @@ var (
 	errOfferExpired   = fmt.Errorf("the endpoint has not taken the samples within %s", offerLifetime)
 	errOfferNoSpace   = errors.New("the node needs the disk space")
 	errTooManyOffers  = errors.New("too many blocks are waiting")
-	errOfferLost      = errors.New("the node crashed before it had sent them; the number is an upper bound")
 	errDeletesUnknown = errors.New("the cluster no longer knows the deletes since the merge")
 )
 
-// offer is a block of merged samples that has not reached all endpoints yet. Its fields are constant
-// once it is in Shipper.offers.
+// offer is a block of merged samples that has not reached all endpoints yet. Its fields, other
+// than block, are constant once it is in Shipper.offers.
 type offer struct {
+	offerTerms
 	dir        string // Holds hard links to the files of the block.
 	meta       tsdb.BlockMeta
 	bytes      int64
-	index      uint64 // A log index at which the block had been imported.
-	lastDelete uint64 // The block reflects the deletes up to this log index.
-	// done has a channel for each endpoint ID, which is closed when the offer is over for it.
-	done map[string]chan struct{}
+	deliveries map[string]*delivery // By endpoint ID.
+	block      lazyBlock
+}
+
+// offerTerms are the facts about an offer that its block lacks.
+type offerTerms struct {
+	Index      uint64    `json:"index"`       // A log index at which the block had been imported.
+	LastDelete uint64    `json:"last_delete"` // The block reflects the deletes up to this log index.
+	Deadline   time.Time `json:"deadline"`
+}
+
+// delivery is the state of an offer for one endpoint.
+type delivery struct {
+	progress atomic.Pointer[offerProgress]
+	done     chan struct{} // Closed when the offer is over for the endpoint.
+}
+
+// offerProgress is the part of an offer that an endpoint still needs.
+type offerProgress struct {
+	From    int64 `json:"from"` // The oldest timestamp.
+	Samples int64 `json:"samples"`
+	// Begun is set once a leader may have sent some of these samples.
+	Begun bool `json:"begun,omitempty"`
+}
+
+func (o *offer) addDelivery(id string, p offerProgress) {
+	d := &delivery{done: make(chan struct{})}
+	d.progress.Store(&p)
+	o.deliveries[id] = d
 }
 
 // Offer sends the samples of a TSDB block to the agreed endpoints. The block must have been imported,
 // and must reflect the deletes up to the log index lastDelete. Offer may be called on any node. It
-// hard-links the block and returns at once.
-//
-// The samples are older than the live ones, so only an endpoint with an out-of-order window takes
-// them. Holding the live samples back instead would delay them by the whole merge. The samples that
-// an endpoint does not get are counted and logged, and stay in the cluster.
+// hard-links the block and returns at once. The samples that an endpoint does not get are counted and
+// logged, and stay in the cluster.
 func (s *Shipper) Offer(blockDir string, lastDelete uint64) {
-	o := &offer{lastDelete: lastDelete, done: map[string]chan struct{}{}}
-	o.index, _ = s.opts.FSM.Applied()
-	for id, hash := range rollout.Read(s.opts.FSM)[rollout.WriteRelabeling] {
+	o := &offer{offerTerms: offerTerms{LastDelete: lastDelete, Deadline: time.Now().Add(offerLifetime)}, deliveries: map[string]*delivery{}}
+	o.Index, _ = s.opts.FSM.Applied()
+	agreed := rollout.Read(s.opts.FSM)[rollout.WriteRelabeling]
+	var err error
+	o.meta, err = blocks.ReadMeta(blockDir)
+	for id, hash := range agreed {
 		if hash != rollout.Removed {
-			o.done[id] = make(chan struct{})
+			o.addDelivery(id, offerProgress{From: o.meta.MinTime, Samples: int64(o.meta.Stats.NumSamples)})
 		}
 	}
-	if len(o.done) == 0 {
+	if len(o.deliveries) == 0 {
 		return
 	}
-	err := o.link(blockDir, s.dir)
+	if err == nil {
+		err = o.link(blockDir, s.dir)
+	}
 	if err == nil {
 		err = s.startOffer(o)
 	}
-	if err == nil {
-		return
-	}
-	s.removeLinks(o)
-	for id := range o.done {
-		s.reportOffer(o, id, int64(o.meta.Stats.NumSamples), err)
-	}
-}
-
-// link reads the block's metadata, and links its files into a new subdirectory of parent.
-func (o *offer) link(blockDir, parent string) (err error) {
-	if o.meta, err = blocks.ReadMeta(blockDir); err != nil {
-		return err
-	}
-	files, err := imports.BlockFiles(blockDir)
 	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(parent, 0o777); err != nil {
-		return err
-	}
-	if o.dir, err = os.MkdirTemp(parent, "merged-"); err != nil {
-		return err
-	}
-	for _, file := range files {
-		if err := durable.Link(filepath.Join(blockDir, file), filepath.Join(o.dir, file)); err != nil {
-			return err
-		}
-	}
-	o.bytes = durable.Size(o.dir)
-	for id := range o.done {
-		if err := os.Mkdir(o.marker(id), 0o777); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// marker returns the path of an empty directory that exists until o is over for an endpoint.
-func (o *offer) marker(id string) string {
-	return filepath.Join(o.dir, fmt.Sprintf("%s%x", markerPrefix, xxhash.Sum64String(id)))
-}
-
-// reportLostOffers counts and logs the offers that a crash has left in s.dir.
-func (s *Shipper) reportLostOffers() {
-	entries, _ := os.ReadDir(s.dir) // The caller notices if it cannot remove the directory.
-	for _, entry := range entries {
-		dir := filepath.Join(s.dir, entry.Name())
-		files, _ := os.ReadDir(dir)
-		markers := slices.DeleteFunc(files, func(f os.DirEntry) bool { return !strings.HasPrefix(f.Name(), markerPrefix) })
-		if len(markers) == 0 {
-			continue
-		}
-		meta, err := blocks.ReadMeta(dir)
-		unsent := meta.Stats.NumSamples * uint64(len(markers))
-		s.metrics.unsent.Add(float64(unsent))
-		s.opts.Logger.Warn("Remote-write endpoints did not get all merged samples of island mode",
-			"endpoints", len(markers), "from", time.UnixMilli(meta.MinTime).UTC(), "to", time.UnixMilli(meta.MaxTime).UTC(),
-			"unsent_samples", unsent, "err", errors.Join(errOfferLost, err))
+		s.abandonOffer(o, err)
 	}
 }
 
-func (s *Shipper) removeLinks(o *offer) {
-	if err := os.RemoveAll(o.dir); err != nil {
-		s.opts.Logger.Warn("Cannot remove a block of merged samples; the next restart removes it", "dir", o.dir, "err", err)
+// abandonOffer ends an offer that has not started.
+func (s *Shipper) abandonOffer(o *offer, reason error) {
+	s.removeLinks(o)
+	for id, d := range o.deliveries {
+		s.reportOffer(o, id, d.progress.Load().Samples, reason)
 	}
 }
 
+// startOffer sends o in the background. After Stop, it leaves o to the next start.
 func (s *Shipper) startOffer(o *offer) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.stopped != nil:
-		return cluster.ErrStopped
+		return nil
 	case len(s.offers) >= maxOffers:
 		return errTooManyOffers
 	}
 	s.offers = append(s.offers, o)
 	s.sending.Go(func() {
-		s.runOffer(o)
-		s.removeLinks(o)
+		isOver := s.runOffer(o)
+		o.block.close()
+		if isOver {
+			s.removeLinks(o)
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.offers = slices.DeleteFunc(s.offers, func(other *offer) bool { return other == o })
@@ -180,42 +145,54 @@ func (s *Shipper) startOffer(o *offer) error {
 	return nil
 }
 
-// runOffer sends o to all of its endpoints concurrently, so that none of them waits for another.
-func (s *Shipper) runOffer(o *offer) {
+// runOffer sends o to all of its endpoints concurrently, so that none of them waits for another. It
+// returns false if Stop has left a part of o to the next start.
+func (s *Shipper) runOffer(o *offer) (isOver bool) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer context.AfterFunc(s.stopping, func() { cancel(cluster.ErrStopped) })()
-	deadline := time.Now().Add(offerLifetime)
 	var watcher, senders sync.WaitGroup
 	watcher.Go(func() {
 		for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(pollInterval)) {
-			if err := s.checkOffer(o, deadline); err != nil {
+			if err := s.checkOffer(o); err != nil {
 				cancel(err)
 			}
 		}
 	})
-	for id, done := range o.done {
+	var interrupted atomic.Bool
+	for id, d := range o.deliveries {
 		senders.Go(func() {
-			defer close(done)
+			defer close(d.done)
 			s.awaitTurn(ctx, o, id)
-			unsent, err := s.sendOffer(ctx, o, id)
-			s.reportOffer(o, id, unsent, err)
+			unsent, rejection, err := s.sendOffer(ctx, o, id)
+			if errors.Is(err, cluster.ErrStopped) {
+				interrupted.Store(true)
+				if unsent > 0 {
+					s.reportOffer(o, id, unsent, rejection)
+				}
+				return
+			}
+			if err != nil {
+				unsent += d.progress.Load().Samples
+			}
+			s.reportOffer(o, id, unsent, cmp.Or(err, rejection))
 			_ = os.Remove(o.marker(id)) // removeLinks tries again, and reports a failure.
 		})
 	}
 	senders.Wait()
 	cancel(nil)
 	watcher.Wait()
+	return !interrupted.Load()
 }
 
 // checkOffer returns an error if o must be given up.
-func (s *Shipper) checkOffer(o *offer, deadline time.Time) error {
+func (s *Shipper) checkOffer(o *offer) error {
 	pinned := o.bytes
 	for _, earlier := range s.offersBefore(o) {
 		pinned += earlier.bytes
 	}
-	_, deletesKnown := s.opts.FSM.DeletesAfter(o.lastDelete)
+	_, deletesKnown := s.opts.FSM.DeletesAfter(o.LastDelete)
 	switch {
-	case time.Now().After(deadline):
+	case time.Now().After(o.Deadline):
 		return errOfferExpired
 	case !deletesKnown: // A tombstone cleanup has made the cluster forget them, so the files must go too.
 		return errDeletesUnknown
@@ -237,9 +214,9 @@ func (s *Shipper) offersBefore(o *offer) []*offer {
 // awaitTurn waits until the earlier offers are over for an endpoint, or until ctx is done.
 func (s *Shipper) awaitTurn(ctx context.Context, o *offer, id string) {
 	for _, earlier := range s.offersBefore(o) {
-		if done, ok := earlier.done[id]; ok {
+		if d, ok := earlier.deliveries[id]; ok {
 			select {
-			case <-done:
+			case <-d.done:
 			case <-ctx.Done():
 			}
 		}
@@ -252,6 +229,7 @@ func (s *Shipper) reportOffer(o *offer, id string, unsent int64, err error) {
 	for _, e := range s.currentEndpoints() {
 		if e.id == id {
 			name = e.name
+			s.metrics.dropped.WithLabelValues(name).Add(float64(unsent))
 		}
 	}
 	logger := s.opts.Logger.With("remote_name", name,
@@ -263,7 +241,7 @@ func (s *Shipper) reportOffer(o *offer, id string, unsent int64, err error) {
 	s.metrics.unsent.Add(float64(unsent))
 	logger = logger.With("unsent_samples", unsent, "err", err)
 	if rejectsSamples(statusOf(err)) {
-		logger = logger.With("remedy", "give the endpoint an out-of-order window that covers an outage")
+		logger = logger.With("remedy", "give the endpoint an out-of-order window that covers the time for which a node was cut off")
 	}
 	logger.Warn("Remote-write endpoint did not get all merged samples of island mode")
 }

@@ -4,15 +4,15 @@
 package remotestore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	walrecord "github.com/prometheus/prometheus/tsdb/record"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/fsm"
@@ -21,22 +21,21 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// readAhead is the number of samples that a rangeReader passes to its queue at once.
-const readAhead = 2000
+// allSeries matches every series of a block.
+var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
 // rangeReader reads a closed time range of an offer's block, without the deleted samples.
 type rangeReader struct {
 	fsm        *fsm.FSM
-	block      tsdb.BlockReader
 	mint, maxt int64
-	lastDelete uint64 // See offer.lastDelete.
+	lastDelete uint64 // See offerTerms.
 
 	// These fields are set by loadDeletes.
 	deletes  []entry.Delete
 	loadedAt uint64 // The result of FSM.LastDelete.
 }
 
-// loadDeletes must be called once, before the other methods.
+// loadDeletes must be called before the other methods.
 func (r *rangeReader) loadDeletes() (err error) {
 	r.loadedAt = r.fsm.LastDelete()
 	r.deletes, err = r.currentDeletes()
@@ -85,50 +84,40 @@ func (r *rangeReader) deletedRanges(ls labels.Labels) (ranges []tombstones.Inter
 	return ranges
 }
 
-// fill passes the samples to q, and returns their number, including the deleted ones.
-func (r *rangeReader) fill(ctx context.Context, q *queue) (read int64, _ error) {
-	querier, err := blockread.NewQuerier(r.block, r.mint, r.maxt)
+// appendSamples appends the samples of series that have not been deleted to samples. read includes
+// the deleted ones.
+func (r *rangeReader) appendSamples(samples []storage.Sample, series promstorage.Series) (_ []storage.Sample, read int64, _ error) {
+	deleted := r.deletedRanges(series.Labels())
+	it := series.Iterator(nil)
+	for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
+		read++
+		x := storage.SampleAt(it, kind)
+		if !slices.ContainsFunc(deleted, func(d tombstones.Interval) bool { return d.InBounds(x.T) }) {
+			samples = append(samples, x)
+		}
+	}
+	return samples, read, it.Err()
+}
+
+// fill passes the samples of block to q, and returns their number, including the deleted ones.
+func (r *rangeReader) fill(ctx context.Context, block tsdb.BlockReader, q *queue) (total int64, _ error) {
+	querier, err := blockread.NewQuerier(block, r.mint, r.maxt)
 	if err != nil {
 		return 0, err
 	}
 	defer querier.Close()
-	set := querier.Select(ctx, false, nil, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*"))
-	var it chunkenc.Iterator
-	batch := &fsm.Added{}
-	for ref := chunks.HeadSeriesRef(1); set.Next(); ref++ {
+	w := &seriesWriter{fsm: r.fsm, queue: q}
+	var samples []storage.Sample
+	set := querier.Select(ctx, false, nil, allSeries)
+	for set.Next() {
 		series := set.At()
-		r.addSeries(batch, ref, series.Labels())
-		deleted := r.deletedRanges(series.Labels())
-		it = series.Iterator(it)
-		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-			read++
-			x := storage.SampleAt(it, kind)
-			if !slices.ContainsFunc(deleted, func(d tombstones.Interval) bool { return d.InBounds(x.T) }) {
-				batch.Add(ref, x)
-			}
+		var read int64
+		samples, read, err = r.appendSamples(samples[:0], series)
+		total += read
+		err = cmp.Or(err, ctx.Err(), w.add(series.Labels(), samples))
+		if err != nil {
+			return total, err
 		}
-		if err := it.Err(); err != nil {
-			return read, err
-		}
-		if max(batch.Len(), len(batch.Series)) < readAhead {
-			continue
-		}
-		if !q.append(batch) || ctx.Err() != nil {
-			return read, errAbandoned
-		}
-		q.pruneSeries(nil)
-		batch = &fsm.Added{}
 	}
-	if !q.append(batch) {
-		return read, errAbandoned
-	}
-	return read, set.Err()
-}
-
-func (r *rangeReader) addSeries(to *fsm.Added, ref chunks.HeadSeriesRef, ls labels.Labels) {
-	to.Series = append(to.Series, walrecord.RefSeries{Ref: ref, Labels: ls})
-	m, found := r.fsm.SeriesMetadata(ls.Get(model.MetricNameLabel))
-	if found {
-		to.Metadata = append(to.Metadata, walrecord.RefMetadata{Ref: ref, Type: uint8(walrecord.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help})
-	}
+	return total, cmp.Or(set.Err(), w.close())
 }

@@ -23,9 +23,19 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
+// A node sends an offer itself if the live samples have overtaken it, so that only an endpoint with an
+// out-of-order window may accept it. It uses the same labels, relabeling and protocol as the leader,
+// and a queue of its own with min_shards shards, so that the live samples do not wait.
+//
+//   - It waits while the node is not ready, or lacks the agreed write_relabel_configs.
+//   - It continues after a rejected request, and retries while the endpoint is down or responds
+//     with a 5xx status.
+//   - After status 429, it leaves the rate limit to the live samples: it pauses if
+//     retry_on_http_429 is set, and gives up otherwise.
+
 const (
-	// offerRange is the time range that an offer sends at once. With Remote-Write 1.0, Prometheus
-	// rejects a whole request for one sample that is too old, so a request must not span more.
+	// offerRange is the time range that is sent at once, one series after another. An endpoint rejects
+	// the start of a series that is much older than the end of the previous one.
 	offerRange = 5 * time.Minute
 	// offerBatchDeadline is short, because only the last batch of a range is not full.
 	offerBatchDeadline = 50 * time.Millisecond
@@ -41,43 +51,44 @@ var (
 	errOutdated = errors.New("the samples were deleted or the endpoint has changed")
 )
 
-// sendOffer sends o to the endpoint with the given ID, one time range after another. It returns the
-// number of samples that the endpoint did not get, and the reason. If it has to give up, that number
-// includes the remaining samples that write_relabel_configs would have dropped.
-func (s *Shipper) sendOffer(ctx context.Context, o *offer, id string) (unsent int64, reason error) {
-	remaining := int64(o.meta.Stats.NumSamples)
-	block, err := tsdb.OpenBlock(s.opts.Logger, o.dir, nil, nil)
+// sendOffer sends the rest of o to the endpoint with the given ID, one time range after another. It
+// returns the number of rejected samples and the first rejection, and an error if it has to give up.
+func (s *Shipper) sendOffer(ctx context.Context, o *offer, id string) (rejected int64, rejection, _ error) {
+	block, err := o.block.open(o.dir)
 	if err != nil {
-		return remaining, err
+		return 0, nil, err
 	}
-	defer block.Close()
-	for mint := o.meta.MinTime; mint < o.meta.MaxTime; {
+	var resender resender
+	for {
 		e, err := s.awaitEndpoint(ctx, o, id)
-		if err != nil {
-			return unsent + remaining, err
+		rest := *o.deliveries[id].progress.Load()
+		if rest.From >= o.meta.MaxTime {
+			return rejected, rejection, nil
 		}
-		end := mint + offerRange.Milliseconds()
-		reader := &rangeReader{fsm: s.opts.FSM, block: block, mint: mint, maxt: end - 1, lastDelete: o.lastDelete}
-		result, err := s.sendRange(ctx, e, reader)
+		if err != nil {
+			return rejected, rejection, err
+		}
+		end := rest.From + offerRange.Milliseconds()
+		reader := &rangeReader{fsm: s.opts.FSM, mint: rest.From, maxt: end - 1, lastDelete: o.LastDelete}
+		result, err := s.sendRange(ctx, &offerClient{shipper: s, endpoint: e, resender: &resender, reader: reader}, block)
 		if errors.Is(err, errOutdated) {
 			continue
 		}
 		if err != nil {
-			return unsent + remaining, err
+			return rejected, rejection, err
 		}
-		remaining -= result.read
-		unsent += result.rejected
-		reason = cmp.Or(reason, result.rejection)
-		mint = end
+		rejected += result.rejected
+		rejection = cmp.Or(rejection, result.rejection)
+		s.setProgress(o, id, offerProgress{From: end, Samples: max(rest.Samples-result.read, 0)})
 	}
-	return unsent, reason
 }
 
-// awaitEndpoint waits until this node may send o to the endpoint with the given ID.
+// awaitEndpoint waits until this node may send o to the endpoint with the given ID, or until
+// nothing of o is left to send.
 func (s *Shipper) awaitEndpoint(ctx context.Context, o *offer, id string) (*endpoint, error) {
-	for {
+	for o.deliveries[id].progress.Load().From < o.meta.MaxTime {
 		e, err := s.usableEndpoint(id)
-		if err == nil && !s.hasReceived(e, o.index) {
+		if err == nil && !s.hasReceived(e, o.Index) {
 			err = errLiveBacklog
 		}
 		switch {
@@ -88,6 +99,7 @@ func (s *Shipper) awaitEndpoint(ctx context.Context, o *offer, id string) (*endp
 		}
 		cluster.Sleep(ctx, tick.Until(pollInterval))
 	}
+	return nil, nil
 }
 
 // usableEndpoint returns the endpoint with the given ID, if this node is up to date and has its
@@ -110,8 +122,8 @@ func (s *Shipper) usableEndpoint(id string) (*endpoint, error) {
 	return nil, errOtherSettings
 }
 
-// hasReceived reports whether e has received the samples in the log up to index. An offer must not
-// overtake them, because an endpoint without an out-of-order window would then reject them.
+// hasReceived reports whether e has received the samples in the log up to index. Until then, the
+// leader may send the offer, and it must not overtake the log.
 func (s *Shipper) hasReceived(e *endpoint, index uint64) bool {
 	position, known := s.resumeIndex(e)
 	if !known {
@@ -133,15 +145,16 @@ type rangeResult struct {
 	rejection      error // The first one.
 }
 
-// sendRange sends the samples of r through a queue of its own, which retries recoverable errors until
-// ctx is done. It returns errOutdated if the samples in that queue may no longer be sent.
-func (s *Shipper) sendRange(ctx context.Context, e *endpoint, r *rangeReader) (rangeResult, error) {
+// sendRange sends the client's range of a block through a queue of its own, which retries recoverable
+// errors until ctx is done. It returns errOutdated if the samples in that queue may no longer be sent.
+func (s *Shipper) sendRange(ctx context.Context, client *offerClient, block tsdb.BlockReader) (rangeResult, error) {
+	e, r := client.endpoint, client.reader
 	if err := r.loadDeletes(); err != nil {
 		return rangeResult{}, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	client := &offerClient{WriteClient: e.client.Load(), shipper: s, endpoint: e, reader: r, cancel: cancel}
+	client.WriteClient, client.cancel = e.client.Load(), cancel
 	// The queue always has a backlog, so it would add shards and compete with the live samples for the
 	// endpoint's capacity. Its log would have a line for each rejected request.
 	settings := e.config.QueueConfig
@@ -156,7 +169,7 @@ func (s *Shipper) sendRange(ctx context.Context, e *endpoint, r *rangeReader) (r
 		close(closed)
 	})
 	var result rangeResult
-	result.read, err = r.fill(ctx, q)
+	result.read, err = r.fill(ctx, block, q)
 	if err == nil {
 		result.rejected, err = q.drain(ctx)
 	}
@@ -174,7 +187,7 @@ func (q *queue) drain(ctx context.Context) (int64, error) {
 	for ; ctx.Err() == nil; q.awaitRequest(ctx) {
 		status, err := q.status()
 		if err != nil || !status.pending {
-			return int64(status.failed), err
+			return int64(status.failed + status.discarded), err
 		}
 	}
 	return 0, ctx.Err()
@@ -187,6 +200,7 @@ type offerClient struct {
 
 	shipper   *Shipper
 	endpoint  *endpoint
+	resender  *resender
 	reader    *rangeReader
 	cancel    context.CancelCauseFunc // Ends sendRange.
 	rejection atomic.Pointer[error]   // The first one.
@@ -199,7 +213,7 @@ func (c *offerClient) Store(ctx context.Context, req []byte, attempt int) (remot
 		c.cancel(errOutdated)
 		return remote.WriteResponseStats{}, errOutdated
 	}
-	stats, err := current.client.Load().Store(ctx, req, attempt)
+	stats, err := c.resender.store(ctx, current, req, attempt)
 	// The live samples need the rate limit. Their queue may even drop the requests that exceed it.
 	rateLimited := statusOf(err) == http.StatusTooManyRequests
 	switch {

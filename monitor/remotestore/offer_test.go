@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -136,7 +137,7 @@ func newFilteredSolo(t *testing.T, config string, status func(host string, oldes
 			}
 			w := httptest.NewRecorder()
 			if code := status(r.URL.Host, oldest); code != 0 {
-				w.WriteHeader(code)
+				http.Error(w, "injected failure for some series", code)
 			} else {
 				to.ServeHTTP(w, r)
 			}
@@ -202,7 +203,7 @@ func TestOfferCountsRejections(t *testing.T) {
 		require.Len(t, to.seen(), 2*20)
 		require.EqualValues(t, 2, rejections.Load())
 		s.requireOffersOver(2 * 10)
-		require.Zero(t, s.metric("deucalion_remote_storage_dropped_samples_total"))
+		require.EqualValues(t, 2*10, s.metric(droppedMetric))
 		require.Zero(t, s.metric("prometheus_remote_storage_samples_failed_total"))
 	})
 }
@@ -248,8 +249,9 @@ func TestOfferToFailingEndpoint(t *testing.T) {
 	})
 }
 
-// Only one of two endpoints has received the samples when the node crashes.
-func TestOfferLostInCrashIsCounted(t *testing.T) {
+// Only one of two endpoints has received the samples when the node crashes. The crash tears the
+// marker of one offer.
+func TestOfferSurvivesCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const config = "remote_write: [{url: 'http://good.invalid'}, {url: 'http://bad.invalid'}]"
 		s, _ := newFilteredSolo(t, config, func(host string, _ int64) int {
@@ -263,10 +265,41 @@ func TestOfferLostInCrashIsCounted(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		crashed := t.TempDir()
 		require.NoError(t, os.CopyFS(crashed, os.DirFS(s.opts.Dir)))
-		restarted, _ := newSimulatedSolo(t, simulatedEndpoint, func(o *ShipperOptions) { o.Dir = crashed })
-		restarted.requireOffersOver(15)
+		markers, err := filepath.Glob(filepath.Join(crashed, "*", filepath.Base(s.currentOffers()[1].dir), markerPrefix+"*"))
+		require.NoError(t, err)
+		require.Len(t, markers, 1)
+		require.NoError(t, os.Truncate(markers[0], 10))
+		s.requireResumed(config, crashed, 10, 5)
 	})
 }
+
+func TestOfferSurvivesShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, to := newSimulatedSolo(t, simulatedEndpoint)
+		to.setStatus(http.StatusServiceUnavailable)
+		s.offer(everyMinute(2, "a", "b"))
+		time.Sleep(time.Minute)
+		require.NoError(t, s.Stop(t.Context()))
+		require.Zero(t, s.metric(unsentMetric))
+		s.requireResumed(simulatedEndpoint, s.opts.Dir, 4, 0)
+	})
+}
+
+// requireResumed starts a Shipper in dir, with the log of s.
+func (s *solo) requireResumed(config, dir string, sent, unsent int) {
+	restarted, to := newSimulatedSolo(s.t, config, func(o *ShipperOptions) {
+		o.Log.WhileLeading(func(context.Context) {})
+		o.Dir, o.FSM, o.Log = dir, s.log.FSM, followerLog{s.log}
+	})
+	time.Sleep(time.Minute)
+	require.Len(s.t, to.seen(), sent)
+	require.Zero(s.t, to.duplicates())
+	restarted.requireOffersOver(unsent)
+}
+
+type followerLog struct{ ShipLog }
+
+func (followerLog) WhileLeading(func(context.Context)) {}
 
 func TestOfferLeavesTheRateLimitToLiveSamples(t *testing.T) {
 	for retry, want := range map[bool]struct{ sent, unsent int }{false: {0, 60}, true: {60, 0}} {
@@ -316,7 +349,6 @@ func TestOfferChangesWhileItWaits(t *testing.T) {
 				MinFree: 1 << 30, DiskSpace: func(string) (int64, int64, error) { return 1<<30 + 100, 1 << 40, nil },
 			})
 		}, nil, 4},
-		"shutdown": {func(s *solo) { require.NoError(s.t, s.Stop(s.t.Context())) }, nil, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -87,8 +87,10 @@ func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client
 
 // append enqueues the data that one log entry has added, and blocks while the queue is full. It
 // returns false if the queue was closed before it accepted all of the data.
-func (q *queue) append(a *fsm.Added) bool {
-	q.manager.StoreSeries(a.Series, q.epoch)
+func (q *queue) append(a *fsm.Added) bool { return q.appendInEpoch(a, q.epoch) }
+
+func (q *queue) appendInEpoch(a *fsm.Added, epoch int) bool {
+	q.manager.StoreSeries(a.Series, epoch)
 	q.manager.StoreMetadata(a.Metadata)
 	return q.manager.Append(a.Floats) && q.manager.AppendHistograms(slices.Concat(a.Histograms[:]...)) &&
 		q.manager.AppendFloatHistograms(slices.Concat(a.FloatHistograms[:]...)) && q.manager.AppendExemplars(a.Exemplars)

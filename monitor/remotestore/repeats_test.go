@@ -52,7 +52,7 @@ type stock struct {
 }
 
 // newStockSolo returns a Shipper in simulated time, with more settings for its endpoint.
-func newStockSolo(t *testing.T, protocols remoteapi.MessageTypes, more string) (*solo, *stock) {
+func newStockSolo(t *testing.T, protocols remoteapi.MessageTypes, more string, edit ...func(*ShipperOptions)) (*solo, *stock) {
 	to := &stock{t: t, registry: prometheus.NewRegistry()}
 	options := tsdb.DefaultHeadOptions()
 	options.ChunkDirRoot, options.StripeSize, options.EnableExemplarStorage = t.TempDir(), 16, true
@@ -63,14 +63,14 @@ func newStockSolo(t *testing.T, protocols remoteapi.MessageTypes, more string) (
 	require.NoError(t, to.head.Init(math.MinInt64))
 	t.Cleanup(func() { require.NoError(t, to.head.Close()) })
 	to.Handler = remote.NewWriteHandler(promslog.NewNopLogger(), nil, to.head, protocols, false, false)
-	s := newSolo(t, loadConfig(t, fmt.Sprintf(stockEndpoint, more)), func(o *ShipperOptions) {
+	s := newSolo(t, loadConfig(t, fmt.Sprintf(stockEndpoint, more)), append(edit, func(o *ShipperOptions) {
 		o.Transport = roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Millisecond)
 			w := httptest.NewRecorder()
 			to.ServeHTTP(w, r)
 			return w.Result(), nil
 		})
-	})
+	})...)
 	s.propose(entry.EncodeSettings(entry.Settings{MaxExemplars: 10, OutOfOrderWindow: time.Hour, MinVersion: entry.Level}))
 	s.awaitPositions(1)
 	return s, to

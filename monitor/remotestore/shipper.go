@@ -9,8 +9,8 @@
 // continue from there. A leader that cannot use an endpoint, or that lacks the agreed settings,
 // hands over, and the log holds the backlog (access.go, sender.go, agreement.go).
 //
-// The samples of an island merge bypass the log. The node that has merged them offers them to the
-// endpoints through separate queues (offer.go).
+// The samples of an island merge bypass the log, so the node that has merged them keeps them for the
+// endpoints (offer.go). The leader sends those of an outage before the rest of the log (outage.go).
 //
 // A Reader on every node merges remote-read results into queries.
 package remotestore
@@ -18,10 +18,8 @@ package remotestore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -51,6 +49,10 @@ type ShipperOptions struct {
 	FSM *fsm.FSM
 	// Cluster enables the agreement with the other nodes, and handovers. Optional.
 	Cluster Cluster
+	// Islands and Peers make the leader send the samples of an outage before the live ones. They are
+	// optional, and need each other and Cluster.
+	Islands Islands
+	Peers   Peers
 	// Node is not ready while it may lack committed deletes. See cluster.Node.Ready. Optional.
 	Node interface{ Ready() error }
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
@@ -110,14 +112,14 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
 		agreement: rollout.NewRegistry(""), changed: make(chan struct{}),
 	}
-	s.reportLostOffers()
-	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.
-		return nil, fmt.Errorf("remove remote-write directory: %w", err)
-	}
 	s.stopping, s.leave = context.WithCancel(context.Background())
 	if o.Cluster != nil {
 		s.agreement = o.Cluster.Agreement()
 		s.joinCluster(s.stopping, o.Cluster)
+	}
+	s.resumeOffers()
+	if o.Peers != nil {
+		s.serveOffers(o.Peers)
 	}
 	o.Log.WhileLeading(s.lead)
 	return s, nil

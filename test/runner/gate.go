@@ -77,7 +77,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
-			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|" +
+			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|TestEndpointGetsTheOutage|" +
 			"TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|" +
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",

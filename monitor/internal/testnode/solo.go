@@ -70,7 +70,7 @@ func (l *Solo) AppliedEntry(index uint64) ([]byte, error) {
 func (l *Solo) AppendedAt(index uint64) (time.Time, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index < l.first || index > uint64(len(l.times)) {
+	if index < max(l.first, 1) || index > uint64(len(l.times)) {
 		return time.Time{}, false
 	}
 	return l.times[index-1], true

@@ -125,11 +125,11 @@ func (f *Filter) target(ctx context.Context, id ID) (targetDecisions, error) {
 	}
 	w := f.writer(id)
 	mint, maxt := f.Mint-w.reach(), f.Maxt+w.reach()
-	up, localErr := readSeries(ctx, f.local, w.Up, mint, maxt)
-	known, err := readSeries(ctx, f.cluster, w.Up, mint, maxt)
+	up, localErr := ReadSeries(ctx, f.local, w.Up, mint, maxt)
+	known, err := ReadSeries(ctx, f.cluster, w.Up, mint, maxt)
 	var durations []own.Sample
 	if err == nil && slices.ContainsFunc(known, func(x own.Sample) bool { return x.V == 0 }) {
-		durations, err = readSeries(ctx, f.cluster, labels.NewBuilder(w.Up).Set(model.MetricNameLabel, durationMetric).Labels(), mint, maxt)
+		durations, err = ReadSeries(ctx, f.cluster, labels.NewBuilder(w.Up).Set(model.MetricNameLabel, durationMetric).Labels(), mint, maxt)
 	}
 	if err = errors.Join(localErr, err); err != nil {
 		return t, err
@@ -238,7 +238,7 @@ func (s *filteredSet) load(local, known storage.Series, b *buffers) *buffer {
 	b.known.load(known, mint, maxt)
 	sel := selection{Filter: f, labels: ls, local: b.local.samples, known: b.known.samples, out: b.out.samples[:0]}
 	if rival, isAlert := OtherAlertState(ls); isAlert {
-		sel.rival, err = readSeries(s.ctx, f.cluster, rival, mint, maxt)
+		sel.rival, err = ReadSeries(s.ctx, f.cluster, rival, mint, maxt)
 	}
 	for n := 0; n < len(sel.local) && err == nil; n++ {
 		x := sel.local[n]

@@ -13,8 +13,8 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// readSeries returns the samples in a closed range of the series with exactly the labels ls.
-func readSeries(ctx context.Context, q storage.Querier, ls labels.Labels, mint, maxt int64) ([]own.Sample, error) {
+// ReadSeries returns the samples in a closed range of the series with exactly the labels ls.
+func ReadSeries(ctx context.Context, q storage.Querier, ls labels.Labels, mint, maxt int64) ([]own.Sample, error) {
 	var matchers []*labels.Matcher
 	ls.Range(func(l labels.Label) {
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))

@@ -71,7 +71,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 // after it has stopped are sent by the next leader, which resumes from the recorded log position.
 func StartRemoteWrite(env Env, r *Replication, o remotestore.ShipperOptions) (*remotestore.Shipper, error) {
 	o.Log, o.Cluster, o.FSM, o.Dir = r.Cluster, r.Cluster, r.FSM, env.Dir
-	o.Node = r.Cluster
+	o.Node, o.Peers, o.Islands = r.Cluster, r.Cluster, r.Island
 	o.Logger, o.Registerer = env.ComponentLogger("remote"), env.Registerer
 	s, err := remotestore.NewShipper(o)
 	if err != nil {

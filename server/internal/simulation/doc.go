@@ -50,6 +50,7 @@
 //   - TestOnCall compares the notifications of the cluster with those of an HA pair under the same
 //     faults, and of an undisturbed Prometheus. TestShippedAlerts lists what each fault sends.
 //   - The TestForwarding tests give slow and rejecting remote-write endpoints outages and failovers.
+//   - TestEndpointGetsTheOutage compares the cluster with Prometheus's own receiver after island mode.
 //   - TestLongOutage merges an outage of three days into a cluster at its size limit, with little free
 //     space and with an election.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower

@@ -642,12 +642,17 @@ groups:
       description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   # A new leader can lose samples before its counters are first scraped, which increase() misses.
+  # The samples of an island merge count as dropped too, unless their endpoint is no longer known.
   - alert: DeucalionRemoteWriteLosing
     expr: |
       group by (job, remote_name) (
         (deucalion_remote_storage_skipped_entries_total > 0 unless deucalion_remote_storage_skipped_entries_total == last_over_time(deucalion_remote_storage_skipped_entries_total[1d] offset 15m))
         or (deucalion_remote_storage_lost_samples_total > 0 unless deucalion_remote_storage_lost_samples_total == last_over_time(deucalion_remote_storage_lost_samples_total[1d] offset 15m))
         or (deucalion_remote_storage_dropped_samples_total > 0 unless deucalion_remote_storage_dropped_samples_total == last_over_time(deucalion_remote_storage_dropped_samples_total[1d] offset 15m))
+      )
+      or on (job) label_replace(
+        group by (job) (deucalion_island_unsent_samples_total > 0 unless deucalion_island_unsent_samples_total == last_over_time(deucalion_island_unsent_samples_total[1d] offset 15m)),
+        "remote_name", "unknown", "", ""
       )
     labels:
       severity: warning
@@ -659,5 +664,7 @@ groups:
       #> leader just after a catch-up. To cover longer outages, set `--raft.unshipped-log-size` to
       #> [more than two hours of the log](size.md#disk-and-network).
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
-      #> No alert covers the [samples of an island merge](../background/failures.md#merged-samples).
+      #> After island mode, read the log of the former island too. The endpoint needs an
+      #> out-of-order window for [samples that are merged
+      #> late](../background/failures.md#merged-samples). The cluster still has the samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
