@@ -17,19 +17,17 @@ import (
 )
 
 // An alert that is added to the map is continued by the next evaluation, not replaced.
-func TestActiveAlerts(t *testing.T) {
+func TestUpdateAlerts(t *testing.T) {
 	none := labels.EmptyLabels()
 	rule := rules.NewAlertingRule("Down", &parser.NumberLiteral{}, time.Minute, 0, none, none, none, "", true, slog.New(slog.DiscardHandler))
-	active, err := ActiveAlerts(rule)
-	require.NoError(t, err)
 	activeAt := time.Unix(1000, 0)
 	alert := &rules.Alert{State: rules.StatePending, Labels: labels.FromStrings("alertname", "Down", "job", "a"), ActiveAt: activeAt}
-	active[alert.Labels.Hash()] = alert
+	require.NoError(t, UpdateAlerts(rule, func(active map[uint64]*rules.Alert) { active[alert.Labels.Hash()] = alert }))
 
 	query := func(context.Context, string, time.Time) (promql.Vector, error) {
 		return promql.Vector{{Metric: labels.FromStrings("job", "a"), F: 1}}, nil
 	}
-	_, err = rule.Eval(t.Context(), 0, activeAt.Add(time.Hour), query, nil, 0)
+	_, err := rule.Eval(t.Context(), 0, activeAt.Add(time.Hour), query, nil, 0)
 	require.NoError(t, err)
 	alerts := rule.ActiveAlerts()
 	require.Len(t, alerts, 1)

@@ -7,7 +7,7 @@
 // whenever the Prometheus dependency is upgraded.
 //
 //	File                Entry point         Purpose                          Guarded by
-//	active_alerts.go    ActiveAlerts        restore alerts after a failover  TestActiveAlerts
+//	active_alerts.go    UpdateAlerts        restore alerts after a failover  TestUpdateAlerts
 //	block_files.go      MappedFiles         release pages after a scan       TestMappedFiles
 //	config_defaults.go  ConfigDefaults      let flags set config defaults    TestConfigDefaults
 //	evaluation.go       InstallPointPools   memory follows the sample count  TestPointPools

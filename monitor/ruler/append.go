@@ -92,6 +92,9 @@ func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	c := a.evaluation.results
+	if value.IsStaleNaN(v) && c.withheld.has(ls) {
+		return ref, nil
+	}
 	for !c.batchLocked().series.add(ls) {
 		// An earlier rule has written the series, and appenders detect conflicts only with stored samples.
 		a.evaluation.endRuleBeforeCommit()

@@ -60,10 +60,11 @@ type committer struct {
 	batch    *resultBatch     // Nil if there is nothing to commit.
 	appended int              // The number of rules that have appended their results.
 	failed   map[string]error // The errors of commits, by the names of the rules that lost samples.
+	withheld seriesIndex      // The undecided series, which must not get stale markers.
 }
 
 func (t *term) newCommitter(s *groupState, slot time.Time) *committer {
-	return &committer{term: t, state: s, slot: slot, mu: make(channelMutex, 1), failed: map[string]error{}}
+	return &committer{term: t, state: s, slot: slot, mu: make(channelMutex, 1), failed: map[string]error{}, withheld: seriesIndex{}}
 }
 
 // newAppender returns an appender that records the group as the owner of its series. Its commit

@@ -11,8 +11,9 @@
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
 //
-// During an outage, a rule is held if it needs series that clients send with remote write or OTLP
-// (outage.go). The identifiers of this package call such series "pushed", and such rules "paused".
+// During an outage, a rule is held if it needs series that clients send with remote write or OTLP, and
+// is evaluated twice if it reads those and others (outage.go). The identifiers of this package call
+// such series "pushed", and such rules "paused" and "compared".
 //
 // Groups come from the rule files and from the replicated state (stored.go).
 //
@@ -26,12 +27,14 @@
 //     maxPendingSamples samples (pending.go).
 //   - If a reload or a shutdown cancels an evaluation, the remaining rules count as failed
 //     (interrupt.go).
-//   - A selector holds its rule if it has matched only received series, or results of held rules,
-//     since seriesLifetime before the outage (pushed.go).
+//   - A selector can hold its rule if it has matched only received series, or results of held
+//     rules, since seriesLifetime before the outage (pushed.go).
 //   - A quorum confirms the leadership before each evaluation and notification, so a deposed leader
 //     sends nothing.
 //   - Before the leader resolves an alert of a former island, it waits for the island merge, and
 //     for the global scrape_interval plus scrape_timeout (island_alerts.go).
-//   - If the other nodes were shut down or lack disk space, a new island resends the firing alerts
-//     once, so that they last another four minutes in Alertmanager.
+//   - An island takes a refused connection for proof that a node has exited. So if a firewall cuts
+//     it off by rejecting connections, it renews held alerts that the leader may have resolved (send.go).
+//   - An alert that became true in the last seconds before an outage is not renewed if its rule is
+//     compared, because both evaluations lack it.
 package ruler

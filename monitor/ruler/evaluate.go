@@ -58,8 +58,14 @@ type groupState struct {
 	inheritedLoaded bool
 	// paused is nil unless the latest evaluation has paused rules. Safe for concurrent use.
 	paused atomic.Pointer[pausedRules]
-	// rechecked is the start of the latest outage after which recheckAlerts has seen the pending alerts.
-	rechecked time.Time
+	// rechecked has the start of the latest outage after whose pause recheckAlerts has seen a rule.
+	rechecked map[*rules.AlertingRule]time.Time
+	// undecided has the undecided alerts of the latest evaluation, and withholds is set if that
+	// evaluation has withheld a series.
+	undecided map[*rules.AlertingRule]map[uint64]*rules.Alert
+	withholds bool
+	// renewedAt is the latest slot at which the firing alerts were kept from expiring. See renewHeld.
+	renewedAt time.Time
 
 	group           *rules.Group // The group from which the fields below were built.
 	alerts          map[string][]alertingRule
@@ -95,6 +101,7 @@ func (s *groupState) indexRules(g *rules.Group) {
 	}
 	s.group, s.alerts, s.selectors = g, map[string][]alertingRule{}, map[string][]labels.Selector{}
 	s.access, s.readsOnlyNewest = groupAccess{}, map[string]bool{}
+	s.rechecked = map[*rules.AlertingRule]time.Time{}
 	for i, id := range ruleIDs(g) {
 		query := g.Rules()[i].Query()
 		expr := query.String()
@@ -236,6 +243,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
+	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	t.pauseRules(ctx, e)
 	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
 	// expire just before the next regular resend.
@@ -244,7 +252,6 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		s.addedQueues = added
 		markUnsent(g)
 	}
-	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	if t.precedesIsland(slot) {
 		ctx = writers.WithLateSlot(ctx, slot)
 	}
@@ -252,9 +259,11 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
+	t.finishUndecided(e)
 	if t.precedesIsland(slot) {
 		markUnsent(g) // See islandWithholds.
 	}
+	t.renewHeld(ctx, e)
 	done := 0
 	// Rules without a known result. Rules with the same name share their series.
 	unknown := map[string]bool{}
@@ -319,7 +328,7 @@ func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	}
 	app, _ := e.results.newAppender()
 	for _, ls := range owned {
-		if !unknown[ruleOf(ls)] {
+		if !unknown[ruleOf(ls)] && !e.results.withheld.has(ls) {
 			e.state.inherited.remove(ls)
 			markStale(app, ls, at)
 		}
@@ -354,7 +363,12 @@ type evaluation struct {
 	slot    time.Time
 	results *committer
 	skipped map[rules.Rule]bool // The rules that do not run. See pauseRules.
-	hidden  *pushedReaders      // Nil unless the rules must not see pushed series.
+	// compared has the compared rules, each with its duplicates. The next three fields are for them.
+	compared  map[comparedRule][]rules.Rule
+	readers   *pushedReaders
+	outage    outage
+	stall     stall
+	undecided undecidedAlerts
 	// rechecks holds the checks of pending alerts that have yet to run. See recheckAlerts.
 	rechecks []recheck
 

@@ -38,15 +38,16 @@ import (
 // evaluation at a time of its choice. The groups have an interval of one hour, so they do not run
 // on their own during a test.
 type failoverHarness struct {
-	t          *testing.T
-	fsm        *fsm.FSM
-	log        *testnode.Solo
-	ruler      *Ruler
-	file       string
-	config     *loadedConfig
-	leader     *term
-	commits    atomic.Int64
-	commitHook atomic.Pointer[func(commit int64) bool] // Running groups read it.
+	t           *testing.T
+	fsm         *fsm.FSM
+	log         *testnode.Solo
+	ruler       *Ruler
+	file        string
+	config      *loadedConfig
+	leader      *term
+	commits     atomic.Int64
+	commitHook  atomic.Pointer[func(commit int64) bool] // Running groups read it.
+	peersExited atomic.Bool
 }
 
 // failCommits sets the function that decides whether the n-th commit fails. It may be nil.
@@ -56,7 +57,7 @@ func (*failoverHarness) WhileLeading(func(ctx context.Context)) {}
 
 func (*failoverHarness) ConfirmLeader(context.Context) error { return nil }
 func (*failoverHarness) MergePending() bool                  { return false }
-func (*failoverHarness) MayHaveLeader() bool                 { return true }
+func (s *failoverHarness) MayHaveLeader() bool               { return !s.peersExited.Load() }
 
 // failingAppendable fails the commits that failoverHarness.failCommits selects.
 type failingAppendable struct {

@@ -54,9 +54,7 @@ func TestLeaderDecidesOnAlertOfIsland(t *testing.T) {
 				rule := alertingRule{AlertingRule: rules.NewAlertingRule("A", nil, hold, 0, none, none, none, "", true, nil), alertsID: "id"}
 				own := &rules.Alert{Labels: ls, State: tc.own, ActiveAt: ended.Add(tc.ownStart)}
 				if tc.own != rules.StateUnknown {
-					active, err := prompatch.ActiveAlerts(rule.AlertingRule)
-					require.NoError(t, err)
-					active[ls.Hash()] = own
+					require.NoError(t, prompatch.UpdateAlerts(rule.AlertingRule, func(active map[uint64]*rules.Alert) { active[ls.Hash()] = own }))
 				}
 				e := evidence{slot: ended.Add(tc.slot), sampled: ended.Add(tc.slot), lifetime: lifetime, scrapeRound: round}
 				if !tc.merging {

@@ -73,7 +73,15 @@ func (r *Ruler) offerIslandReport(t *term) {
 					a.State, a.ResolvedAt = rules.StateInactive, a.KeepFiringSince
 				}
 			})
-			value := encodeAlerts(rule.ForEachActiveAlert, nil)
+			// The island knows nothing about an undecided alert that the leader does not know better.
+			undecided := t.stateOf(g).undecided[rule]
+			value := encodeAlerts(func(add func(*rules.Alert)) {
+				rule.ForEachActiveAlert(func(a *rules.Alert) {
+					if undecided[a.Labels.Hash()] == nil {
+						add(a)
+					}
+				})
+			}, nil)
 			if value != nil {
 				key := alertsID(t.stateKey(groupKey(g)), id)
 				report.Alerts[key], report.offeredFor[key] = value, failoverTime+g.Interval()

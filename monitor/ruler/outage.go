@@ -5,6 +5,7 @@ package ruler
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -14,23 +15,25 @@ import (
 // An outage is a time in which a node commits no samples. Nobody can tell a late sender from a dead
 // one, so its effects on rules end at fixed times:
 //
-//  1. An island's rules see no pushed series. A rule with a selector that matches only pushed series,
-//     or results of paused rules, is paused: neither evaluated nor sent (pause.go).
-//  2. After any outage, such rules stay paused for pauseTime, whatever the senders do.
+//  1. On an island, the pushed series and the results of paused rules are "stalled". A rule that can have
+//     no result without them is paused, so it is not evaluated (pause.go). Any other rule that reads them
+//     is compared, and gives only the results that hold with and without them (compare.go).
+//  2. After any outage, the paused rules stay paused for pauseTime, whatever the senders do. For the
+//     compared rules, a series stays stalled until its backlog has arrived, but no longer than that.
 //  3. During an outage and for settleTime more, an alert that was already firing is sent only while it
-//     is true, and is not resolved before it has expired in Alertmanager (send.go). One that was pending
-//     keeps its start if the senders' backlog shows that it stayed true (recheck.go).
+//     is true, and is not resolved before it has expired in Alertmanager (send.go). The senders' backlog
+//     decides since when an alert has been pending (recheck.go).
 //
 // For a rule that also reads scraped series, the first point has these results on an island:
 //
-//   - "up == 0" pages for the scraped targets, even if agents push up too.
-//   - "(up == 0) * on (instance) group_left (team) pushed_info" is paused, because one selector has
-//     only pushed series. So is "scraped == 1 or pushed == 1", as a whole.
+//   - "up == 0" and "sum(errors) > 5" page for the scraped targets, even if agents push those metrics
+//     too. So does "scraped == 1 or pushed == 1".
+//   - "sum(rate(requests_total[5m])) < 100" pages only if the sum is too low with the last pushed rates.
+//   - "(up == 0) * on (instance) group_left (team) pushed_info" is paused.
 //   - A selector that only senders had before the outage is paused until a target exposes it.
-//   - "sum(rate(requests_total[5m])) < 100" over both kinds of series can page falsely, because the
-//     sum lacks the pushed series.
+//   - "time() - max(last_success) > 3600" can page falsely, because a pushed value does not advance.
 //
-// A node that takes over first renews the firing alerts, if it is sure that nobody has resolved them.
+// An island renews the firing alerts that it cannot evaluate, if it is sure that nobody has resolved them.
 //
 // The times count from the replicated record, so an election does not extend them.
 
@@ -76,6 +79,20 @@ func (t *term) recentOutage() (_ outage, found bool) {
 	latest := r.Outages[len(r.Outages)-1]
 	age := time.Since(latest.To)
 	return latest, -clockSkew < age && age < settleTime
+}
+
+// outagesJustBefore returns the span of the outages that precede the one at since so closely that senders
+// may not have caught up in between. If there are none, the span begins and ends at since.
+func (t *term) outagesJustBefore(since time.Time) outage {
+	span := outage{From: since}
+	r, _, _ := outageRecord.Get(t.ruler.opts.State) // monitor/island reports the error.
+	for _, o := range slices.Backward(r.Outages) {
+		if o.From.Before(span.From) && span.From.Sub(o.To) < pauseTime {
+			span.From, span.To = o.From, cmp.Or(span.To, o.To)
+		}
+	}
+	span.To = cmp.Or(span.To, since)
+	return span
 }
 
 // downtime is an outage with a time in which no node scraped. The zero value means that there is none.

@@ -42,7 +42,7 @@ func TestPausedRulesKeepTheirState(t *testing.T) {
 		require.Len(t, before, 2)
 		requirePaused := func() {
 			t.Helper()
-			require.Equal(t, []string{"Busy", "Late", "NoRate", "Pending", "doubled", "rate1m"}, h.paused())
+			require.Equal(t, []string{"Busy", "Late", "Pending", "rate1m"}, h.paused())
 			require.Equal(t, before, h.active())
 			for _, metric := range []string{"rate1m", "doubled", "ALERTS", "ALERTS_FOR_STATE"} {
 				require.Empty(t, h.recorded(metric, start.Add(pushStep)), metric)
@@ -154,14 +154,14 @@ func TestSlowCheckOfBacklogDelaysNoRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newOutageHarness(t, ruleFileName(t), time.Minute, []string{rules})
 		h.ruler.opts.Engine = slowPastEngine{h.ruler.opts.Engine}
-		h.scraped["load"], h.scraped["up"], h.pushed[`load{instance="p"}`] = constant(0), constant(1), constant(1)
+		h.scraped["load"], h.scraped["up"], h.pushed[`load{instance="p"}`] = constant(0), constant(1), constant(0)
 		h.run(2 * time.Minute)
 		h.loseQuorum()
+		h.pushed[`load{instance="p"}`] = constant(1)
 		h.run(5 * time.Minute)
 		h.run(time.Until(h.slot("g", 1)) + 40*time.Second)
 		h.restoreQuorum()
-		// The first slot falls into the pause, and finds the alert pending again. The second checks it.
-		h.run(time.Minute)
+		// The check ends after the rules of the first slot, so the second one fires the alert.
 		h.scraped["up"] = constant(0)
 		slot := h.slot("g", 1)
 		h.run(time.Until(slot))
@@ -261,7 +261,8 @@ func TestDowntimeDoesNotProlongASpike(t *testing.T) {
 	}
 }
 
-// The backlog decides about the alerts from before the outage, and starts no other one early.
+// The backlog decides since when an alert has been true. A mixed rule does not wait for the end of the
+// pause.
 func TestBacklogDecidesOlderAlerts(t *testing.T) {
 	rules := `{alert: Paused, expr: lag > 0, for: 2m}, {alert: Mixed, expr: load > 0, for: 2m}, {alert: Firing, expr: full > 0}`
 	inOutageHarness(t, []string{rules}, func(t *testing.T, h *outageHarness) {
@@ -282,9 +283,9 @@ func TestBacklogDecidesOlderAlerts(t *testing.T) {
 		set("spikes", 1)
 		h.restoreQuorum()
 		h.run(15 * time.Second)
-		require.Empty(t, h.paged())
+		require.Equal(t, []string{"Mixed lasting", "Mixed new"}, h.paged())
 		h.run(25 * time.Second)
-		require.Equal(t, []string{"Firing lasting", "Mixed lasting", "Paused lasting"}, h.paged())
+		require.Equal(t, []string{"Firing lasting", "Mixed lasting", "Mixed new", "Paused lasting", "Paused new"}, h.paged())
 	})
 }
 

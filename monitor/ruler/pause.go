@@ -4,8 +4,8 @@
 package ruler
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/rules"
@@ -13,7 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// This file leaves the paused rules out of evaluations. pushed.go chooses them.
+// This file leaves the paused rules out of evaluations, and marks the compared ones. pushed.go chooses
+// both.
 
 // pausedRules describes the rules of a group that an evaluation has paused.
 type pausedRules struct {
@@ -37,14 +38,15 @@ func (t *term) recentReaders() (*pushedReaders, outage) {
 	}
 	p, groups := t.pushed.Load(), t.ruleGroups.Load()
 	if p == nil || p.groups != groups || !p.since.Equal(o.From) {
-		p = newPushedReaders(t, groups, o.From, mayBeForgotten)
-		t.pushed.Store(p)
+		next := newPushedReaders(t, groups, o.From, mayBeForgotten, p)
+		t.pushed.CompareAndSwap(p, next) // Concurrent groups must share their estimates.
+		p = cmp.Or(t.pushed.Load(), next)
 	}
 	return p, o
 }
 
-// pauseRules chooses the rules that an evaluation skips. If the slot was evaluated before, only the
-// rules that were paused then may run.
+// pauseRules chooses the rules that an evaluation skips or compares. If the slot was evaluated before,
+// only the rules that were paused then may run.
 func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	s, g := e.state, e.state.group
 	previous := s.paused.Load()
@@ -52,19 +54,17 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	if pushed == nil && previous == nil {
 		return
 	}
-	if t.islandMode {
-		e.hidden = pushed
-	}
+	e.readers, e.outage, e.stall = pushed, o, stallDuring(o)
 	paused := &pausedRules{group: g, rules: map[rules.Rule]bool{}}
-	pauses, until := pushed != nil && o.pauses(), o.To.Add(pauseTime)
+	pauses, until := pushed != nil && e.stall.pausedResults, o.To.Add(pauseTime)
 	if !o.To.IsZero() && until.Before(e.slot.Add(g.Interval())) {
 		paused.dueAt = until
 	}
 	// A group with a long interval must not lose its slot.
 	mayAwaitInputs := pushed != nil && e.slot.Before(until) && e.slot.Add(g.Interval()).Sub(until) <= pauseTime/2
-	e.skipped = map[rules.Rule]bool{}
+	e.skipped, e.compared = map[rules.Rule]bool{}, map[comparedRule][]rules.Rule{}
 	for _, rule := range g.Rules() {
-		if e.hidden != nil {
+		if t.islandMode && pushed != nil {
 			pushed.resumeIfScraped(ctx, rule)
 		}
 		switch {
@@ -76,6 +76,12 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 			rule.SetLastError(nil)
 		case mayAwaitInputs && pushed.pauses(rule) && pushed.precedesInputs(rule, until, map[rules.Rule]bool{}):
 			e.skipped[rule] = true
+		case pushed == nil || !pushed.compares(rule):
+		case pushed.awaitsEstimates(rule, e):
+			e.skipped[rule] = true
+		default:
+			id := comparedRuleOf(rules.NewRuleDetail(rule))
+			e.compared[id] = append(e.compared[id], rule)
 		}
 	}
 	e.results.skip(e.skipped)
@@ -90,8 +96,8 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	case previous != nil && paused == nil:
 		t.logger.Info("Resuming the paused rules", "group", g.Name(), "file", g.File())
 	}
-	if pushed != nil && !pauses {
-		t.recheckAlerts(ctx, e, pushed, o)
+	if pushed != nil && !o.To.IsZero() {
+		t.recheckAlerts(ctx, e)
 	}
 }
 
@@ -107,7 +113,8 @@ func (s *groupState) isPaused(rule rules.Rule) bool {
 	return p != nil && p.rules[rule]
 }
 
-// skippingController makes Prometheus omit evaluation.skipped.
+// skippingController makes Prometheus omit evaluation.skipped, and run each compared alerting rule on
+// its own. See undecidedAlerts.putBack.
 type skippingController struct {
 	rules.RuleConcurrencyController
 }
@@ -115,8 +122,8 @@ type skippingController struct {
 // SplitGroupIntoBatches implements rules.RuleConcurrencyController.
 func (c skippingController) SplitGroupIntoBatches(ctx context.Context, g *rules.Group) []rules.ConcurrentRules {
 	batches := c.RuleConcurrencyController.SplitGroupIntoBatches(ctx, g)
-	skipped := ctx.Value(evaluationKey{}).(*evaluation).skipped
-	if len(skipped) == 0 {
+	e := ctx.Value(evaluationKey{}).(*evaluation)
+	if len(e.skipped) == 0 && len(e.compared) == 0 {
 		return batches
 	}
 	if len(batches) == 0 { // This stands for all rules, one by one.
@@ -124,10 +131,23 @@ func (c skippingController) SplitGroupIntoBatches(ctx context.Context, g *rules.
 			batches = append(batches, rules.ConcurrentRules{i})
 		}
 	}
-	for i := range batches {
-		batches[i] = slices.DeleteFunc(batches[i], func(rule int) bool { return skipped[g.Rules()[rule]] })
+	var split []rules.ConcurrentRules
+	for _, batch := range batches {
+		var together rules.ConcurrentRules
+		for _, i := range batch {
+			rule := g.Rules()[i]
+			_, isAlert := rule.(*rules.AlertingRule)
+			switch {
+			case e.skipped[rule]:
+			case isAlert && e.readers != nil && e.readers.compares(rule):
+				split = append(split, rules.ConcurrentRules{i})
+			default:
+				together = append(together, i)
+			}
+		}
+		split = append(split, together) // Even if it is empty, because no batch at all stands for all rules.
 	}
-	return batches
+	return split
 }
 
 // listPaused returns the rules that were paused in their latest evaluation. t may be nil.

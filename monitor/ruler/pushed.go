@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -32,20 +33,34 @@ type PushState interface {
 	NewestSample(labels.Labels) (t int64, pushed bool)
 }
 
-// pushedReaders chooses the rules to pause, for one outage and one set of groups. It reads each
-// selector only when a rule needs it, so that no group waits for the others. A rule that runs is never
-// paused later. Safe for concurrent use.
+// pushedReaders chooses the rules to pause and to compare, for one outage and one set of groups. It
+// reads each selector only when a rule needs it, so that no group waits for the others. A rule that runs
+// is never paused later. Safe for concurrent use.
 type pushedReaders struct {
 	term   *term
 	groups *[]*rules.Group
 	since  time.Time // The start of the outage.
+	// earlier is the result of term.outagesJustBefore.
+	earlier   outage
+	createdAt time.Time
+	estimates *estimates
 	// forgottenArePushed is set if the outage was long enough to make pushed series idle.
 	forgottenArePushed bool
 	groupOf            map[rules.Rule]*rules.Group
 	writers            map[string][]ruleWriter // By the rule's name.
+	// patterns has what each rule writes, and readNames the metrics that rules read. Both are by metric
+	// name, and "" stands for any metric.
+	patterns  map[string][]rulePattern
+	readNames map[string]bool
 
-	origins sync.Map // Maps the text of a selector to its origin.
-	decided sync.Map // Maps a rule to whether it is paused.
+	origins  sync.Map // Maps the text of a selector to its origin.
+	decided  sync.Map // Maps a rule to whether it is paused.
+	affected sync.Map // Maps a rule to whether it is paused or compared.
+}
+
+type rulePattern struct {
+	rule rules.Rule
+	seriesPattern
 }
 
 type ruleWriter struct {
@@ -53,27 +68,114 @@ type ruleWriter struct {
 	copied []*labels.Matcher // See seriesPattern.
 }
 
-// origin says who has written the series of a selector. It is zero if a target has written one.
+// origin says who has written the series of a selector.
 type origin struct {
-	pushed bool
-	rules  map[rules.Rule]bool
+	pushed, scraped bool
+	rules           map[rules.Rule]bool
 }
 
-func newPushedReaders(t *term, groups *[]*rules.Group, since time.Time, forgottenArePushed bool) *pushedReaders {
-	p := &pushedReaders{term: t, groups: groups, since: since, forgottenArePushed: forgottenArePushed, writers: map[string][]ruleWriter{}}
-	p.groupOf = map[rules.Rule]*rules.Group{}
+// newPushedReaders keeps the estimates of previous, which may be nil, if that is for the same outage.
+func newPushedReaders(t *term, groups *[]*rules.Group, since time.Time, forgottenArePushed bool, previous *pushedReaders) *pushedReaders {
+	p := &pushedReaders{
+		term: t, groups: groups, since: since, earlier: t.outagesJustBefore(since), createdAt: time.Now(),
+		forgottenArePushed: forgottenArePushed, estimates: &estimates{byRule: map[rules.Rule]*ruleEstimates{}},
+		groupOf: map[rules.Rule]*rules.Group{}, writers: map[string][]ruleWriter{},
+		patterns: map[string][]rulePattern{}, readNames: map[string]bool{},
+	}
 	for _, g := range *groups {
 		for _, rule := range g.Rules() {
 			p.groupOf[rule] = g
 			var access groupAccess
 			access.add(rule, selectorsOf(rule.Query()))
 			p.writers[rule.Name()] = append(p.writers[rule.Name()], ruleWriter{rule, access.writes[0].copied})
+			for _, written := range access.writes {
+				for _, name := range []string{written.name, ""} {
+					p.patterns[name] = append(p.patterns[name], rulePattern{rule, written})
+				}
+			}
+			for _, selector := range access.reads {
+				p.readNames[metricOf(orTargetInfo(selector))] = true
+			}
 		}
+	}
+	if previous != nil && previous.since.Equal(since) {
+		p.estimates = previous.estimates
+		p.estimates.retain(p.groupOf)
 	}
 	return p
 }
 
-// pauses reports whether a rule has a selector that matches only pushed series and paused results.
+// metricOf returns the name of the only metric that a selector can match, or "".
+func metricOf(selector labels.Selector) string {
+	for _, m := range selector {
+		if m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual {
+			return m.Value
+		}
+	}
+	return ""
+}
+
+// possibleWriters returns the rules whose results a selector may match, even if they have none yet.
+func (p *pushedReaders) possibleWriters(selector labels.Selector) (writers []rules.Rule) {
+	selector = orTargetInfo(selector)
+	for _, w := range p.patterns[metricOf(selector)] {
+		if !slices.ContainsFunc(selector, w.contradicts) {
+			writers = append(writers, w.rule)
+		}
+	}
+	return writers
+}
+
+// inputsOf returns the rules whose results a rule may read.
+func (p *pushedReaders) inputsOf(rule rules.Rule) (inputs []rules.Rule) {
+	for _, selector := range selectorsOf(rule.Query()) {
+		inputs = append(inputs, p.possibleWriters(selector)...)
+	}
+	return inputs
+}
+
+// isRead reports whether any rule may read the results of a rule.
+func (p *pushedReaders) isRead(rule rules.Rule) bool {
+	if _, ok := rule.(*rules.AlertingRule); ok {
+		return p.readNames[""] || p.readNames["ALERTS"] || p.readNames["ALERTS_FOR_STATE"]
+	}
+	return p.readNames[""] || p.readNames[rule.Name()]
+}
+
+// compares reports whether a rule reads pushed series, also indirectly, and is not paused.
+func (p *pushedReaders) compares(rule rules.Rule) bool { return p.affects(rule) && !p.pauses(rule) }
+
+// affects reports whether a rule reads pushed series, also through other rules.
+func (p *pushedReaders) affects(rule rules.Rule) bool {
+	visited := map[rules.Rule]bool{}
+	var search func(rules.Rule) bool
+	search = func(r rules.Rule) bool {
+		if affected, ok := p.affected.Load(r); ok {
+			return affected.(bool)
+		}
+		if visited[r] {
+			return false
+		}
+		visited[r] = true
+		readsPushed := slices.ContainsFunc(selectorsOf(r.Query()), func(s labels.Selector) bool { return p.originOf(s).pushed })
+		return readsPushed || slices.ContainsFunc(p.inputsOf(r), search)
+	}
+	affected, _ := p.affected.LoadOrStore(rule, search(rule))
+	return affected.(bool)
+}
+
+// awaitsEstimates reports whether a compared rule skips a slot, because another one has yet to
+// provide its estimates. The rule would see only the gap in those series.
+func (p *pushedReaders) awaitsEstimates(rule rules.Rule, e *evaluation) bool {
+	return time.Since(p.createdAt) < failoverTime && slices.ContainsFunc(p.inputsOf(rule), func(input rules.Rule) bool {
+		g := p.groupOf[input]
+		runsFirst := g == e.state.group && !e.skipped[input] && slices.Index(g.Rules(), input) <= slices.Index(g.Rules(), rule)
+		hasGap := g.EvalTimestamp(e.slot.UnixNano()).After(p.earlier.From.Add(heartbeatInterval))
+		return !runsFirst && hasGap && !p.estimates.has(input) && p.compares(input)
+	})
+}
+
+// pauses reports whether a rule reads only stalled series, or has no result without them.
 func (p *pushedReaders) pauses(rule rules.Rule) bool {
 	paused, known := p.decided.Load(rule)
 	if !known {
@@ -89,16 +191,46 @@ func (p *pushedReaders) search(rule rules.Rule, visited map[rules.Rule]bool) boo
 		return paused
 	}
 	visited[rule] = false
-	visited[rule] = slices.ContainsFunc(selectorsOf(rule.Query()), func(selector labels.Selector) bool {
+	isStalled := func(selector labels.Selector) bool {
 		o := p.originOf(selector)
+		if o.scraped {
+			return false
+		}
 		for writer := range o.rules {
 			if !p.search(writer, visited) {
 				return false
 			}
 		}
 		return o.pushed || len(o.rules) > 0
-	})
+	}
+	selectors := selectorsOf(rule.Query())
+	readsCurrent := slices.ContainsFunc(selectors, func(s labels.Selector) bool { return !isStalled(s) })
+	visited[rule] = len(selectors) > 0 && !readsCurrent || isEmptyWithout(rule.Query(), isStalled)
 	return visited[rule]
+}
+
+// isEmptyWithout reports whether an expression has no result if the given selectors match nothing.
+func isEmptyWithout(node parser.Node, isStalled func(labels.Selector) bool) bool {
+	isEmpty := func(child parser.Node) bool { return isEmptyWithout(child, isStalled) }
+	switch n := node.(type) {
+	case *parser.VectorSelector:
+		return isStalled(n.LabelMatchers)
+	case *parser.BinaryExpr:
+		switch n.Op {
+		case parser.LOR:
+			return isEmpty(n.LHS) && isEmpty(n.RHS)
+		case parser.LUNLESS:
+			return isEmpty(n.LHS)
+		}
+	case *parser.Call:
+		switch n.Func.Name {
+		case "absent", "absent_over_time", "scalar":
+			return false
+		case "info": // Its results would lack their labels.
+			return isEmpty(n.Args[0]) || isStalled(labels.Selector{})
+		}
+	}
+	return slices.ContainsFunc(parser.Children(node), isEmpty)
 }
 
 // resumeIfScraped ends the pause of a rule on an island if its selectors have come to match scraped
@@ -108,7 +240,8 @@ func (p *pushedReaders) resumeIfScraped(ctx context.Context, rule rules.Rule) {
 		return
 	}
 	for _, selector := range selectorsOf(rule.Query()) {
-		if !p.originOf(selector).pushed {
+		o := p.originOf(selector)
+		if !o.pushed || o.scraped {
 			continue
 		}
 		selector = orTargetInfo(selector)
@@ -118,7 +251,8 @@ func (p *pushedReaders) resumeIfScraped(ctx context.Context, rule rules.Rule) {
 			p.reportUnknownOrigin(selector, err)
 		}
 		if scraped || failed {
-			p.origins.Store(fmt.Sprint(selector), origin{})
+			o.scraped = true
+			p.origins.Store(fmt.Sprint(selector), o)
 		}
 	}
 	p.decided.Store(rule, p.search(rule, map[rules.Rule]bool{}))
@@ -165,11 +299,6 @@ func (p *pushedReaders) precedesInputs(rule rules.Rule, pauseEnd time.Time, visi
 	return false
 }
 
-// readsResults reports whether a rule has a selector that matches results of rules, and nothing scraped.
-func (p *pushedReaders) readsResults(rule rules.Rule) bool {
-	return slices.ContainsFunc(selectorsOf(rule.Query()), func(s labels.Selector) bool { return len(p.originOf(s).rules) > 0 })
-}
-
 func (p *pushedReaders) originOf(selector labels.Selector) origin {
 	selector = orTargetInfo(selector)
 	text := fmt.Sprint(selector)
@@ -179,7 +308,7 @@ func (p *pushedReaders) originOf(selector labels.Selector) origin {
 	o, err := p.readOrigin(selector)
 	if err != nil && p.term.ctx.Err() == nil {
 		p.reportUnknownOrigin(selector, err)
-		o = origin{}
+		o = origin{pushed: true, scraped: true}
 	}
 	stored, _ := p.origins.LoadOrStore(text, o)
 	return stored.(origin)
@@ -223,7 +352,7 @@ func (p *pushedReaders) readOrigin(selector labels.Selector) (_ origin, err erro
 		case newest == own.NoTime:
 			o.pushed = o.pushed || p.forgottenArePushed
 		default:
-			return origin{}, nil
+			o.scraped = true
 		}
 	}
 	return o, set.Err()
@@ -240,49 +369,8 @@ func (p *pushedReaders) writersOf(ls labels.Labels) (writers []rules.Rule) {
 	return writers
 }
 
-// hides reports whether a series is pushed, or is a result of paused rules.
-func (p *pushedReaders) hides(ls labels.Labels) bool {
-	_, pushed := p.term.ruler.opts.Pushes.NewestSample(ls)
+// isPausedResult reports whether only paused rules may have written a series.
+func (p *pushedReaders) isPausedResult(ls labels.Labels) bool {
 	writers := p.writersOf(ls)
-	isRunning := func(rule rules.Rule) bool { return !p.pauses(rule) }
-	return pushed || len(writers) > 0 && !slices.ContainsFunc(writers, isRunning)
-}
-
-// hideIn returns source without the series that p hides. p may be nil.
-func (p *pushedReaders) hideIn(source storage.Queryable) storage.Queryable {
-	if p == nil {
-		return source
-	}
-	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
-		q, err := source.Querier(mint, maxt)
-		if err != nil {
-			return nil, err
-		}
-		return hidingQuerier{q, p}, nil
-	})
-}
-
-type hidingQuerier struct {
-	storage.Querier
-	pushed *pushedReaders
-}
-
-// Select implements storage.Querier.
-func (q hidingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return hidingSet{q.Querier.Select(ctx, sorted, h, ms...), q.pushed}
-}
-
-type hidingSet struct {
-	storage.SeriesSet
-	pushed *pushedReaders
-}
-
-// Next implements storage.SeriesSet.
-func (s hidingSet) Next() bool {
-	for s.SeriesSet.Next() {
-		if !s.pushed.hides(s.At().Labels()) {
-			return true
-		}
-	}
-	return false
+	return len(writers) > 0 && !slices.ContainsFunc(writers, func(rule rules.Rule) bool { return !p.pauses(rule) })
 }

@@ -55,7 +55,13 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
-	result, err := t.runQuery(ctx, withPending(e.hidden.hideIn(t.ruler.opts.Source), pending), text, at)
+	var result promql.Vector
+	var err error
+	if same, ok := e.compared[comparedRuleOf(detail)]; ok {
+		result, err = t.compareRule(ctx, e, same, comparison{e.readers, e.stall, pending, text, at}, cache)
+	} else {
+		result, err = t.runQuery(ctx, withPending(t.ruler.opts.Source, pending), text, at)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ package ruler
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -69,7 +70,7 @@ func (t *term) resume(now time.Time) {
 		}
 		// An island may have been cut off from a cluster that has resolved the alerts.
 		s.resends = lacksSamples && !t.islandMode && now.Sub(p.Slot) <= t.alertLifetime(g)
-		s.migrated = migrated
+		s.migrated, s.renewedAt = migrated, p.Slot
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {
 			ahead = s.last.Sub(now)
@@ -206,10 +207,7 @@ func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead, unsc
 	if err != nil {
 		return fmt.Errorf("decode alerts: %w", err)
 	}
-	active, err := prompatch.ActiveAlerts(rule)
-	if err != nil {
-		return err
-	}
+	restored := map[uint64]*rules.Alert{}
 	for _, a := range alerts {
 		shiftBack(a, ahead)
 		if a.State == rules.StateInactive && a.ResolvedAt.Before(t.resolvedAfter) {
@@ -219,11 +217,13 @@ func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead, unsc
 			a.ActiveAt = a.ActiveAt.Add(unscraped)
 		}
 		if outageStart.IsZero() || t.adjustForOutage(rule, a, outageStart, now) {
-			active[a.Labels.Hash()] = a
-			t.ruler.metrics.restored.Inc()
+			restored[a.Labels.Hash()] = a
 		}
 	}
-	return nil
+	return prompatch.UpdateAlerts(rule, func(active map[uint64]*rules.Alert) {
+		maps.Copy(active, restored)
+		t.ruler.metrics.restored.Add(float64(len(restored)))
+	})
 }
 
 // shiftBack moves all timestamps of an alert back, so that its age survives a clock correction.

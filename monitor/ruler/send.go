@@ -24,6 +24,7 @@ type notification struct {
 // they may be about the cause of the failure, such as full disks.
 func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 	e := ctx.Value(evaluationKey{}).(*evaluation)
+	e.undecided.putBack()
 	alerts = t.deferResolutions(e, expr, alerts)
 	if t.islandMode {
 		alerts = slices.DeleteFunc(alerts, t.islandWithholds)
@@ -86,12 +87,31 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
 }
 
-// islandRenewsAlerts reports whether a new island resends the firing alerts once. Those on pushed
-// series then outlast a reboot of the other nodes. A leader elsewhere might have resolved them.
-func (t *term) islandRenewsAlerts() bool {
-	o := t.ruler.opts
-	hasCurrentState := t.islandMode && t.notBefore.IsZero()
-	return hasCurrentState && o.Pushes != nil && o.Pushes.HasPushedSeries() && !t.ruler.cluster.MayHaveLeader()
+// renewHeld resends an island's firing alerts that are paused or undecided, so that Alertmanager does
+// not report them as resolved. It does not if a leader elsewhere may have resolved them, nor once they
+// have expired, because they would page again without evidence.
+func (t *term) renewHeld(ctx context.Context, e *evaluation) {
+	s, lifetime := e.state, t.alertLifetime(e.state.group)
+	if !t.islandMode || e.readers == nil || e.slot.Sub(s.renewedAt) > lifetime || t.ruler.cluster.MayHaveLeader() {
+		return
+	}
+	s.renewedAt = e.slot
+	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
+	for _, rule := range s.group.AlertingRules() {
+		var due []*rules.Alert
+		rule.ForEachActiveAlert(func(a *rules.Alert) {
+			isHeld := e.skipped[rule] || s.undecided[rule][a.Labels.Hash()] != nil
+			isFiring := a.State == rules.StateFiring && !isUnresolved(rule, a)
+			if isHeld && isFiring && e.slot.Sub(a.LastSentAt) >= t.ruler.opts.ResendDelay {
+				// Nobody renews the alert during the pause that follows the outage.
+				a.LastSentAt, a.ValidUntil = e.slot, time.Now().Add(lifetime+pauseTime)
+				due = append(due, new(*a))
+			}
+		})
+		if t.ctx.Err() == nil {
+			send(ctx, rule.Query().String(), due...)
+		}
+	}
 }
 
 // precedesIsland reports whether a slot was missed while this node waited for island mode.
@@ -111,7 +131,7 @@ func (t *term) alertLifetime(g *rules.Group) time.Duration {
 }
 
 // resendFiring sends the firing alerts of g without an evaluation, so that they do not expire while
-// the rules wait for the first scrapes or are paused.
+// the rules wait for the first scrapes.
 func (t *term) resendFiring(ctx context.Context, g *rules.Group) {
 	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
 	for _, rule := range g.AlertingRules() {

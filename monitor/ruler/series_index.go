@@ -48,6 +48,15 @@ func (x seriesIndex) add(ls labels.Labels) bool {
 	return true
 }
 
+// has reports whether the index has a series with the name and hash of ls.
+func (x seriesIndex) has(ls labels.Labels) bool {
+	if len(x) == 0 {
+		return false
+	}
+	_, exists := x[ls.Get(model.MetricNameLabel)][ls.Hash()]
+	return exists
+}
+
 // remove removes the series with the name and hash of ls, if there is one.
 func (x seriesIndex) remove(ls labels.Labels) {
 	if len(x) > 0 {

@@ -26,11 +26,7 @@ import (
 // large for Prometheus, or if all alerts together would use too much memory. For example, an
 // annotation that lists all failed instances is repeated for each of them.
 func (t *term) checkAlertSizes(ctx context.Context, rule alertingRule, result promql.Vector, slot time.Time, cache queryCache) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("labels or annotations of alert %q cannot be built: %v", rule.Name(), cause)
-		}
-	}()
+	defer recoverAlert(rule.AlertingRule, &err)
 	cfg, total, maxTotal := t.config.Load(), 0, int(min(memory.MaxAlertBytes(), cluster.MaxEntryBytes))
 	if rule.size.fits(result, cfg.conf.GlobalConfig.ExternalLabels, maxTotal) {
 		return nil
@@ -60,6 +56,14 @@ func (t *term) checkAlertSizes(ctx context.Context, rule alertingRule, result pr
 		}
 	}
 	return nil
+}
+
+// recoverAlert must be deferred. It turns a panic while Prometheus builds an alert into an error.
+func recoverAlert(rule *rules.AlertingRule, err *error) {
+	cause := recover()
+	if cause != nil {
+		*err = fmt.Errorf("labels or annotations of alert %q cannot be built: %v", rule.Name(), cause)
+	}
 }
 
 // checkTemplateSizes fails if a rule's labels and annotations are too long even before expansion.

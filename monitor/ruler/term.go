@@ -140,11 +140,7 @@ func (t *term) start() error {
 		return err
 	}
 	t.resume(t.began)
-	renews := t.islandRenewsAlerts()
 	for _, g := range t.rules.RuleGroups() {
-		if renews {
-			t.resendFiring(t.ctx, g)
-		}
 		if s := t.stateOf(g); s.behind || s.resends {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}

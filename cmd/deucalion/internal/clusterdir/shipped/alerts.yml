@@ -567,7 +567,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
-      description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap.'
+      description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. They raise no new alerts, and their records have a gap. Their firing alerts expire in Alertmanager if a majority of the nodes is silent.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
