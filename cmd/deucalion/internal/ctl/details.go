@@ -76,7 +76,9 @@ The command needs no quorum.`
 
 const rebootDetails = `
 The order and the checks are those of "deucalion restart". The command first checks that it can log
-in to each machine, and that each node starts at boot.`
+in to each machine, and that each node starts at boot. It stops each node before the reboot, and
+starts it again if "systemctl reboot" fails. A machine counts as rebooted only once it has a new
+boot ID.`
 
 const rebuildDetails = `
 The node may also have been removed from the cluster. The command takes the data directory from

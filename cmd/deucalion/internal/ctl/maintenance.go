@@ -5,8 +5,10 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,23 +27,63 @@ func rebootCommand(stdout, _ io.Writer) cli.Job {
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
 	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
 	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
-		work := rolling.Maintenance{Doing: "Rebooting", Done: "Rebooted"}
-		for _, node := range *nodes {
-			work.Nodes = append(work.Nodes, clusterdir.NodeID(node))
-		}
-		work.Check = func(ctx context.Context, id string) error {
-			_, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "check")
-			return err
-		}
-		work.Run = func(ctx context.Context, id string) error {
-			out, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "run")
-			if strings.HasSuffix(out, "reboot requested\n") {
-				return nil
-			}
-			return err
-		}
+		work := rebootWork(*nodes)
 		return rolling.Maintain(ctx, rolling.NewClient(addresses), work, timeout, stdout)
 	})
+}
+
+// rebootWork reboots the machines of the given nodes, or of all nodes if there are none.
+func rebootWork(nodes []string) rolling.Maintenance {
+	work := rolling.Maintenance{Doing: "Rebooting", Done: "Rebooted", Advice: rebootAdvice}
+	for _, node := range nodes {
+		work.Nodes = append(work.Nodes, clusterdir.NodeID(node))
+	}
+	check := func(ctx context.Context, id string) (string, error) {
+		out, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "check")
+		if err != nil {
+			return "", err
+		}
+		return parseBootID(out)
+	}
+	work.Check = func(ctx context.Context, id string) error {
+		_, err := check(ctx, id)
+		return err
+	}
+	oldBootIDs := map[string]string{}
+	work.Run = func(ctx context.Context, id string) error {
+		out, err := remote.SSH(ctx, clusterdir.MachineOf(id), remote.Reboot, nil, "run")
+		if err != nil && !strings.HasSuffix(out, "reboot requested\n") {
+			return err
+		}
+		oldBootIDs[id], err = parseBootID(out)
+		return err
+	}
+	work.Verify = func(ctx context.Context, id string) error {
+		bootID, err := check(ctx, id)
+		if err != nil {
+			return fmt.Errorf("cannot read the boot ID of its machine: %w", err)
+		}
+		if bootID == oldBootIDs[id] {
+			return errors.New("its machine has not rebooted yet, because the boot ID is unchanged")
+		}
+		return nil
+	}
+	return work
+}
+
+const rebootAdvice = `The node was stopped for the reboot. If its machine is still up, "systemd-inhibit --list" there shows what delays the shutdown; ` +
+	`reboot the machine yourself, or run "sudo systemctl start deucalion". If it has rebooted, read "sudo journalctl -u deucalion -n 50". ` +
+	"Once the node is back, run this command again with the remaining nodes."
+
+var bootIDLine = regexp.MustCompile(`(?m)^boot ID (\S+)`)
+
+// parseBootID returns the boot ID in the output of remote.Reboot, to which a login script may add.
+func parseBootID(out string) (string, error) {
+	match := bootIDLine.FindStringSubmatch(out)
+	if match == nil {
+		return "", errors.New("the machine has not reported its boot ID")
+	}
+	return match[1], nil
 }
 
 func rebuildCommand(stdout, _ io.Writer) cli.Job {

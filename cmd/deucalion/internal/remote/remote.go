@@ -37,7 +37,8 @@ const (
 
 // timeouts end the wait for a machine that has hung.
 var timeouts = map[Script]time.Duration{
-	Inspect: 45 * time.Second, InstallFiles: 10 * time.Minute, InstallPackage: time.Hour, Reboot: time.Minute, Rebuild: time.Hour,
+	Inspect: 45 * time.Second, InstallFiles: 10 * time.Minute, InstallPackage: time.Hour, Rebuild: time.Hour,
+	Reboot: 3 * time.Minute, // It waits for the node to stop.
 }
 
 const maxErrorLines = 10

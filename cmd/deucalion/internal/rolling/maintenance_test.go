@@ -80,3 +80,46 @@ func TestMaintenance(t *testing.T) {
 		})
 	}
 }
+
+// The supervisor starts each node again long before its machine shuts down.
+func TestDelayedReboot(t *testing.T) {
+	for name, test := range map[string]struct {
+		delay   time.Duration
+		order   []string
+		failure string
+	}{
+		"late":  {delay: 2 * time.Minute, order: []string{"n2", "n2", "n3", "n3", "n1", "n1"}},
+		"never": {delay: time.Hour, order: []string{"n2"}, failure: "node n2 is running, but not rebooted\nRebooted: none."},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				work := Maintenance{Done: "Rebooted"}
+				work.Run = func(_ context.Context, id string) error {
+					shutdown := time.AfterFunc(test.delay, func() {
+						c.mu.Lock()
+						defer c.mu.Unlock()
+						c.restart(c.node(id))
+					})
+					t.Cleanup(func() { shutdown.Stop() })
+					return nil
+				}
+				work.Verify = func(_ context.Context, id string) error {
+					c.mu.Lock()
+					defer c.mu.Unlock()
+					if c.node(id).restarts < 2 {
+						return errors.New("not rebooted")
+					}
+					return nil
+				}
+				err := Maintain(t.Context(), c.client(allHosts...), work, Limit{Time: 30 * time.Minute}, io.Discard)
+				require.Equal(t, test.order, c.order)
+				if test.failure != "" {
+					require.ErrorContains(t, err, test.failure)
+					return
+				}
+				require.NoError(t, err)
+			})
+		})
+	}
+}

@@ -34,6 +34,8 @@ const (
 	reportInterval = 30 * time.Second
 	// firstBusyReport is shorter, because the operator may not know that another node is away.
 	firstBusyReport = 2 * time.Second
+	// verifyInterval is the time between two calls of Maintenance.Verify, each of which is a login.
+	verifyInterval = 5 * time.Second
 )
 
 // Node is a member of the cluster.
@@ -81,6 +83,11 @@ type Maintenance struct {
 	Nodes []string
 	// Check is called for each node before any of them goes down.
 	Check, Run func(ctx context.Context, id string) error
+	// Verify is for work that Run only begins. It returns nil once that work is complete. A new run of
+	// the node does not prove that, because its supervisor or an operator may have started it earlier.
+	Verify func(ctx context.Context, id string) error
+	// Advice replaces the usual advice for a node that has not come back.
+	Advice string
 }
 
 // roll is one rolling restart.
@@ -129,7 +136,7 @@ func Maintain(ctx context.Context, c Cluster, work Maintenance, timeout Limit, o
 		}
 		if err := r.awaitReturn(ctx, n.ID); err != nil {
 			delete(r.pending, n.ID)
-			return fmt.Errorf("node %s has not come back: %w\n%s\n%s", n.ID, err, r.summary(), failureAdvice(n))
+			return fmt.Errorf("node %s has not come back: %w\n%s\n%s", n.ID, err, r.summary(), cmp.Or(work.Advice, failureAdvice(n)))
 		}
 		delete(r.pending, n.ID)
 		r.restarted = append(r.restarted, n.ID)
@@ -272,13 +279,15 @@ func chooseNext(nodes []Node, pending map[string]string) (Node, error) {
 	}), nil
 }
 
-// awaitReturn waits until node id has been back in one new run for settleTime.
+// awaitReturn waits until node id has been back in one new run for settleTime, all of which follows
+// the verification of the work.
 func (r *roll) awaitReturn(ctx context.Context, id string) error {
 	var (
 		last      Node
 		backSince time.Time
 	)
 	start := time.Now()
+	verify := r.verifier(id)
 	err := r.poll(ctx, func(nodes []Node) error {
 		i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == id })
 		if i < 0 {
@@ -295,6 +304,9 @@ func (r *roll) awaitReturn(ctx context.Context, id string) error {
 			backSince = time.Time{}
 			return fmt.Errorf("node %s %s", id, reason)
 		}
+		if err := verify(ctx); err != nil {
+			return fmt.Errorf("node %s is running, but %w", id, err)
+		}
 		if backSince.IsZero() || n.Run != previous.Run {
 			backSince = time.Now()
 		}
@@ -307,6 +319,23 @@ func (r *roll) awaitReturn(ctx context.Context, id string) error {
 		fmt.Fprintf(r.out, "%s is back after %s, with version %s%s\n", id, backSince.Sub(start).Round(time.Second), last.Version, describeReturn(last))
 	}
 	return err
+}
+
+// verifier returns a function that returns the latest result of Maintenance.Verify for node id. It
+// repeats that call after verifyInterval, until it has succeeded.
+func (r *roll) verifier(id string) func(context.Context) error {
+	var (
+		calledAt time.Time
+		err      error
+	)
+	return func(ctx context.Context) error {
+		isDue := calledAt.IsZero() || err != nil && time.Since(calledAt) >= verifyInterval
+		if r.work.Verify != nil && isDue {
+			err = r.work.Verify(ctx, id)
+			calledAt = time.Now()
+		}
+		return err
+	}
 }
 
 var errSettling = errors.New("it has not stayed ready for " + settleTime.String())

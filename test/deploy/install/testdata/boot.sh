@@ -29,4 +29,7 @@ printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$(uname -n)" >/etc/hosts
 for path in $(findmnt --noheadings --list --types cgroup,cgroup2 --output TARGET); do
   mount -o remount,bind,rw "$path"
 done
+# The kernel's boot ID is that of the host. Like systemd-nspawn, give each boot its own.
+cat /proc/sys/kernel/random/uuid >/run/boot_id
+mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
 exec /lib/systemd/systemd

@@ -4,14 +4,24 @@
 #
 # Usage: reboot.sh check|run
 #
-# Reboots the machine, if its node starts at boot.
+# Prints the boot ID. With run, it then reboots the machine. Fails unless the node starts at boot.
 set -eu
 if ! systemctl is-enabled --quiet deucalion; then
   echo 'the node would not start after a reboot; run "sudo systemctl enable deucalion" on its machine' >&2
   exit 1
 fi
-if [ "$1" = run ]; then
-  # The shutdown may end the connection, so the exit code does not always arrive.
-  echo "reboot requested"
-  systemctl reboot || { echo "reboot failed" && exit 1; }
+boot=$(cat /proc/sys/kernel/random/boot_id)
+echo "boot ID $boot"
+[ "$1" = run ] || exit 0
+
+# The node must not be left stopped if the connection ends.
+trap '' HUP PIPE
+# The shutdown may end the connection, so the exit code does not always arrive.
+echo "reboot requested"
+# An inhibitor can delay the shutdown. A node that ran meanwhile would count for the quorum, and
+# another node could be taken down beside it.
+if ! systemctl stop deucalion || ! systemctl reboot; then
+  echo "reboot failed" || true
+  systemctl start deucalion
+  exit 1
 fi
