@@ -25,12 +25,21 @@ func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
 }
 
 // checkServing returns nil if the node serves API requests, which it does from the time it has
-// first caught up until it starts shutting down. In that period it serves them even while it is not
-// ready, for example without a leader. Local reads are still useful then, and other reads and
-// writes fail with their own, more specific 503 error.
+// first caught up. It then serves them even while it is not ready, for example without a leader.
+// Local reads are still useful then, and other reads and writes fail with their own, more specific
+// 503 error.
+//
+// A stopping node serves too, because load balancers need time to notice. It refuses only if it was
+// removed, or has no quorum, in which case requests that wait for a leader would delay the shutdown.
 func (a *API) checkServing() error {
-	// Ready takes several locks, and its other conditions no longer matter after the catch-up.
-	if a.caughtUp.Load() && !a.cluster.Stopping() {
+	if a.cluster.Stopping() {
+		err := a.cluster.Ready()
+		if !errors.Is(err, cluster.ErrDraining) || !a.cluster.HasQuorum() {
+			return err
+		}
+	}
+	// Ready takes several locks, and its conditions no longer matter after the catch-up.
+	if a.caughtUp.Load() {
 		return nil
 	}
 	err := a.cluster.Ready()
@@ -39,7 +48,7 @@ func (a *API) checkServing() error {
 	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
 		a.caughtUp.Store(true)
 		return nil
-	case errors.Is(err, cluster.ErrStopped) || !a.hasCaughtUp() && !a.isLastPod():
+	case !a.hasCaughtUp() && !a.isLastPod():
 		return err
 	}
 	return nil
@@ -118,6 +127,9 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("%w: %s", cluster.ErrNotReady, reason)
 	case err == nil && reason != "":
 		lines = append(lines, "Note: "+reason+".")
+	}
+	if observe := a.cfg.Status.ObserveCheck; observe != nil {
+		observe(r, err == nil)
 	}
 	if err != nil && a.lacksQuorum() && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed) {
 		lines = append(lines, localReadsNotice)

@@ -62,9 +62,14 @@ func TestReadiness(t *testing.T) {
 	require.Equal(t, 503, i.get("/-/ready").code)
 	require.Equal(t, 200, i.get("/api/v1/query?query=1").code)
 
-	i.Set(state{ReadyErr: cluster.ErrStopped})
+	i.Set(state{ReadyErr: cluster.ErrDraining})
 	require.Equal(t, "true", i.get("/-/ready").header.Get("X-Prometheus-Stopping"))
-	require.Equal(t, 503, i.get("/api/v1/query?query=1&consistency=local").code)
+	require.Equal(t, 200, i.get("/api/v1/query?query=1").code, "load balancers have yet to notice the shutdown")
+
+	for _, s := range []state{{ReadyErr: cluster.ErrStopped}, {ReadyErr: cluster.ErrDraining, NoQuorum: true}} {
+		i.Set(s)
+		require.Equal(t, 503, i.get("/api/v1/query?query=1&consistency=local").code, "%+v", s)
+	}
 }
 
 // The last pod is ready for Kubernetes and answers queries, unless a level was chosen.

@@ -62,6 +62,8 @@ type StatusOptions struct {
 	NoConfiguration func() (reason string, unready bool)
 	// Disk returns a warning for /-/ready while the disk is low, and otherwise "". It may be nil.
 	Disk func() string
+	// ObserveCheck is called with each readiness check and its result. It must not block. Optional.
+	ObserveCheck func(r *http.Request, passed bool)
 	// PassProbe reports whether a Kubernetes probe should succeed even though the node is not
 	// ready. island is true if the node is in island mode. Optional.
 	PassProbe func(ctx context.Context, island bool) bool

@@ -16,6 +16,10 @@ import (
 // contact with a leader that commits, so it can still forward writes.
 var ErrLagging = errors.New("catching up")
 
+// ErrDraining is the kind of ErrStopped that Ready returns during a graceful shutdown. Unlike a
+// removed node, the node is still a member, and can commit and read.
+var ErrDraining = fmt.Errorf("%w", ErrStopped)
+
 // Ready returns nil if this node may serve requests. That requires all of the following:
 //
 //   - It has caught up at least once with a commit index that the leader had after this node
@@ -61,7 +65,7 @@ func (n *Node) checkReady() error {
 	}
 	switch {
 	case n.life.IsDraining():
-		return ErrStopped
+		return ErrDraining
 	case n.fsm.Err() != nil:
 		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
 	}

@@ -50,6 +50,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/server/internal/balancers"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -76,6 +77,7 @@ type Server struct {
 	queries     *queryPath
 	monitoring  *monitoring
 	shutdown    node.Shutdown
+	readyChecks balancers.Checks
 
 	reloadRequests chan struct{} // see Reload
 	quit           chan struct{} // closed by a request to /-/quit
@@ -175,7 +177,8 @@ func (s *Server) Wait(ctx context.Context) error {
 }
 
 // Stop shuts the server down gracefully, which takes at most about 90 seconds. It must be called
-// only once. In a deleted Kubernetes pod, it first waits until the quorum no longer needs the node,
+// only once. A node of a cluster keeps serving until the load balancers that check /-/ready have
+// noticed. In a deleted Kubernetes pod, Stop first waits until the quorum no longer needs the node,
 // as far as the grace period allows.
 //
 // After a fatal error, such as a failed disk, Stop returns immediately and the caller must exit the

@@ -6,6 +6,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
@@ -14,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/server/internal/balancers"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -92,6 +94,13 @@ func (s *Server) start() (err error) {
 	if err := s.monitoring.startScraper(cfg.Scrape); err != nil {
 		return err
 	}
+	// A stopping node serves until the load balancers have noticed. Meanwhile it scrapes only the local
+	// targets of its machine, and is no longer the leader, so a supervisor may kill it without harm.
+	var stoppedAt time.Time
+	env.Shutdown.DeferTimeout(balancers.MaxWait, func(ctx context.Context) error {
+		s.readyChecks.Wait(ctx, s.replication.Cluster, stoppedAt, s.logger)
+		return nil
+	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
 	// is drained, so that rule evaluation resumes on another node right away.
 	s.replication.DeferLeadershipTransfer(env)
@@ -133,7 +142,10 @@ func (s *Server) start() (err error) {
 		logReadiness(ctx, restartableNode{s.replication.Cluster, s.pushed}, s.logger)
 	})
 	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
-	env.Shutdown.DeferFunc(s.replication.Cluster.StopServing)
+	env.Shutdown.DeferFunc(func() {
+		s.replication.Cluster.StopServing()
+		stoppedAt = time.Now()
+	})
 	// Before that, a deleted pod keeps working for as long as the quorum needs it.
 	if c := s.replication.Cluster; pods != nil {
 		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Nodes, remove: c.SuspendPeer, logger: s.logger}

@@ -162,10 +162,7 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 
 // Every supervisor in deploy/ waits for the slowest shutdown before it kills the node.
 func TestGracePeriodsCoverShutdown(t *testing.T) {
-	const (
-		podGrace = `terminationGracePeriodSeconds: (\d+)`
-		preStop  = `sleep: *\{?\s*seconds: (\d+)`
-	)
+	const podGrace = `terminationGracePeriodSeconds: (\d+)`
 	durations := func(file, pattern string) (found []time.Duration) {
 		text, err := os.ReadFile("../deploy/" + file)
 		require.NoError(t, err)
@@ -181,19 +178,15 @@ func TestGracePeriodsCoverShutdown(t *testing.T) {
 		require.NotEmpty(t, found, "%s has no match for %s", file, pattern)
 		return found
 	}
-	hook := durations("kubernetes/statefulset.yaml", preStop)[0]
-	for _, c := range []struct {
-		file, pattern string
-		beforeSignal  time.Duration
-	}{
-		{"systemd/deucalion.service", `TimeoutStopSec=(\w+)`, 0},
-		{"compose/compose.yaml", `stop_grace_period: (\w+)`, 0},
-		{"kubernetes/statefulset.yaml", podGrace, hook},
-		{"helm/templates/statefulset.yaml", podGrace, hook},
-		{"helm/values.yaml", podGrace, hook},
+	for _, c := range []struct{ file, pattern string }{
+		{"systemd/deucalion.service", `TimeoutStopSec=(\w+)`},
+		{"compose/compose.yaml", `stop_grace_period: (\w+)`},
+		{"kubernetes/statefulset.yaml", podGrace},
+		{"helm/templates/statefulset.yaml", podGrace},
+		{"helm/values.yaml", podGrace},
 	} {
 		for _, grace := range durations(c.file, c.pattern) {
-			require.GreaterOrEqual(t, grace, c.beforeSignal+shutdownReserve, c.file)
+			require.GreaterOrEqual(t, grace, shutdownReserve, c.file)
 		}
 	}
 }

@@ -97,6 +97,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.TargetWarnings = s.monitoring.scraper.ListWarnings
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.NoConfiguration = s.pushed.missing
+	c.Status.ObserveCheck = s.readyChecks.Observe
 	c.Status.Notifications = s.notifications
 	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.DiskWarning
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")

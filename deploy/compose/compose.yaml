@@ -35,7 +35,7 @@ x-node: &node
   environment: # for the volume "owner"; see the end of this file
     DEUCALION_COMPOSE_PROJECT: ${COMPOSE_PROJECT_NAME:-}
     DEUCALION_VOLUME_PREFIX: ${DEUCALION_VOLUME_PREFIX:-compose}
-  stop_grace_period: 2m # leadership transfer, drain and final snapshot take up to 90 s
+  stop_grace_period: 2m # a graceful shutdown takes up to 90 s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

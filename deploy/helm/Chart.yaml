@@ -5,7 +5,7 @@ apiVersion: v2
 name: deucalion
 description: A highly available Prometheus server that replicates every sample across three nodes.
 type: application
-# The pods' sleep hook needs 1.30. Without "-0", versions such as v1.31.2-gke.100 would not match.
+# Without "-0", versions such as v1.31.2-gke.100 would not match.
 kubeVersion: ">=1.30.0-0"
 version: 0.9.0-dev
 appVersion: 0.9.0-dev

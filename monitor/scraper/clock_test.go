@@ -30,6 +30,9 @@ func (n *fakeNode) Ready() error {
 	if n.clockAhead.Load() != 0 {
 		return cluster.ErrClockOff
 	}
+	if n.draining.Load() {
+		return cluster.ErrDraining
+	}
 	return nil
 }
 

@@ -83,6 +83,7 @@ type fakeNode struct {
 
 	clockAhead atomic.Int64 // How far the clock is ahead of the trusted time, in nanoseconds.
 	ownMachine atomic.Bool  // Whether the node sees each node on its own machine.
+	draining   atomic.Bool  // Whether the shutdown has begun.
 
 	response    response
 	commitErr   error

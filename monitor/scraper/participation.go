@@ -14,9 +14,9 @@ import (
 // scrapingAttribute is reported by the nodes that offer to scrape. Only its presence matters.
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
-// localScrapingAttribute is reported by a node that does not participate because its clock is wrong
-// or its disk is low, but still scrapes the local targets of its machine, which no other machine can
-// reach. Only its presence matters.
+// localScrapingAttribute is reported by a node that does not participate because its clock is wrong,
+// its disk is low or its shutdown has begun, but still scrapes the local targets of its machine, which
+// no other machine can reach. Only its presence matters.
 var localScrapingAttribute = attribute.NewKey[bool]("scrape_local")
 
 // participation is a node's report on its own ability to scrape. It is immutable.
@@ -34,7 +34,8 @@ func (p participation) next(err error, isMember bool) participation {
 	case err == nil:
 		return participation{offers: true, wasReady: true}
 	case MustStopScraping(err):
-		localOnly := errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrDiskFull)
+		localOnly := errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrDiskFull) ||
+			errors.Is(err, cluster.ErrDraining)
 		return participation{localOnly: localOnly, wasReady: p.wasReady}
 	}
 	offers := p.offers && isMember
@@ -84,7 +85,8 @@ func (s *Scraper) cannotCommit() bool {
 }
 
 // MustStopScraping reports whether a node that is not ready because of err must give up its
-// targets. A node with a wrong clock or a low disk keeps its local targets.
+// targets. A node with a wrong clock or a low disk keeps its local targets, and so does a draining
+// node until Stop.
 func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)

@@ -64,10 +64,6 @@ spec:
         ports:
         - {name: http, containerPort: 9090}
         - {name: cluster, containerPort: 9190}
-        # The process stops listening soon after SIGTERM, so wait until the pod has been removed
-        # from the endpoints. The sleep action needs Kubernetes 1.30; the image has no shell to run
-        # sleep.
-        lifecycle: {preStop: {sleep: {seconds: 5}}}
         # A starting node passes /-/healthy for as long as it makes progress.
         startupProbe:
           httpGet: {path: {{ print $prefix "/-/healthy" | quote }}, port: http{{ $scheme }}}

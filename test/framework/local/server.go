@@ -168,7 +168,8 @@ func (s *Server) WaitReady(ctx context.Context) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		resp, err := c.Do(ctx, http.MethodGet, "/-/ready", nil, nil)
+		// With another User-Agent, the node would take this for a load balancer, and delay its shutdown.
+		resp, err := c.Do(ctx, http.MethodGet, "/-/ready", http.Header{"User-Agent": {"Deucalion/test"}}, nil)
 		if err != nil {
 			return err
 		}

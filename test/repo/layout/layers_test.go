@@ -79,7 +79,7 @@ var tiers = []tier{
 	}},
 	{5, []string{"api/adminpb api/internal/leaderwatch api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
 	{6, []string{
-		"server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/keysecret server/internal/retentionpreview",
+		"server/internal/balancers server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/keysecret server/internal/retentionpreview",
 		"server/internal/node",
 		"server server/internal/simulation",
 	}},
