@@ -26,10 +26,11 @@
                                     held_upgrade:
                                       type: object
                                       description: Set while the log format level is held so that an upgrade can be undone.
-                                      required: [level, until]
+                                      required: [level, until, release]
                                       properties:
                                         level: {type: integer, description: Level that all members support.}
                                         until: {type: string, format: date-time, description: Time at which the level rises without a confirmation. It moves while a member is down.}
+                                        release: {type: string, description: The only release to which the cluster can go back.}
                                     voters: {type: integer, description: Number of voters.}
                                     reachable_voters: {type: integer, description: Number of voters that are reachable and able to vote.}
                                     failure_tolerance: {type: integer, description: Number of further voters that can fail without a loss of quorum. Also 0 without a quorum.}

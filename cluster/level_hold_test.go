@@ -62,6 +62,7 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 			require.EqualValues(t, previousLevel, n.metric("deucalion_cluster_format_level"))
 			held := n.HeldUpgrade()
 			require.EqualValues(t, entry.Level, held.Level)
+			require.Equal(t, entry.PreviousRelease, held.Release)
 			require.WithinDuration(t, upgraded.Add(undoWindow), held.Until, 10*time.Second)
 			require.EqualValues(t, held.Until.Unix(), n.metric("deucalion_cluster_format_level_held_until_timestamp_seconds"))
 		}

@@ -14,6 +14,9 @@ const Level = 21
 // cannot read, so that it can be downgraded. It equals Level until this version adds a level.
 const LevelPreviousRelease = 20
 
+// PreviousRelease names the release of LevelPreviousRelease in messages.
+const PreviousRelease = "0.8.0"
+
 // CanServe reports whether a cluster with these settings may serve. Below that level, its nodes only
 // replicate and apply the log, until a leader raises it. So only package fsm knows the older levels.
 func (s Settings) CanServe() bool { return s.MinVersion >= LevelPreviousRelease }

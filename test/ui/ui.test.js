@@ -406,7 +406,7 @@ function addRareStates(path, data) {
   if (path === '/admin/tsdb/snapshots') data.push({ name: '20270101T033329Z-a15bb196e5084961', state: 'removed', nodes: ['n2', 'n3'] });
   if (path === '/status/tsdb/blocks') data.blocks = [{ ulid: '01JG8Z5X9Q7M3T6V2W4Y8B0C1D', minTime: 0, maxTime: 72e5, stats: {}, compaction: { level: 1 } }];
   if (path !== '/cluster') return;
-  Object.assign(data, { level: 16, held_upgrade: { level: 17, until: '2030-06-15T12:00:00Z' } });
+  Object.assign(data, { level: 16, held_upgrade: { level: 17, until: '2030-06-15T12:00:00Z', release: '0.8.0' } });
   data.nodes.forEach((n) => (n.waiting_targets = { n1: 1200, n2: 34 }[n.id]));
   for (const part of [data.configuration, ...data.configuration.nodes]) part.version = 12;
 }
@@ -424,7 +424,7 @@ test('paused rules, waiting targets and a held format level are shown', async ()
   await page.getByText(/1.200 on n1, 34 on n2\./).waitFor();
   await page.getByRole('link', { name: 'Cluster' }).first().click();
   assert.equal(await page.getByRole('article', { name: 'Node n2' }).locator('.facts div', { hasText: 'Waiting targets' }).locator('dd').innerText(), '34');
-  await page.getByText('The log format level is held at 16, so the upgrade can be undone until 2030-06-15 12:00:00. To raise it to 17').waitFor();
+  await page.getByText('The log format level is held at 16, so the cluster can go back to 0.8.0 until 2030-06-15 12:00:00. To raise it to 17').waitFor();
   await close(page);
 });
 

@@ -11,6 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/levelhold"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -29,6 +30,9 @@ type HeldUpgrade struct {
 	Level uint32 `json:"level"`
 	// Until is when the leader raises the level without a confirmation. It moves while a member is down.
 	Until time.Time `json:"until"`
+	// Release is the only release to which the cluster can go back. It need not be the one from which
+	// the cluster was upgraded.
+	Release string `json:"release"`
 }
 
 // Levels lets members of this release and the previous one work together.
@@ -84,7 +88,7 @@ func (l *Levels) Held() *HeldUpgrade {
 		}
 		record = levelhold.Record{Level: members.Level, Window: members.Window} // The leader is about to write it.
 	}
-	return &HeldUpgrade{Level: record.Level, Until: record.End(now).UTC().Truncate(time.Second)}
+	return &HeldUpgrade{Level: record.Level, Until: record.End(now).UTC().Truncate(time.Second), Release: entry.PreviousRelease}
 }
 
 // Obstacles describes the members that are not known to support a level.

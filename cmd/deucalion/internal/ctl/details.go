@@ -66,7 +66,7 @@ has been downloaded, and the latest error.
 
 Until the node has caught up with a leader for the first time since its start, a warning says what
 it waits for, such as a peer that has another cluster key. After an upgrade, a further line says
-until when it can be undone.
+to which release the cluster can go back, and until when.
 
 For --wait-for-agreement, the nodes run with the same files once they have the same generation of
 them, and no restart is pending.`

@@ -4,6 +4,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -58,7 +59,7 @@ func printVersions(w io.Writer, a *api.ClusterStatus) {
 		fmt.Fprintf(w, "%s; log format level %d\n", strings.Join(parts, "; "), a.Level)
 	}
 	if held := a.HeldUpgrade; held != nil {
-		fmt.Fprintf(w, "the level is held, so the upgrade can be undone until %s; deucalion confirm-upgrade raises it to %d now\n",
-			held.Until.UTC().Format(time.RFC3339), held.Level)
+		fmt.Fprintf(w, "the level is held, so the cluster can go back to %s until %s; deucalion confirm-upgrade raises it to %d now\n",
+			cmp.Or(held.Release, "the previous release"), held.Until.UTC().Format(time.RFC3339), held.Level)
 	}
 }

@@ -15,10 +15,10 @@ func TestPeersCommandShowsVersionsAndHeldLevel(t *testing.T) {
 	require.Contains(t, out, "\nversion 0.8.0 on n2; version 0.9.0 on n1, n3; log format level 20\n")
 	require.NotContains(t, out, "held")
 
-	_, out, _ = runWithResponse(t, 200, `{"status":"success","data":{"level":20,"held_upgrade":{"level":21,"until":"2027-01-09T10:00:00Z"},
+	_, out, _ = runWithResponse(t, 200, `{"status":"success","data":{"level":20,"held_upgrade":{"level":21,"until":"2027-01-09T10:00:00Z","release":"0.8.0"},
 		"nodes":[{"id":"n1","version":"0.9.0"}]}}`, "peers")
 	require.Contains(t, out, "\nversion 0.9.0 on all nodes; log format level 20\n"+
-		"the level is held, so the upgrade can be undone until 2027-01-09T10:00:00Z; deucalion confirm-upgrade raises it to 21 now\n")
+		"the level is held, so the cluster can go back to 0.8.0 until 2027-01-09T10:00:00Z; deucalion confirm-upgrade raises it to 21 now\n")
 }
 
 func TestConfirmUpgradeCommand(t *testing.T) {
