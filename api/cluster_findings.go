@@ -31,7 +31,7 @@ const (
 	seriesWarningRatio = 0.8
 
 	rejoinRemedy = "if a quorum of the others is intact, move the node's data directory aside and restart the node"
-	linkRemedy   = "check the network between the nodes, or run deucalion transfer-leader --id with a node that reaches all others"
+	linkRemedy   = "check the network between the nodes"
 )
 
 // diagnose returns everything that is wrong with the cluster, most severe first, and never nil. It

@@ -210,6 +210,7 @@ type (
 		InDoubt     bool          `json:"in_doubt,omitempty"`
 		Probe       string        `json:"probe,omitempty"`
 		ProbeStatus int           `json:"probe_status,omitempty"`
+		LogStart    uint64        `json:"log_start,omitempty"`
 	}
 
 	// settingDifference is a setting whose value on a node is not the one in effect.

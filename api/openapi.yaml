@@ -256,7 +256,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write, corrupt_snapshot, corrupt_data and other_cluster. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write, broken_link, corrupt_snapshot, corrupt_data, lacks_backlog and other_cluster. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
@@ -420,6 +420,7 @@
                                                 in_doubt: {type: boolean, description: Set while the node asks all nodes to probe their endpoints.}
                                                 probe: {type: string, description: "Outcome of the node's latest empty request: passed, rejected or failed. Absent unless an endpoint is in doubt."}
                                                 probe_status: {type: integer, description: "HTTP error status of that request, other than 429. With 400, 409, 413 or 422 the probe is passed, but ranks below one without an error."}
+                                                log_start: {type: integer, description: Index of the oldest Raft log entry that the node could send to the endpoint.}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
                                           files:
                                             type: object

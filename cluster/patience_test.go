@@ -262,7 +262,8 @@ func TestDeposedLeaderStaysResignedWhileItCampaigns(t *testing.T) {
 	})
 }
 
-// A firewall that refuses the connections of one follower looks like a crash to that follower.
+// A firewall that refuses the connections of one follower looks like a crash to that follower. It
+// starts no election, and the leader hands over in order.
 func TestOneRefusedFollowerDeposesNoLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		c := startSlowCluster(t, 3)
@@ -271,7 +272,9 @@ func TestOneRefusedFollowerDeposesNoLeader(t *testing.T) {
 		require.Zero(t, c.rest[0].CrashedAt(c.leader.ID()), "the third node has shown that the leader runs")
 		t.net.Cut(false)
 		c.rest[0].waitReady()
-		require.Equal(t, c.term, c.rest[0].CurrentTerm())
+		require.Zero(t, c.rest[0].metric("deucalion_cluster_elections_started_total"))
+		require.Equal(t, 1.0, c.leader.metric("deucalion_cluster_leadership_transfers_total"))
+		require.Equal(t, c.term+1, c.rest[0].CurrentTerm())
 	})
 }
 

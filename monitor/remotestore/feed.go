@@ -56,6 +56,7 @@ type feed struct {
 	enqueued    logPosition // All entries up to this position have been passed to the queue.
 	marked      logPosition // The value of enqueued at the queue's mark.
 	markedAt    time.Time
+	mayHandOver bool   // Whether a gap in the log is left to another voter. See log_gap.go.
 	resendUntil uint64 // An earlier queue may have sent the entries up to this index.
 	newest      newestSamples
 	outages     knownOutages
@@ -199,7 +200,7 @@ func (f *feed) countUnsent(status queueStatus) {
 func (f *feed) fillQueue(ctx context.Context) {
 	reader, lastPrune := f.shipper.opts.FSM.NewLogReader(), time.Now()
 	f.resendUntil, _ = f.shipper.opts.FSM.Applied()
-	f.newest = newestSamples{}
+	f.newest, f.mayHandOver = newestSamples{}, true
 	f.enqueued = *f.delivered.Load()
 	f.resetOutages()
 	f.markDelivered(f.enqueued)
@@ -211,7 +212,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 		}
 		idle, drainInterval := f.enqueued.index >= applied, backlogDrainInterval
 		if idle {
-			drainInterval = drainRatio * f.endpoint.batchDeadline()
+			drainInterval, f.mayHandOver = drainRatio*f.endpoint.batchDeadline(), true
 		}
 		switch {
 		case idle && f.enqueued.lastAppend == f.delivered.Load().lastAppend:
@@ -257,9 +258,12 @@ func (f *feed) awaitEntry(ctx context.Context) bool {
 func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 	next := f.enqueued.index + 1
 	data, err := f.shipper.opts.Log.AppliedEntry(next)
+	if err == nil && next <= f.resendUntil {
+		f.mayHandOver = false // This log had the start of the backlog that the feed has inherited.
+	}
 	switch {
 	case errors.Is(err, cluster.ErrCompacted):
-		f.skipCompacted(next)
+		f.crossGap(ctx, next)
 		return
 	case err != nil:
 		f.retryLater(ctx, "read", err)
@@ -290,22 +294,6 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 	if accepted {
 		f.enqueued = logPosition{next, next}
 	}
-}
-
-// skipCompacted advances the feed to the first entry that this node's log still contains.
-func (f *feed) skipCompacted(next uint64) {
-	first := f.shipper.opts.Log.FirstLogIndex()
-	if first == 0 { // The log is empty.
-		applied, _ := f.shipper.opts.FSM.Applied()
-		first = applied + 1
-	}
-	if first <= next { // The log has changed since the read.
-		return
-	}
-	f.shipper.metrics.skipped.WithLabelValues(f.endpoint.name).Add(float64(first - next))
-	f.shipper.opts.Logger.Error("Remote write fell behind Raft log compaction; the samples in these entries will not be sent",
-		"remote_name", f.endpoint.name, "from", next, "to", first-1)
-	f.enqueued.index = first - 1
 }
 
 func (f *feed) retryLater(ctx context.Context, step string, err error) {

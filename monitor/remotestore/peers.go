@@ -24,6 +24,7 @@ type Cluster interface {
 	ID() string
 	Voters() []string
 	Reports() map[string]peers.Report
+	Alive(id string) bool
 	PublishAttribute(name string, value func() any)
 	AddHealthCheck(health.Reason, health.Check)
 }
@@ -63,6 +64,8 @@ type endpointInfo struct {
 	Probe   probeResult `json:"probe,omitempty"`
 	// ProbeStatus is probeOutcome.status.
 	ProbeStatus int `json:"probe_status,omitempty"`
+	// LogStart is the result of Shipper.logStart, or 0 if the node does not report it.
+	LogStart uint64 `json:"log_start,omitempty"`
 }
 
 func (e endpointInfo) outcome() probeOutcome { return probeOutcome{e.Probe, e.ProbeStatus} }
@@ -76,6 +79,7 @@ func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
 	endpointsAttribute.Publish(c, s.report)
 	c.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
 	c.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
+	c.AddHealthCheck(health.LacksBacklog, s.checkLogGaps)
 	s.background.Go(func() { s.probeWhileInDoubt(ctx) })
 	s.background.Go(func() { s.followAgreement(ctx) })
 }
@@ -108,7 +112,7 @@ func (s *Shipper) describe(e *endpoint) endpointInfo {
 		ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
 		// A degraded node needs further probes to notice its recovery.
 		InDoubt: failed || probe.result != "" && s.otherVoters().betterThan(e.id, probe),
-		Probe:   probe.result, ProbeStatus: probe.status,
+		Probe:   probe.result, ProbeStatus: probe.status, LogStart: s.logStart(),
 	}
 }
 

@@ -7,7 +7,8 @@
 // A Shipper on the leader reads committed samples from the Raft log and sends them to the
 // remote-write endpoints. The position of each endpoint is replicated, so that a new leader can
 // continue from there. A leader that cannot use an endpoint, or that lacks the agreed settings,
-// hands over, and the log holds the backlog (access.go, sender.go, agreement.go).
+// hands over, and the log holds the backlog (access.go, sender.go, agreement.go). So does a leader
+// whose log lacks a part of the backlog (log_gap.go).
 //
 // The samples of an island merge bypass the log, so the node that has merged them keeps them for the
 // endpoints (offer.go). The leader sends those of an outage before the rest of the log (outage.go).
@@ -81,6 +82,7 @@ type Shipper struct {
 
 	agreement *rollout.Registry
 	access    accessState
+	gapWaits  sync.Map        // By endpoint ID, the *feed that waits for another voter. See log_gap.go.
 	stopping  context.Context // Canceled by Stop.
 	leave     context.CancelFunc
 

@@ -11,7 +11,7 @@
 //   - This package only decides when an election starts, and who stands. Raft's safety does not
 //     depend on it, and Raft's own timers remain as a fallback.
 //   - The elector starts a campaign only after a majority has given up on the leader, so one node
-//     with a broken link cannot depose it.
+//     with a broken link cannot depose it. The leader hands over if another voter has all links.
 //   - A degraded leader steps down only for a voter that is fitter, so it stays if all nodes are
 //     degraded alike. With a low disk or a wrong clock, it steps down for any voter that is able to
 //     lead.

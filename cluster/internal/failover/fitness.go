@@ -5,6 +5,7 @@ package failover
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,8 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
+	links := fitness.NewLinkWatch(m.timeouts.Election(), m.timeouts.Reconnect())
+	add(health.BrokenLink, func() health.Result { return links.Check(m.links()) })
 	add(health.CorruptData, func() health.Result { return resultOf(m.fsm.Corruption()) })
 	for ; ctx.Err() == nil; tick.Sleep(ctx, raftnode.UntilCheck(m.peers)) {
 		m.conditions.Update()
@@ -108,6 +111,31 @@ func (m *fitnessMonitor) checkReachable() health.Result {
 		return health.Result{}
 	}
 	return result
+}
+
+// links returns the state of the link to each other member.
+func (m *fitnessMonitor) links() map[string]fitness.Link {
+	members, voters, witnesses := m.raft.OtherMembers(), m.raft.Voters(), m.otherVoters()
+	unreached := m.peers.CannotReach(members)
+	links := make(map[string]fitness.Link, len(members))
+	for _, id := range members {
+		r, _, live := m.peers.Live(id)
+		theirs := r.Fitness.CannotReach
+		link := fitness.Link{
+			Works:    !slices.Contains(unreached, id) && !slices.Contains(theirs, m.id),
+			Reported: m.raft.IsLeader() || !r.Leader && m.id < id,
+		}
+		// Reports list only the voters that a node cannot reach, so a non-voter needs a sign of life.
+		mayBeRunning := live || slices.Contains(voters, id)
+		for witness, w := range witnesses {
+			connected := !slices.Contains(w.CannotReach, id) && !slices.Contains(theirs, witness)
+			if witness != id && mayBeRunning && connected {
+				link.WorksForOthers = true
+			}
+		}
+		links[id] = link
+	}
+	return links
 }
 
 func (m *fitnessMonitor) checkFsync() health.Result {

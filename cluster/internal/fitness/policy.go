@@ -22,20 +22,26 @@ const (
 	// A condition that ends within leaderOnlyWithin of the transfer that it caused may be a result
 	// of leading, such as overload, and would then return with the leadership. The node stays unfit
 	// for minHold. The hold doubles with every repetition, unless the condition has stayed away for
-	// forgetAfter since the last hold.
+	// forgetAfter since the last hold. A broken link also gets a hold if it causes another transfer
+	// within forgetAfter, because links that fail in turn would keep moving the leadership.
 	leaderOnlyWithin = 20 * time.Second
 	minHold          = 5 * time.Minute
 	maxHold          = 4 * time.Hour
 	forgetAfter      = time.Hour
 
-	// rulesPersistence replaces Persistence for health.RulesDiffer and health.NoConfiguration, because
-	// a leader without the agreed rules evaluates none.
-	rulesPersistence = time.Second
+	// urgentPersistence replaces Persistence for urgentReasons.
+	urgentPersistence = time.Second
 )
 
-// configReasons are the reasons that compare a node's configuration with the agreed one. They are no
-// shared faults, and leading does not cause them, so a node is fit as soon as they end.
-var configReasons = []health.Reason{health.NoConfiguration, health.RulesDiffer, health.RemoteWriteDiffers}
+var (
+	// urgentReasons are the reasons for which rules, scrapes or remote write wait for the transfer, and
+	// whose checks already rule out a shared fault.
+	urgentReasons = []health.Reason{health.NoConfiguration, health.RulesDiffer, health.BrokenLink, health.LacksBacklog}
+	// comparedReasons are the reasons that compare a node's configuration or log with those of the
+	// others. They are no shared faults, and leading does not cause them, so a node is fit as soon as
+	// they end.
+	comparedReasons = []health.Reason{health.NoConfiguration, health.RulesDiffer, health.RemoteWriteDiffers, health.LacksBacklog}
+)
 
 // Policy holds a node's conditions and the history of its transfers. The zero value is ready to
 // use. Safe for concurrent use.
@@ -64,26 +70,36 @@ func (p *Policy) Observe(observations map[health.Reason]health.Observation) {
 		if o.CanLead {
 			o.State = health.Healthy
 		}
-		if p.current[reason].State == health.Degraded && o.State != health.Degraded && !slices.Contains(configReasons, reason) {
-			p.setHistory(reason, p.history[reason].afterRecovery(p.current[reason].Since))
+		wasUnfit := isUnfit(p.current[reason])
+		if wasUnfit && isUnfit(o) {
+			o.Since = p.current[reason].Since // A transfer may change the state, but ends no condition.
+		}
+		if wasUnfit && !isUnfit(o) && !slices.Contains(comparedReasons, reason) {
+			p.setHistory(reason, p.history[reason].afterRecovery(reason, p.current[reason].Since))
 		}
 		latest[reason] = o
 	}
 	p.current = latest
 }
 
+func isUnfit(o health.Observation) bool { return o.State == health.Degraded || o.FailsAsLeader }
+
 // afterRecovery returns h updated for a condition that began at onset and has just ended.
-func (h history) afterRecovery(onset time.Time) history {
+func (h history) afterRecovery(reason health.Reason, onset time.Time) history {
 	now := time.Now()
 	h.unfitUntil = now.Add(recoveryTime)
-	causedTransfer := h.transferred.After(onset) && now.Sub(h.transferred) <= leaderOnlyWithin
-	if !causedTransfer {
+	causedTransfer := h.transferred.After(onset)
+	mayComeFromLeading := now.Sub(h.transferred) <= leaderOnlyWithin
+	if !causedTransfer || !mayComeFromLeading && reason != health.BrokenLink {
 		return h
 	}
-	if onset.Sub(h.holdEnd) > forgetAfter {
+	isRepeat := onset.Sub(h.holdEnd) <= forgetAfter
+	if !isRepeat {
 		h.hold = 0
 	}
-	h.hold = min(max(2*h.hold, minHold), maxHold)
+	if isRepeat || mayComeFromLeading {
+		h.hold = min(max(2*h.hold, minHold), maxHold)
+	}
 	h.holdEnd = now.Add(h.hold)
 	return h
 }
@@ -102,10 +118,10 @@ func (p *Policy) Report() Report {
 	var r Report
 	now := time.Now()
 	for _, reason := range health.Ranked {
-		switch state, h := p.current[reason].State, p.history[reason]; {
-		case state == health.Degraded, now.Before(h.unfitUntil), now.Before(h.holdEnd):
+		switch own, h := p.current[reason], p.history[reason]; {
+		case isUnfit(own), now.Before(h.unfitUntil), now.Before(h.holdEnd):
 			r.Unfit = append(r.Unfit, reason)
-		case state == health.Healthy:
+		case own.State == health.Healthy:
 			r.Healthy = append(r.Healthy, reason)
 		}
 	}
@@ -132,8 +148,8 @@ func (p *Policy) Fitter(theirs Report) (_ health.Reason, ok bool) {
 // callsForTransfer reports whether the leader has a condition for the reason that it should act on.
 func (p *Policy) callsForTransfer(reason health.Reason) bool {
 	own, persistence := p.current[reason], Persistence
-	if reason == health.RulesDiffer || reason == health.NoConfiguration {
-		persistence = rulesPersistence
+	if slices.Contains(urgentReasons, reason) {
+		persistence = urgentPersistence
 	}
 	return own.State == health.Degraded && time.Since(own.Since) >= persistence
 }

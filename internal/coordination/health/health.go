@@ -35,8 +35,10 @@ const (
 	BucketAccess       Reason = "bucket_access"
 	RemoteWriteDiffers Reason = "remote_write_differs"
 	CannotRemoteWrite  Reason = "cannot_remote_write"
+	BrokenLink         Reason = "broken_link"
 	CorruptSnapshot    Reason = "corrupt_snapshot"
 	CorruptData        Reason = "corrupt_data"
+	LacksBacklog       Reason = "lacks_backlog"
 )
 
 // Reasons that are only reported, because the affected work moves to other nodes by itself.
@@ -57,7 +59,7 @@ var (
 	// has caused.
 	Ranked = []Reason{
 		DiskSpace, Clock, Unreachable, FileDescriptors, SeriesCapacity, SlowFsync, NoConfiguration, RulesDiffer, StoredRules,
-		BucketAccess, RemoteWriteDiffers, CannotRemoteWrite, CorruptSnapshot, CorruptData,
+		BucketAccess, RemoteWriteDiffers, CannotRemoteWrite, BrokenLink, CorruptSnapshot, CorruptData, LacksBacklog,
 	}
 	// Reasons lists all reasons.
 	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, OtherCluster})
@@ -85,6 +87,9 @@ type Result struct {
 	// CanLead says that a degraded node is as fit to lead as a healthy one, such as one that was reloaded
 	// before the majority and still uses the agreed configuration.
 	CanLead bool
+	// FailsAsLeader says that a node whose state is Unknown would be degraded if it led. Other nodes
+	// are then preferred as successors, but operators are not told.
+	FailsAsLeader bool
 }
 
 // OK returns a healthy Result.

@@ -40,7 +40,7 @@ type alertedFault struct {
 	// inject gets the leader. If it is nil, the gray fault of the same name is used.
 	inject func(p *phase, leader *machine)
 	// want is a list with commas. LEADER, FIRST and SECOND are the leader and the followers before
-	// the fault.
+	// the fault. LOWER is the lower ID of the first two.
 	want        string
 	wantOutside string        // if not empty, replaces want for the outside Prometheus
 	onAll       bool          // whether inject is called for every node
@@ -74,7 +74,7 @@ var alertedFaults = []alertedFault{
 	{name: "unplugged", want: leaderDown, inject: func(p *phase, m *machine) { p.net.Cut(false, allFlowsOf(p, m)...) }},
 	{name: "no inbound connections", want: leaderDown},
 	{name: "no outbound connections", want: leaderDown},
-	{name: "cut link", want: "warning NodeDown FIRST"},
+	{name: "cut link", want: "warning NodeDegraded LOWER broken_link"},
 	{name: "blocked HTTP port", wantOutside: leaderDown, inject: func(p *phase, m *machine) {
 		p.block(simnet.Flow{From: outsideHost, To: m.id})
 	}},
@@ -192,7 +192,8 @@ func (w *world) runAlertedFault(f alertedFault, alerts string, inhibitions []inh
 
 	p := &phase{grayRun: g, plannedPhase: plannedPhase{scope: onLeader}, rng: w.rng(10, 0)}
 	p.chooseNodes()
-	names := strings.NewReplacer("LEADER", p.leader.id, "FIRST", p.healthy[0].id, "SECOND", p.healthy[1].id)
+	names := strings.NewReplacer("LEADER", p.leader.id, "FIRST", p.healthy[0].id, "SECOND", p.healthy[1].id,
+		"LOWER", min(p.leader.id, p.healthy[0].id))
 	if f.onAll {
 		p.faulty = w.machines
 	}

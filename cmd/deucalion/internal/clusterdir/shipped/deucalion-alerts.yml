@@ -660,8 +660,8 @@ groups:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
       #> The log of the leader has the cause. The endpoint has [rejected
       #> samples](#deucalionremotewritedropping), its
-      #> [backlog](../background/how-it-works.md#backlog) has reached a limit, or a node became the
-      #> leader just after a catch-up. To cover longer outages, set `--raft.unshipped-log-size` to
+      #> [backlog](../background/how-it-works.md#backlog) has reached a limit, or the voters that
+      #> had the backlog were down. To cover longer outages, set `--raft.unshipped-log-size` to
       #> [more than two hours of the log](size.md#disk-and-network).
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
       #> After island mode, read the log of the former island too. The endpoint needs an
