@@ -25,12 +25,19 @@ const (
 	pageTolerance = time.Minute
 	// pushedGrace is how long after a quorum loss pushed series need not page.
 	pushedGrace = 30 * time.Second
+	// recordGrace is added for the alerts on recorded series. Those have a gap, so their "for" of 30
+	// seconds starts anew, one evaluation after that of the recording rule.
+	recordGrace = 30*time.Second + scrapeInterval
 )
 
 type onCallAlert struct{ name, job, service string }
 
 func (a onCallAlert) String() string { return fmt.Sprintf("%s{%s/%s}", a.name, a.job, a.service) }
 func (a onCallAlert) isPushed() bool { return strings.HasPrefix(a.job, "pushed") }
+
+func (a onCallAlert) readsRecord() bool {
+	return slices.Contains([]string{"ErrorRatio", "PodErrors", "ErrorBudget"}, a.name)
+}
 
 // onCallPager is the Alertmanager of the cluster, the pair or the reference.
 type onCallPager struct {
@@ -171,21 +178,50 @@ func (p onCallPages) differences(reference onCallPages) (d pageDifferences) {
 	return d
 }
 
-// behind returns the true pages of the pair that are missing from p, or late.
-func (p onCallPages) behind(pair, reference onCallPages) (d pageDifferences) {
+// behind returns the true pages of the pair that are missing from p, or late. A difference is
+// exempt if the problem was over before the time that possibleAt returns, or if the page came in
+// time after that.
+func (p onCallPages) behind(pair, reference onCallPages, possibleAt func(onCallAlert, time.Time) time.Time) (exempt, violations pageDifferences) {
 	for alert, pages := range reference {
 		var previous period
 		for _, want := range pages {
 			// The pair sends no page while its alert is still open from the previous incident.
 			sent := slices.DeleteFunc(pair.matching(alert, want), func(got period) bool { return reportsSame(got, previous) })
 			if len(sent) > 0 && !isTooRecent(sent[0]) {
-				d.addDelay(latest(sent[0].from, want.from), alert, p.matching(alert, want))
+				due, got := latest(sent[0].from, want.from), p.matching(alert, want)
+				possible := possibleAt(alert, due)
+				wasOver := len(got) == 0 && possible.After(due) && !want.to.After(possible.Add(scrapeInterval+groupInterval))
+				followed := len(got) > 0 && got[0].from.Sub(possible) <= scrapeInterval+groupInterval
+				if wasOver || followed {
+					exempt.addDelay(due, alert, got)
+				} else {
+					violations.addDelay(due, alert, got)
+				}
 			}
 			previous = want
 		}
 	}
-	d.sort()
-	return d
+	exempt.sort()
+	violations.sort()
+	return exempt, violations
+}
+
+// possibleAt returns the first time from due on at which the cluster has the samples for a page.
+func (o *onCall) possibleAt(alert onCallAlert, due time.Time) time.Time {
+	if !alert.isPushed() {
+		return due
+	}
+	grace := pushedGrace
+	if alert.readsRecord() {
+		grace += recordGrace
+	}
+	for _, loss := range o.quorumLosses {
+		blind := period{loss.from, loss.to.Add(grace)}
+		if blind.contains(due) {
+			due = blind.to
+		}
+	}
+	return due
 }
 
 // onCallScore adds up the results of several runs.
@@ -206,7 +242,7 @@ func (s *onCallScore) String() string {
 	for _, flaw := range []pageFlaw{pageMissing, pageLate, notificationFalse, resolutionLate} {
 		fmt.Fprintf(&text, "| %s | %d | %d |\n", flaw, s.cluster[flaw], s.pair[flaw])
 	}
-	text.WriteString("\n| Cluster compared with the pair | Pushed series, until 30 s after a quorum loss | All others |\n|---|---|---|\n")
+	text.WriteString("\n| Cluster compared with the pair | Pushed series, due in a quorum loss | All others |\n|---|---|---|\n")
 	for _, flaw := range []pageFlaw{pageMissing, pageLate} {
 		fmt.Fprintf(&text, "| %s | %d | %d |\n", flaw, s.exempt[flaw], s.violations[flaw])
 	}
@@ -222,17 +258,20 @@ func (o *onCall) check(score *onCallScore) {
 	for _, d := range cluster.differences(reference) {
 		score.cluster[d.flaw]++
 		o.w.Logf("cluster: %s", o.describe(d))
+		if d.alert.name == "TrafficDrop" {
+			o.w.Errorf("cluster paged for a sum that lacks its pushed series: %s", o.describe(d))
+		}
 	}
 	for _, d := range pair.differences(reference) {
 		score.pair[d.flaw]++
 		o.w.Logf("pair: %s", o.describe(d))
 	}
-	for _, d := range cluster.behind(pair, reference) {
-		covers := func(loss period) bool { return period{loss.from, loss.to.Add(pushedGrace)}.contains(d.at) }
-		if d.alert.isPushed() && slices.ContainsFunc(o.quorumLosses, covers) {
-			score.exempt[d.flaw]++
-			continue
-		}
+	exempt, violations := cluster.behind(pair, reference, o.possibleAt)
+	for _, d := range exempt {
+		score.exempt[d.flaw]++
+		o.w.Logf("exempt: %s", o.describe(d))
+	}
+	for _, d := range violations {
 		score.violations[d.flaw]++
 		o.w.Errorf("cluster behind the pair: %s\nreference: %v\npair:      %v\ncluster:   %v",
 			o.describe(d), reference[d.alert], pair[d.alert], cluster[d.alert])

@@ -24,7 +24,9 @@ import (
 // time, so all servers see the same incidents.
 
 // onCallRules takes a version, which a reload changes. An alert on pushed series keeps their job,
-// whose name starts with "pushed". The first group reads both kinds of series.
+// whose name starts with "pushed". The first group reads both kinds of series, and the second adds
+// them up. TrafficDrop is true only without the pushed series, and ErrorShare is caused by scraped
+// ones.
 const onCallRules = `
 groups:
 - name: apps
@@ -36,6 +38,11 @@ groups:
   - {alert: LowTraffic, expr: '(sum(rate(requests_total[1m])) or vector(0)) < 3', for: 30s}
   - {record: 'instance:errors:ratio2m', expr: 'rate(errors_total[2m]) / rate(requests_total[2m])'}
   - {alert: ErrorRatio, expr: 'instance:errors:ratio2m > 0.45', for: 30s}
+- name: mixed
+  rules:
+  - {record: 'service:requests:rate1m', expr: 'sum by (service) (rate(requests_total{job=~"app|pushed-app"}[1m]))'}
+  - {alert: TrafficDrop, expr: 'sum(service:requests:rate1m) < 10', for: 90s}
+  - {alert: ErrorShare, expr: 'rate(errors_total{job="app"}[1m]) / on (service) group_left service:requests:rate1m > 0.2', for: 30s}
 - name: pods
   rules:
   - {record: 'service:errors:rate1m', expr: 'sum by (job, service) (rate(pod_errors_total[1m]))'}

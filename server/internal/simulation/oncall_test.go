@@ -26,7 +26,8 @@ import (
 // fail and recover. An undisturbed Prometheus decides which notifications are true.
 //
 //   - No true page of the pair is missing or over a minute later, except for pushed series during a
-//     quorum loss and the 30 seconds after it.
+//     quorum loss. Those page 30 seconds after it, if the problem has lasted until then.
+//   - A sum over scraped and pushed series never pages falsely.
 //   - Over all seeds, the cluster sends no more false notifications than the pair. A notification
 //     is false if it pages without cause, or resolves an alert that is still true.
 //
