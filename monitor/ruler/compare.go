@@ -17,12 +17,12 @@ import (
 	"github.com/prometheus/prometheus/util/almost"
 )
 
-// A rule that reads both stalled and current series is "compared": it is evaluated without the stalled
-// series, and with them as they were when the outage began (view.go). Prometheus gets only the results on
-// which both evaluations agree. The others are undecided (undecided.go).
+// A rule that reads both stalled and current series is "compared": it is evaluated without the
+// stalled series, and with them as they were when the outage began (view.go). Prometheus gets only
+// the results on which both evaluations agree. The others are undecided (undecided.go).
 //
-// The first evaluation alone would page for a sum that lacks its pushed part, and the second alone for
-// a pushed spike that has long ended.
+// The first evaluation alone would page for a sum that lacks its pushed part, and the second alone
+// for a pushed spike that has long ended.
 
 // roundingError is the relative difference up to which two floats agree.
 const roundingError = 1e-12
@@ -42,14 +42,15 @@ type outcome struct {
 	labels labels.Labels
 	// with and without are its samples with and without the stalled series. One may be nil.
 	with, without *promql.Sample
-	// isUncertain is set if a stalled or estimated series has all of its labels, as in a sum over both.
+	// isUncertain is set if a stalled or estimated series has all of its labels, as in a sum over
+	// both.
 	isUncertain bool
 }
 
 func (o outcome) isInBoth() bool { return o.with != nil && o.without != nil }
 
-// isRecordable reports whether the value of o is known. Equal values do not prove that for an aggregate,
-// because a pushed error counter that was idle may have risen since.
+// isRecordable reports whether the value of o is known. Equal values do not prove that for an
+// aggregate, because a pushed error counter that was idle may have risen since.
 func (o outcome) isRecordable() bool {
 	switch {
 	case !o.isInBoth(), o.isUncertain:
@@ -168,9 +169,10 @@ func (t *term) compareRule(ctx context.Context, e *evaluation, same []rules.Rule
 	return decided, t.setAside(ctx, e, same, c, undecided, cache)
 }
 
-// doubtOlderAlerts makes the alerts undecided that have fired since before an island's term and that
-// more pushed samples could end, if a leader elsewhere may be receiving such samples. The island would
-// otherwise page again each time that leader has resolved "sum(rate(requests_total[5m])) < 100".
+// doubtOlderAlerts makes the alerts undecided that have fired since before an island's term and
+// that more pushed samples could end, if a leader elsewhere may be receiving such samples. The
+// island would otherwise page again each time that leader has resolved
+// "sum(rate(requests_total[5m])) < 100".
 func (t *term) doubtOlderAlerts(ctx context.Context, rule *rules.AlertingRule, c comparison, outcomes []outcome) error {
 	isAtRisk := func(o outcome) bool { return o.isInBoth() && o.isUncertain }
 	isOlder := func(a *rules.Alert) bool { return a.State == rules.StateFiring && a.FiredAt.Before(t.began) }

@@ -11,9 +11,9 @@
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
 //
-// During an outage, a rule is held if it needs series that clients send with remote write or OTLP, and
-// is evaluated twice if it reads those and others (outage.go). The identifiers of this package call
-// such series "pushed", and such rules "paused" and "compared".
+// During an outage, a rule is held if it needs series that clients send with remote write or OTLP,
+// and is evaluated twice if it reads those and others (outage.go). The identifiers of this package
+// call such series "pushed", and such rules "paused" and "compared".
 //
 // Groups come from the rule files and from the replicated state (stored.go).
 //
@@ -34,7 +34,8 @@
 //   - Before the leader resolves an alert of a former island, it waits for the island merge, and
 //     for the global scrape_interval plus scrape_timeout (island_alerts.go).
 //   - An island takes a refused connection for proof that a node has exited. So if a firewall cuts
-//     it off by rejecting connections, it renews held alerts that the leader may have resolved (send.go).
+//     it off by rejecting connections, it renews held alerts that the leader may have resolved
+//     (send.go).
 //   - An alert that became true in the last seconds before an outage is not renewed if its rule is
 //     compared, because both evaluations lack it.
 package ruler

@@ -93,8 +93,8 @@ func (x *estimates) retain(current map[rules.Rule]*rules.Group) {
 	}
 }
 
-// add adds the results of a rule's evaluation. A series that was withheld earlier gets a stale marker
-// if it is in neither list. A stored sample with the same timestamp takes precedence.
+// add adds the results of a rule's evaluation. A series that was withheld earlier gets a stale
+// marker if it is in neither list. A stored sample with the same timestamp takes precedence.
 func (x *estimates) add(rule rules.Rule, at int64, withheld, recorded []outcome) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -159,7 +159,8 @@ func pointBytes(s promql.Series) int64 {
 	return int64(bytes)
 }
 
-// matching returns the estimates of some rules that match a selector and have been withheld since mint.
+// matching returns the estimates of some rules that match a selector and have been withheld since
+// mint.
 func (x *estimates) matching(writers []rules.Rule, selector labels.Selector, mint int64) (all []estimate) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -15,25 +15,30 @@ import (
 // An outage is a time in which a node commits no samples. Nobody can tell a late sender from a dead
 // one, so its effects on rules end at fixed times:
 //
-//  1. On an island, the pushed series and the results of paused rules are "stalled". A rule that can have
-//     no result without them is paused, so it is not evaluated (pause.go). Any other rule that reads them
-//     is compared, and gives only the results that hold with and without them (compare.go).
-//  2. After any outage, the paused rules stay paused for pauseTime, whatever the senders do. For the
-//     compared rules, a series stays stalled until its backlog has arrived, but no longer than that.
-//  3. During an outage and for settleTime more, an alert that was already firing is sent only while it
-//     is true, and is not resolved before it has expired in Alertmanager (send.go). The senders' backlog
-//     decides since when an alert has been pending (recheck.go).
+//  1. On an island, the pushed series and the results of paused rules are "stalled". A rule that
+//     can have no result without them is paused, so it is not evaluated (pause.go). Any other rule
+//     that reads them is compared, and gives only the results that hold with and without them
+//     (compare.go).
+//  2. After any outage, the paused rules stay paused for pauseTime, whatever the senders do. For
+//     the compared rules, a series stays stalled until its backlog has arrived, but no longer than
+//     that.
+//  3. During an outage and for settleTime more, an alert that was already firing is sent only while
+//     it is true, and is not resolved before it has expired in Alertmanager (send.go). The senders'
+//     backlog decides since when an alert has been pending (recheck.go).
 //
 // For a rule that also reads scraped series, the first point has these results on an island:
 //
-//   - "up == 0" and "sum(errors) > 5" page for the scraped targets, even if agents push those metrics
-//     too. So does "scraped == 1 or pushed == 1".
-//   - "sum(rate(requests_total[5m])) < 100" pages only if the sum is too low with the last pushed rates.
+//   - "up == 0" and "sum(errors) > 5" page for the scraped targets, even if agents push those
+//     metrics too. So does "scraped == 1 or pushed == 1".
+//   - "sum(rate(requests_total[5m])) < 100" pages only if the sum is too low with the last pushed
+//     rates.
 //   - "(up == 0) * on (instance) group_left (team) pushed_info" is paused.
 //   - A selector that only senders had before the outage is paused until a target exposes it.
-//   - "time() - max(last_success) > 3600" can page falsely, because a pushed value does not advance.
+//   - "time() - max(last_success) > 3600" can page falsely, because a pushed value does not
+//     advance.
 //
-// An island renews the firing alerts that it cannot evaluate, if it is sure that nobody has resolved them.
+// An island renews the firing alerts that it cannot evaluate, if it is sure that nobody has
+// resolved them.
 //
 // The times count from the replicated record, so an election does not extend them.
 
@@ -81,8 +86,8 @@ func (t *term) recentOutage() (_ outage, found bool) {
 	return latest, -clockSkew < age && age < settleTime
 }
 
-// outagesJustBefore returns the span of the outages that precede the one at since so closely that senders
-// may not have caught up in between. If there are none, the span begins and ends at since.
+// outagesJustBefore returns the span of the outages that precede the one at since so closely that
+// senders may not have caught up in between. If there are none, the span begins and ends at since.
 func (t *term) outagesJustBefore(since time.Time) outage {
 	span := outage{From: since}
 	r, _, _ := outageRecord.Get(t.ruler.opts.State) // monitor/island reports the error.

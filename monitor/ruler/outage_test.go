@@ -261,8 +261,8 @@ func TestDowntimeDoesNotProlongASpike(t *testing.T) {
 	}
 }
 
-// The backlog decides since when an alert has been true. A mixed rule does not wait for the end of the
-// pause.
+// The backlog decides since when an alert has been true. A mixed rule does not wait for the end of
+// the pause.
 func TestBacklogDecidesOlderAlerts(t *testing.T) {
 	rules := `{alert: Paused, expr: lag > 0, for: 2m}, {alert: Mixed, expr: load > 0, for: 2m}, {alert: Firing, expr: full > 0}`
 	inOutageHarness(t, []string{rules}, func(t *testing.T, h *outageHarness) {

@@ -13,8 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// This file leaves the paused rules out of evaluations, and marks the compared ones. pushed.go chooses
-// both.
+// This file leaves the paused rules out of evaluations, and marks the compared ones. pushed.go
+// chooses both.
 
 // pausedRules describes the rules of a group that an evaluation has paused.
 type pausedRules struct {
@@ -45,8 +45,8 @@ func (t *term) recentReaders() (*pushedReaders, outage) {
 	return p, o
 }
 
-// pauseRules chooses the rules that an evaluation skips or compares. If the slot was evaluated before,
-// only the rules that were paused then may run.
+// pauseRules chooses the rules that an evaluation skips or compares. If the slot was evaluated
+// before, only the rules that were paused then may run.
 func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	s, g := e.state, e.state.group
 	previous := s.paused.Load()
@@ -113,8 +113,8 @@ func (s *groupState) isPaused(rule rules.Rule) bool {
 	return p != nil && p.rules[rule]
 }
 
-// skippingController makes Prometheus omit evaluation.skipped, and run each compared alerting rule on
-// its own. See undecidedAlerts.putBack.
+// skippingController makes Prometheus omit evaluation.skipped, and run each compared alerting rule
+// on its own. See undecidedAlerts.putBack.
 type skippingController struct {
 	rules.RuleConcurrencyController
 }

@@ -34,8 +34,8 @@ type PushState interface {
 }
 
 // pushedReaders chooses the rules to pause and to compare, for one outage and one set of groups. It
-// reads each selector only when a rule needs it, so that no group waits for the others. A rule that runs
-// is never paused later. Safe for concurrent use.
+// reads each selector only when a rule needs it, so that no group waits for the others. A rule that
+// runs is never paused later. Safe for concurrent use.
 type pushedReaders struct {
 	term   *term
 	groups *[]*rules.Group
@@ -48,8 +48,8 @@ type pushedReaders struct {
 	forgottenArePushed bool
 	groupOf            map[rules.Rule]*rules.Group
 	writers            map[string][]ruleWriter // By the rule's name.
-	// patterns has what each rule writes, and readNames the metrics that rules read. Both are by metric
-	// name, and "" stands for any metric.
+	// patterns has what each rule writes, and readNames the metrics that rules read. Both are by
+	// metric name, and "" stands for any metric.
 	patterns  map[string][]rulePattern
 	readNames map[string]bool
 
@@ -74,7 +74,8 @@ type origin struct {
 	rules           map[rules.Rule]bool
 }
 
-// newPushedReaders keeps the estimates of previous, which may be nil, if that is for the same outage.
+// newPushedReaders keeps the estimates of previous, which may be nil, if that is for the same
+// outage.
 func newPushedReaders(t *term, groups *[]*rules.Group, since time.Time, forgottenArePushed bool, previous *pushedReaders) *pushedReaders {
 	p := &pushedReaders{
 		term: t, groups: groups, since: since, earlier: t.outagesJustBefore(since), createdAt: time.Now(),

@@ -16,10 +16,11 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// An island cannot tell whether an alert on pushed series is true. After the outage, the leader finds out
-// from the senders' backlog since when it has been, so that "for" neither starts over nor counts a time in
-// which the alert was false. Each time is compared like a rule (compare.go), because a sender that is
-// still behind would otherwise look like a problem that has lasted throughout the outage.
+// An island cannot tell whether an alert on pushed series is true. After the outage, the leader
+// finds out from the senders' backlog since when it has been, so that "for" neither starts over nor
+// counts a time in which the alert was false. Each time is compared like a rule (compare.go),
+// because a sender that is still behind would otherwise look like a problem that has lasted
+// throughout the outage.
 
 const (
 	// maxRechecks limits the times at which a pending alert is checked.
@@ -31,8 +32,8 @@ const (
 // recheck is the check of one rule's pending alerts. See recheckPending.
 type recheck struct {
 	rule *rules.AlertingRule
-	// all is set until the rule has been evaluated after the pause. Later checks are only for the alerts
-	// that have become pending since previous, as they do when a late sender catches up.
+	// all is set until the rule has been evaluated after the pause. Later checks are only for the
+	// alerts that have become pending since previous, as they do when a late sender catches up.
 	all      bool
 	previous time.Time
 }
@@ -97,8 +98,9 @@ func (t *term) reportRecheck(e *evaluation, c recheck, err error) {
 		"alertname", c.rule.Name(), "group", e.state.group.Name(), "file", e.state.group.File(), "err", err)
 }
 
-// keepFiringFrom lets keep_firing_for count from the start of an outage for the alerts that turn out to
-// have ended. They would otherwise page again if they have expired. Prometheus resets the true ones.
+// keepFiringFrom lets keep_firing_for count from the start of an outage for the alerts that turn
+// out to have ended. They would otherwise page again if they have expired. Prometheus resets the
+// true ones.
 func keepFiringFrom(rule *rules.AlertingRule, o outage) {
 	if rule.KeepFiringFor() == 0 {
 		return
@@ -118,8 +120,8 @@ type streak struct {
 	broken time.Time // A time before since at which the alert was false, or zero.
 }
 
-// recheckPending lets pending alerts count from the time since which they have been true. With c.all,
-// that includes the alerts that the evaluation is about to find.
+// recheckPending lets pending alerts count from the time since which they have been true. With
+// c.all, that includes the alerts that the evaluation is about to find.
 func (t *term) recheckPending(ctx context.Context, e *evaluation, c recheck) error {
 	rule, streaks, firing := c.rule, map[uint64]*streak{}, map[uint64]bool{}
 	for _, a := range rule.ActiveAlerts() {
@@ -187,7 +189,8 @@ func applyStreak(active map[uint64]*rules.Alert, hash uint64, s *streak, e *eval
 	}
 }
 
-// alertsAt returns the alerts that a rule's expression gives at a slot, by the hash of their labels.
+// alertsAt returns the alerts that a rule's expression gives at a slot, by the hash of their
+// labels.
 func (t *term) alertsAt(ctx context.Context, e *evaluation, rule *rules.AlertingRule, slot time.Time) (
 	agreed map[uint64]labels.Labels, undecided map[uint64]bool, _ error,
 ) {

@@ -87,9 +87,9 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
 }
 
-// renewHeld resends an island's firing alerts that are paused or undecided, so that Alertmanager does
-// not report them as resolved. It does not if a leader elsewhere may have resolved them, nor once they
-// have expired, because they would page again without evidence.
+// renewHeld resends an island's firing alerts that are paused or undecided, so that Alertmanager
+// does not report them as resolved. It does not if a leader elsewhere may have resolved them, nor
+// once they have expired, because they would page again without evidence.
 func (t *term) renewHeld(ctx context.Context, e *evaluation) {
 	s, lifetime := e.state, t.alertLifetime(e.state.group)
 	if !t.islandMode || e.readers == nil || e.slot.Sub(s.renewedAt) > lifetime || t.ruler.cluster.MayHaveLeader() {

@@ -19,11 +19,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// An undecided result of a compared rule is treated like the results of a paused rule. Its series gets
-// neither a sample nor a stale marker, and its alert does not start, fire, resolve or start over.
+// An undecided result of a compared rule is treated like the results of a paused rule. Its series
+// gets neither a sample nor a stale marker, and its alert does not start, fire, resolve or start
+// over.
 
-// undecidedAlerts holds the undecided alerts of one evaluation. Prometheus would end an alert that is
-// not in a rule's result, so they are taken out of the rule while it is evaluated.
+// undecidedAlerts holds the undecided alerts of one evaluation. Prometheus would end an alert that
+// is not in a rule's result, so they are taken out of the rule while it is evaluated.
 type undecidedAlerts struct {
 	mu     sync.Mutex                                      // Protects the fields below.
 	byRule map[*rules.AlertingRule]map[uint64]*rules.Alert // By the hash of their labels.
@@ -121,7 +122,8 @@ func seriesOfAlert(rule *rules.AlertingRule, a *rules.Alert) []outcome {
 	}
 }
 
-// decideRecords returns the samples that a compared recording rule may record, and withholds the others.
+// decideRecords returns the samples that a compared recording rule may record, and withholds the
+// others.
 func (e *evaluation) decideRecords(rule rules.Rule, c comparison, outcomes []outcome) (decided promql.Vector) {
 	var withheld, recorded []outcome
 	b := labels.NewBuilder(labels.EmptyLabels())

@@ -21,8 +21,8 @@ import (
 	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
-// assumption says what a view shows for a stalled series, which is one that lacks samples because of
-// an outage.
+// assumption says what a view shows for a stalled series, which is one that lacks samples because
+// of an outage.
 type assumption int
 
 const (
@@ -40,15 +40,15 @@ const surgePerMillisecond = 1e6
 
 // stall says which series count as stalled. In the zero value, none does.
 type stall struct {
-	// pushedBefore is the timestamp that a pushed series must have reached. Senders deliver a series in
-	// order, so a later sample proves that its backlog has arrived.
+	// pushedBefore is the timestamp that a pushed series must have reached. Senders deliver a series
+	// in order, so a later sample proves that its backlog has arrived.
 	pushedBefore int64
 	// pausedResults is set while the results of paused rules are stalled.
 	pausedResults bool
 }
 
-// view is the storage of one query of a compared rule. It applies an assumption to the stalled series,
-// and adds the estimates of other compared rules.
+// view is the storage of one query of a compared rule. It applies an assumption to the stalled
+// series, and adds the estimates of other compared rules.
 type view struct {
 	readers *pushedReaders
 	stall   stall
@@ -76,8 +76,8 @@ func (v *view) frozenAt(ls labels.Labels) (at int64, stalled bool) {
 	return at, stalled && at < v.at
 }
 
-// isFrozenAt reports whether the view must show a series as it was at the given time. A forgotten series
-// may have been scraped, so it only stands in if the query finds no current one.
+// isFrozenAt reports whether the view must show a series as it was at the given time. A forgotten
+// series may have been scraped, so it only stands in if the query finds no current one.
 func (v *view) isFrozenAt(ls labels.Labels, at int64) bool {
 	p := v.readers
 	frozenAt, stalled := v.frozenAt(ls)
@@ -219,7 +219,8 @@ func (s *listSet) Next() bool {
 // At implements storage.SeriesSet.
 func (s *listSet) At() storage.Series { return s.current }
 
-// assumedSeries moves a series of the replicated state or an estimate forward by shift milliseconds.
+// assumedSeries moves a series of the replicated state or an estimate forward by shift
+// milliseconds.
 type assumedSeries struct {
 	storage.Series
 	shift  int64
