@@ -128,8 +128,8 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	case err == nil && reason != "":
 		lines = append(lines, "Note: "+reason+".")
 	}
-	if observe := a.cfg.Status.ObserveCheck; observe != nil {
-		observe(r, err == nil)
+	if a.cfg.Status.ObserveCheck != nil {
+		a.cfg.Status.ObserveCheck(r, err == nil)
 	}
 	if err != nil && a.lacksQuorum() && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed) {
 		lines = append(lines, localReadsNotice)
