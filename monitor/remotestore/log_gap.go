@@ -76,7 +76,8 @@ func (s *Shipper) checkLogGaps() health.Result {
 		if !known || position+1 >= start || !s.holdersOf(e, start).found {
 			continue
 		}
-		if _, waits := s.gapWaits.Load(e.id); waits {
+		_, waits := s.gapWaits.Load(e.id)
+		if waits {
 			return health.Degradedf("its Raft log lacks samples for the remote-write endpoint %s, which gets none until a voter that has them leads; "+
 				"fix the faults of the other nodes", e.name)
 		}
