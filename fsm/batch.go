@@ -53,6 +53,7 @@ type Batch struct {
 	lastMetadata metadata.Metadata
 
 	localVerdicts   []localVerdict
+	corruption      error  // The error of a lookup that has met a corrupt block.
 	keepStarts      bool   // Start timestamps are stored.
 	markMissing     bool   // See MarkMissingSeries.
 	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.

@@ -59,6 +59,9 @@ var (
 // The exception is ErrBehind, which means that everything except the new series was committed.
 // After Commit, only Samples and Release may be called.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
+	if b.corruption != nil {
+		return Outcome{}, b.corruption
+	}
 	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -69,10 +70,12 @@ func (b *Batch) isStored(x storage.Sample) bool {
 }
 
 // precheckOld is precheck for a sample that is not newer than its series' newest sample. If the
-// lookup fails, the sample goes to the log.
+// lookup meets corruption, Commit fails, because the same lookup would stop this node's Apply.
 func (b *Batch) precheckOld(x storage.Sample) bool {
 	old, found, err := b.f.store.LookupWith(&b.gap, nil, b.cur.Labels, x.T)
 	switch {
+	case errors.Is(err, durable.ErrCorrupt):
+		b.corruption = err
 	case err != nil:
 		return false
 	case found && old.Same(x):

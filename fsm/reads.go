@@ -14,7 +14,6 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -81,7 +80,6 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 	q, err := f.store.ExactQuerier(m.MinTime, m.MaxTime-1)
 	if err == nil {
 		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-		ctx = selectopts.WithVerifiedSymbols(ctx)
 		m, err = blocks.Write(ctx, tmp, m, func() promstorage.SeriesSet { return q.Select(ctx, true, nil, all) })
 		err = errors.Join(err, q.Close())
 	}

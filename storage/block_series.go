@@ -15,11 +15,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 )
 
-func withBlock(dir string, f func(*tsdb.Block) error) error {
-	b, err := tsdb.OpenBlock(nil, dir, fault.ChunkReads(dir, nil), nil)
+func withBlock(dir string, f func(*blockfile.Block) error) error {
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return fmt.Errorf("open block %s: %w", dir, err)
 	}
@@ -36,7 +36,7 @@ type blockSeries struct {
 
 // eachSeries calls f for each series of the block in label order, ignoring tombstones. f may retain
 // the labels, but no other field of its argument.
-func eachSeries(b *tsdb.Block, f func(blockSeries) error) error {
+func eachSeries(b *blockfile.Block, f func(blockSeries) error) error {
 	ir, err := b.Index()
 	if err != nil {
 		return err

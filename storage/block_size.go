@@ -8,15 +8,12 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
-	"path/filepath"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/fileutil"
-	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
@@ -100,7 +97,7 @@ func (s *Store) measureBlock(b *block) error {
 	}
 	size, err := sizeOf(s.ctx, blocks.Source{Block: b.Block, Dead: tombs})
 	if err != nil {
-		return fmt.Errorf("measure block %s: %w", b.Dir(), s.reportReadError(err))
+		return fmt.Errorf("measure block %s: %w", b.Dir(), err)
 	}
 	b.size = measurement{Size: size, tombs: tombs}
 	return nil
@@ -113,18 +110,8 @@ func (s *storeState) viewOf(b *block) blockView {
 }
 
 func sizeOf(ctx context.Context, b blocks.Source) (size compaction.Size, err error) {
-	file, err := fileutil.OpenMmapFile(filepath.Join(b.Dir(), "index"))
-	if err != nil {
-		return size, err
-	}
-	defer file.Close()
-	toc, err := index.NewTOCFromByteSlice(indexBytes(file.Bytes()))
-	if err != nil {
-		return size, err
-	}
-	size.Bytes, size.IndexBytes = b.Size(), int64(len(file.Bytes()))
-	symbolBytes := int64(toc.Series - toc.Symbols)
-	size.TableBytes = max(symbolBytes, size.IndexBytes-int64(toc.PostingsTable))
+	indexBytes, symbolBytes, postingsTableBytes := b.IndexSizes()
+	size.Bytes, size.IndexBytes, size.TableBytes = b.Size(), indexBytes, max(symbolBytes, postingsTableBytes)
 	if b.Dead.N == 0 {
 		return size, nil
 	}
@@ -136,12 +123,6 @@ func sizeOf(ctx context.Context, b blocks.Source) (size compaction.Size, err err
 	size.DeadBytes = min(size.DeadBytes, size.Bytes-symbolBytes)
 	return size, err
 }
-
-// indexBytes implements index.ByteSlice.
-type indexBytes []byte
-
-func (b indexBytes) Len() int                    { return len(b) }
-func (b indexBytes) Range(start, end int) []byte { return b[start:end] }
 
 // deletedCounts counts the series and chunks that tombstones cover entirely. Partly deleted ones
 // count as live, because the result must not make a reservation too small.

@@ -44,7 +44,7 @@ func (s *Store) compact(sources []*block, splitAt ...int64) error {
 
 	output, err := s.writeCompacted(old, expired, splitAt)
 	if err != nil {
-		return s.reportCorruption(s.reportReadError(err))
+		return err
 	}
 	fault.Point(fault.CompactionBeforeInstall)
 	s.installCompacted(old, output, resets)

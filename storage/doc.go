@@ -36,10 +36,11 @@
 //
 // # Corruption
 //
-// A start verifies the symbols and the postings table of each block, as Prometheus does. Each read
-// verifies the postings, series and chunks that it uses, so their corruption causes an error. The
-// symbols are verified again before a block is compacted, uploaded, exported or hashed, but not for
-// a query. The scrub verifies everything, and continues after a restart.
+// Each read verifies the parts of a block that it uses (see package blockfile), so corruption and I/O
+// errors fail that read, and never enter a result or another block. A failed read makes its block a
+// suspect (suspects.go). The scrub then compares the block's files with their checksums, and only a
+// difference or an I/O error there counts as corruption. The periodic scrub verifies all blocks, and
+// continues after a restart.
 //
 // # Format
 //
@@ -69,7 +70,7 @@
 //  1. Store.compactMu, held for the duration of one rewrite of blocks.
 //  2. At most one of importDedup.mu, block.resolveMu and memtable.flushMu, held while a block is
 //     read or written.
-//  3. storeState.mu, held only briefly.
+//  3. storeState.mu or suspects.mu, held only briefly.
 //
 // Code that holds storeState.mu must not do disk I/O or acquire another lock of this package. It
 // may acquire the lock of the blocks.Folder. The slices and tombstones that storeState.mu guards

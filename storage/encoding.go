@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
@@ -39,7 +40,7 @@ func (s *storeState) effectiveFloatEncoding() chunkenc.Encoding {
 // Prometheus or Thanos cannot read.
 func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 	compatible := true
-	err := withBlock(dir, func(b *tsdb.Block) error {
+	err := withBlock(dir, func(b *blockfile.Block) error {
 		return eachSeries(b, func(x blockSeries) error {
 			for _, m := range x.chunks {
 				c, err := x.open(m)
@@ -61,7 +62,7 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 // encoding that can hold each sample.
 func reencode(ctx context.Context, dir string) error {
 	tmpDir := dir + "-older"
-	err := withBlock(dir, func(b *tsdb.Block) (err error) {
+	err := withBlock(dir, func(b *blockfile.Block) (err error) {
 		q, err := blockread.NewQuerier(b, math.MinInt64, math.MaxInt64)
 		if err != nil {
 			return err

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -59,7 +60,7 @@ func TestImportNewerEncodings(t *testing.T) {
 	require.Len(t, found, 1)
 	encodings := func(dir string) map[chunkenc.Encoding]bool {
 		out := map[chunkenc.Encoding]bool{}
-		require.NoError(t, withBlock(dir, func(b *tsdb.Block) error {
+		require.NoError(t, withBlock(dir, func(b *blockfile.Block) error {
 			return eachSeries(b, func(x blockSeries) error {
 				for _, m := range x.chunks {
 					c, err := x.open(m)
@@ -92,7 +93,7 @@ func TestImportNewerEncodings(t *testing.T) {
 		p, err := x.PrepareImport(t.Context(), src, dst, math.MaxInt64, trusted)
 		require.NoError(t, err)
 		require.EqualValues(t, want, p.Samples)
-		require.NoError(t, withBlock(filepath.Join(dst, p.ULID.String()), func(b *tsdb.Block) error {
+		require.NoError(t, withBlock(filepath.Join(dst, p.ULID.String()), func(b *blockfile.Block) error {
 			return eachSeries(b, func(x blockSeries) error {
 				c, err := x.open(x.chunks[0])
 				if err != nil {

@@ -76,7 +76,7 @@ func (s *Store) blocksWithObsoleteSymbols(ctx context.Context) (out []*block, _ 
 			}
 		})
 		if err != nil {
-			return nil, s.reportCorruption(err)
+			return nil, err
 		}
 	}
 	candidates := slices.Concat(unused...)
@@ -93,7 +93,7 @@ func (s *Store) blocksWithObsoleteSymbols(ctx context.Context) (out []*block, _ 
 			}
 		})
 		if err != nil {
-			return nil, s.reportCorruption(err)
+			return nil, err
 		}
 	}
 	isObsolete := func(hash uint64) bool {

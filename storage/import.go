@@ -32,14 +32,14 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 	var fresh []*block
 	undo := func(err error) error {
 		unpin(fresh...)
-		return fmt.Errorf("import blocks: %w", durable.MarkCorruption(err))
+		return fmt.Errorf("import blocks: %w", err)
 	}
 	for _, f := range from {
 		b := s.takePreloaded(f.ULID)
 		if b == nil {
 			var err error
 			if b, err = s.loadBlock(dir, f); err != nil {
-				return undo(err)
+				return undo(durable.MarkMissing(err)) // The proposer could open it.
 			}
 		}
 		b.Files.Pos = s.pos

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -71,7 +72,7 @@ func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime
 		space.Track(dst)
 	}
 	var written blocks.Files
-	err = withBlock(src, func(b *tsdb.Block) (err error) {
+	err = withBlock(src, func(b *blockfile.Block) (err error) {
 		// Keep any samples outside the time range in meta.json, as a linked block does.
 		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: math.MinInt64, MaxTime: math.MaxInt64}, b.Size(), b)
 		return err
@@ -104,7 +105,7 @@ var errHasTombstones = errors.New("block has tombstones")
 // linkTrusted validates the chunk metadata of a trusted block and hard-links it into dst.
 func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
 	c := blockChecker{ctx: ctx, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
-	err = withBlock(src, func(b *tsdb.Block) error {
+	err = withBlock(src, func(b *blockfile.Block) error {
 		// Not every writer of tombstones counts them in meta.json.
 		tombs, err := blocks.ReadTombstones(src)
 		if err != nil {
@@ -160,7 +161,7 @@ type blockChecker struct {
 	nSeries, nSamples uint64
 }
 
-func (c *blockChecker) checkBlock(b *tsdb.Block) error {
+func (c *blockChecker) checkBlock(b *blockfile.Block) error {
 	return eachSeries(b, func(x blockSeries) error {
 		if c.nSeries > 0 && labels.Compare(c.last, x.labels) >= 0 {
 			return fmt.Errorf("series are out of order: %s follows %s", x.labels, c.last)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -109,7 +110,7 @@ func (s *Store) combine(ctx context.Context, dir string, from []blocks.Files) (_
 	defer reserved.Release()
 	var readers []tsdb.BlockReader
 	for _, f := range from {
-		b, openErr := tsdb.OpenBlock(nil, f.Dir(dir), nil, nil)
+		b, openErr := blockfile.Open(f.Dir(dir))
 		if openErr != nil {
 			return blocks.Files{}, openErr
 		}

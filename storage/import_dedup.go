@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -42,7 +42,7 @@ type importDedup struct {
 
 // find returns the duplicates in b, computing them on the first call. It can be called repeatedly,
 // and retries after an error. A nil importDedup has no duplicates.
-func (d *importDedup) find(ctx context.Context, b *tsdb.Block) (seriesIntervals, error) {
+func (d *importDedup) find(ctx context.Context, b *blockfile.Block) (seriesIntervals, error) {
 	if d == nil {
 		return nil, nil
 	}
@@ -100,7 +100,7 @@ func (i *importProgress) add(st ImportStats) {
 
 // findDuplicates returns, per series, the intervals of b whose samples also exist in q, and the
 // number of those samples.
-func (q *querier) findDuplicates(ctx context.Context, b *tsdb.Block) (seriesIntervals, int64, error) {
+func (q *querier) findDuplicates(ctx context.Context, b *blockfile.Block) (seriesIntervals, int64, error) {
 	found := seriesIntervals{}
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	existing := q.Select(ctx, true, nil, all)

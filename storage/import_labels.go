@@ -13,12 +13,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 )
 
 // checkLabelSizes returns an error if the labels of a series in a foreign block exceed
 // MaxLabelBytes. Older Prometheus servers, and those built with other tags, can store labels that
 // make the labels package panic in this binary.
-func checkLabelSizes(b *tsdb.Block) error {
+func checkLabelSizes(b *blockfile.Block) error {
 	ir, err := b.Index()
 	if err != nil {
 		return err

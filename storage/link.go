@@ -7,9 +7,9 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -27,7 +27,7 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 	}
 	tombs, err := blocks.ReadTombstones(dir)
 	if err == nil {
-		err = withBlock(dir, func(b *tsdb.Block) (err error) {
+		err = withBlock(dir, func(b *blockfile.Block) (err error) {
 			tombs, err = computeTombstones(ctx, b, deleteState{tombs: tombs, deletes: dels}, nil)
 			return err
 		})
@@ -44,7 +44,7 @@ func DeleteFromBlock(ctx context.Context, dir string, dels []Deletion) error {
 	if err != nil {
 		return err
 	}
-	return withBlock(dir, func(b *tsdb.Block) error {
+	return withBlock(dir, func(b *blockfile.Block) error {
 		if tombs, err = computeTombstones(ctx, b, deleteState{tombs: tombs, deletes: dels}, nil); err == nil {
 			_, err = tombstones.WriteFile(slog.New(slog.DiscardHandler), dir, tombs)
 		}

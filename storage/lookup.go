@@ -13,8 +13,6 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // Lookup returns the sample of series ls at timestamp t, searching all tiers. A stale marker may be
@@ -81,7 +79,7 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 	}
 	_ = closeTiers(ts, readers)
 	if err != nil {
-		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
+		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, markUnreadable(err))
 	}
 	return x, maxt, found, nil
 }
@@ -188,7 +186,7 @@ func (s *storeState) Around(ls labels.Labels, t, reach int64) (before, after int
 		err = errors.Join(err, it.Err())
 	}
 	if err = errors.Join(err, set.Err()); err != nil {
-		err = fmt.Errorf("look up samples of %s around %d: %w", ls, t, durable.MarkCorruption(err))
+		err = fmt.Errorf("look up samples of %s around %d: %w", ls, t, markUnreadable(err))
 	}
 	return before, after, err
 }

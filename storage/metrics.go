@@ -101,7 +101,7 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		compactionSeconds: seconds("merge_seconds", "Duration of block compactions in seconds."),
 		stallSeconds: counter("freeze_stall_seconds_total",
 			"Total time in seconds that writes stalled waiting for memtables to be flushed or deletes to be resolved."),
-		scrubs: counter("scrubs_total", "Scrubs. A scrub verifies the checksums of all blocks."),
+		scrubs: counter("scrubs_total", "Scrubs. A scrub verifies the checksums of all blocks, or of one block after a failed read."),
 		scrubSeconds: f.NewGauge(prometheus.GaugeOpts{
 			Name: "deucalion_storage_scrub_seconds",
 			Help: "Duration of the last scrub in seconds.",

@@ -33,7 +33,7 @@ func (s *storeState) Partitions(since uint64) map[int64]bool {
 	all := map[int64]bool{}
 	oldest := plan.Window(s.cutoff.Load(), plan.Partition)
 	for _, x := range s.extents(since) {
-		for _, p := range x.partitions(s.reportReadError) {
+		for _, p := range x.partitions() {
 			if p >= oldest {
 				all[p] = all[p] || x.changed
 			}
@@ -64,7 +64,7 @@ func (s *storeState) extents(since uint64) (all []extent) {
 		}
 		inner := x.last - x.first - 1
 		if numChunks < denseChunks*inner && occupied.Load() == nil && !s.closed {
-			if r, err := t.open(); s.reportReadError(err) == nil {
+			if r, err := t.open(); err == nil {
 				x.reader = &r
 			}
 		}
@@ -86,11 +86,11 @@ func (s *storeState) extents(since uint64) (all []extent) {
 
 // partitions returns the partitions of the extent that are not known to be empty, and releases its
 // tier.
-func (x extent) partitions(report func(error) error) (all []int64) {
+func (x extent) partitions() (all []int64) {
 	defer x.tier.m.release()
 	if x.reader != nil {
 		found, err := x.reader.occupiedPartitions(int(x.last - x.first + 1))
-		if report(errors.Join(err, x.reader.Close())) == nil {
+		if errors.Join(err, x.reader.Close()) == nil {
 			x.occupied.Store(&found)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -23,7 +22,7 @@ func (s *Store) nextPurge(from []*block) (*rewrite, error) {
 		needed, err := s.needsPurge(b, e)
 		if err != nil {
 			backOff(b)
-			return nil, fmt.Errorf("find expired series in block %s: %w", b.Dir(), s.reportCorruption(s.reportReadError(err)))
+			return nil, fmt.Errorf("find expired series in block %s: %w", b.Dir(), err)
 		}
 		if !needed {
 			continue
@@ -53,7 +52,7 @@ func (s *Store) needsPurge(b *block, e *Expiry) (bool, error) {
 	applies, err := s.anyApplies(due, b)
 	switch {
 	case err != nil:
-		return false, durable.MarkCorruption(err)
+		return false, err
 	case !applies:
 		b.purged.Store(stamp)
 		return false, nil

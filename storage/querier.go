@@ -10,9 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -45,7 +43,7 @@ func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*querier, 
 	if err != nil {
 		return nil, err
 	}
-	q := &querier{Querier: view.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: s.reportReadError}}
+	q := &querier{Querier: view.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: unchanged}}
 	for i, t := range ts {
 		q.add(t, rs[i])
 	}
@@ -95,25 +93,6 @@ type querier struct {
 }
 
 var _ cardinality.Scanner = (*querier)(nil)
-
-// Select implements storage.Querier.
-func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	if selectopts.VerifiedSymbols(ctx) {
-		if err := q.verifySymbols(); err != nil {
-			return storage.ErrSeriesSet(q.Note(err))
-		}
-	}
-	return q.Querier.Select(ctx, sorted, hints, ms...)
-}
-
-func (q *querier) verifySymbols() (err error) {
-	for _, t := range q.tiers {
-		if b, ok := t.r.(blocks.Source); ok {
-			err = errors.Join(err, b.VerifySymbols())
-		}
-	}
-	return err
-}
 
 func (q *querier) Close() error {
 	tiers, readers := q.tiers, q.readers

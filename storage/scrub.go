@@ -111,31 +111,66 @@ func (s *storeState) scrubAfter(after ulid.ULID) (verified ulid.ULID, failures e
 	return verified, failures
 }
 
-// scrubOnDemandLoop looks for corruption without a rate limit whenever Scrub is called. It reads all
-// blocks only if none of the suspects is corrupt.
+// scrubOnDemandLoop scrubs the suspects without a rate limit. After a call of Scrub, it also reads all
+// other blocks, unless one is already known to be corrupt.
 func (s *storeState) scrubOnDemandLoop() {
 	unlimited := rate.NewLimiter(rate.Inf, blocks.ReadSize)
-	var retry <-chan time.Time
+	var suspectDue, retryAll <-chan time.Time
 	for {
+		all := false
 		select {
 		case <-s.ctx.Done():
 			return
+		case <-s.kickSuspects:
+		case <-suspectDue:
 		case <-s.kickScrub:
-		case <-retry:
+			all = true
+		case <-retryAll:
+			all = true
+		}
+		suspectDue = s.scrubSuspects(unlimited)
+		if !all || s.suspects.anyCorrupt() {
+			continue
 		}
 		start := time.Now()
-		err := s.scrubBlocks(s.SuspectBlocks(), unlimited)
-		if err == nil {
-			err = s.scrub(unlimited)
-		}
+		err := s.scrub(unlimited)
 		if s.ctx.Err() != nil {
 			return
 		}
 		s.recordScrub(start, s.reportCorruption(err))
-		retry = nil
+		retryAll = nil
 		if isUnreadable(err) {
-			retry = time.After(scrubDelay)
+			retryAll = time.After(scrubDelay)
 		}
+	}
+}
+
+// scrubSuspects scrubs the suspects that are due. It returns a timer for the next one, or nil.
+func (s *storeState) scrubSuspects(l *rate.Limiter) <-chan time.Time {
+	for {
+		b, due := s.suspects.next()
+		start := time.Now()
+		switch {
+		case b == nil:
+			return nil
+		case due.After(start):
+			return time.After(due.Sub(start))
+		}
+		// The block may have no pins left, and only be open for a reader that keeps failing.
+		s.opts.onDisk()
+		err := b.Files.Scrub(progress.With(s.ctx, nil), b.Dir(), l)
+		if s.ctx.Err() != nil {
+			return nil
+		}
+		if b.Removed() {
+			continue
+		}
+		if err == nil {
+			s.opts.Logger.Warn("A read of a block has failed, but its files are intact", "block", b.Dir())
+		}
+		s.suspects.record(b, err)
+		s.suspects.postpone(b)
+		s.recordScrub(start, s.reportCorruption(err))
 	}
 }
 
@@ -150,7 +185,7 @@ func (s *storeState) recordScrub(start time.Time, err error) {
 		s.metrics.corrupt.Set(0) // Retention may have dropped the corrupt block.
 	case isUnreadable(err):
 		s.metrics.scrubFailures.Inc()
-		s.opts.Logger.Error("Failed to read all blocks for checksum verification, will retry", "in", scrubDelay,
+		s.opts.Logger.Error("Failed to read all blocks for checksum verification, will retry",
 			"err", err, "advice", durable.Advice(err, filepath.Dir(s.opts.Dir)))
 	}
 }
@@ -166,14 +201,6 @@ func (s *storeState) blockIDs() (ids []ulid.ULID) {
 	return ids
 }
 
-// SuspectBlocks returns the installed blocks in which a read or a scrub has met corruption.
-func (s *storeState) SuspectBlocks() []ulid.ULID {
-	return slices.DeleteFunc(s.blockIDs(), func(id ulid.ULID) bool {
-		_, ok := s.suspects.Load(id)
-		return !ok
-	})
-}
-
 // scrub is scrubBlocks for all blocks that are installed when it starts.
 func (s *storeState) scrub(l *rate.Limiter) error { return s.scrubBlocks(s.blockIDs(), l) }
 
@@ -186,9 +213,6 @@ func (s *storeState) scrubBlocks(ids []ulid.ULID, l *rate.Limiter) error {
 	var errs []error
 	for len(ids) > 0 && s.ctx.Err() == nil {
 		err := s.scrubBlock(ids[0], l)
-		if err == nil {
-			s.suspects.Delete(ids[0])
-		}
 		abandoned := errors.Is(err, context.Canceled) && !errors.Is(err, durable.ErrCorrupt)
 		if !abandoned { // Otherwise look for the block again, because ResetAt may have reinstalled it.
 			ids, errs = ids[1:], append(errs, err)
@@ -218,7 +242,9 @@ func (s *storeState) scrubBlock(id ulid.ULID, l *rate.Limiter) error {
 	defer stop()
 	defer b.Unpin()
 	s.opts.onDisk()
-	return b.Files.Scrub(ctx, b.Dir(), l)
+	err := b.Files.Scrub(ctx, b.Dir(), l)
+	s.suspects.record(b.Block, err)
+	return err
 }
 
 // Scrub starts looking for corrupt blocks in the background, without waiting for the next scrub

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -90,7 +90,7 @@ func TestCorruptIndexGivesNoWrongAnswer(t *testing.T) {
 	const stride = 7 // Reaches every position within the entries, whose sizes are powers of two.
 	for at := 0; at < len(content); at += stride {
 		require.NoError(t, x.reset("", nil, NoTime))
-		x.suspects.Clear()
+		x.suspects.blocks = nil
 		write(at, content[at]^2) // Turns a ref into that of another series.
 		if x.reset(dir, files, NoTime) == nil {
 			got, errs := x.answers()
@@ -111,8 +111,6 @@ func TestCorruptSymbolOfOpenBlockIsNotCopied(t *testing.T) {
 	x := openManual(t)
 	x.add("team", base, 1)
 	x.freezeFlush()
-	_, errs := x.answers()
-	require.NoError(t, errors.Join(errs...))
 	b := x.blocks[0]
 	name := filepath.Join(b.Dir(), indexFile)
 	content, err := os.ReadFile(name)
@@ -123,15 +121,9 @@ func TestCorruptSymbolOfOpenBlockIsNotCopied(t *testing.T) {
 	_, err = file.WriteAt([]byte("teqm"), int64(strings.Index(string(content), "team")))
 	require.NoError(t, err)
 
-	q, err := x.ExactQuerier(base, base)
-	require.NoError(t, err)
-	defer q.Close()
-	set := q.Select(selectopts.WithVerifiedSymbols(t.Context()), true, nil, named(".+")...)
-	require.False(t, set.Next())
-	require.ErrorIs(t, set.Err(), durable.ErrCorrupt)
-	require.Equal(t, []ulid.ULID{b.Files.ULID}, x.SuspectBlocks())
 	_, err = x.folder.Compact(t.Context(), t.TempDir(), blocks.Source{Block: b.Block, Dead: blocks.NewTombstones()})
-	require.ErrorIs(t, err, durable.ErrCorrupt)
+	require.ErrorIs(t, err, blockfile.ErrChanged)
+	require.Equal(t, []ulid.ULID{b.Files.ULID}, x.SuspectBlocks())
 }
 
 // storeWithBlocks returns a store without background goroutines, and the count of its disk uses.

@@ -179,9 +179,10 @@ func TestBackgroundWorkReportsCorruption(t *testing.T) {
 			x, _ := storeWithCorruption(t, Options{
 				Manual: true, OnDamage: func(err error) { found = append(found, err) },
 			}, tc.file)
-			err := tc.do(x)
-			require.ErrorIs(t, err, durable.ErrCorrupt)
-			require.Equal(t, []error{err}, found)
+			require.ErrorContains(t, tc.do(x), "checksum mismatch")
+			x.scrubSuspects(rate.NewLimiter(rate.Inf, blocks.ReadSize))
+			require.Len(t, found, 1)
+			require.ErrorIs(t, found[0], durable.ErrCorrupt)
 		})
 	}
 }

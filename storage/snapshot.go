@@ -239,6 +239,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, wit
 			f, err = f.Link(h.b.Dir(), dst, x.Dead)
 		}
 		if err != nil {
+			p.s.suspects.record(h.b.Block, err)
 			return nil, p.s.reportCorruption(p.s.reportWriteError(err))
 		}
 		if len(f.Files) > 0 {
@@ -274,14 +275,11 @@ func (p *Snapshot) source(ctx context.Context, h blockView, dels []Deletion) (bl
 
 // ExactQuerier is like Store.ExactQuerier, but reads the snapshot. FlushContext must be called first.
 func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
-	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: p.s.reportReadError}}
+	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: unchanged}}
 	for _, h := range p.blocks {
 		if err := q.addBlock(h, p.expiry); err != nil {
 			return nil, errors.Join(err, q.Close())
 		}
-	}
-	for _, source := range q.Sources {
-		source.Chunks = p.s.folder.Recycling(source.Chunks)
 	}
 	return q, nil
 }

@@ -49,7 +49,8 @@ type storeState struct {
 
 	changes journal.Journal // See Changes.
 
-	suspects sync.Map // A set of ULIDs. See SuspectBlocks.
+	suspects     suspects
+	kickSuspects chan struct{}
 
 	ledger   ledger
 	pressure pressure

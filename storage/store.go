@@ -55,13 +55,14 @@ func Open(o Options) (*Store, error) {
 	o.setDefaults()
 	wakeUp := func() chan struct{} { return make(chan struct{}, 1) }
 	l := &storeState{
-		opts:        o,
-		kickFlush:   wakeUp(),
-		kickCompact: wakeUp(),
-		kickResolve: wakeUp(),
-		kickDedup:   wakeUp(),
-		kickScrub:   wakeUp(),
-		preloaded:   map[ulid.ULID]preloadedBlock{},
+		opts:         o,
+		kickFlush:    wakeUp(),
+		kickCompact:  wakeUp(),
+		kickResolve:  wakeUp(),
+		kickDedup:    wakeUp(),
+		kickScrub:    wakeUp(),
+		kickSuspects: wakeUp(),
+		preloaded:    map[ulid.ULID]preloadedBlock{},
 	}
 	l.ledger.register(o.Memory)
 	l.disk = diskbudget.New(o.Dir, l.flushBytes, o.Logger, o.Registerer)
@@ -70,7 +71,7 @@ func Open(o Options) (*Store, error) {
 	l.ctx, l.work = progress.Track(l.ctx)
 	l.metrics = newMetrics(o.Registerer, l)
 	var err error
-	if l.folder, err = blocks.OpenFolder(o.Dir, l.metrics.compactor, o.Logger, o.onDisk, l.effectiveFloatEncoding); err != nil {
+	if l.folder, err = blocks.OpenFolder(o.Dir, l.metrics.compactor, o.Logger, o.onDisk, l.effectiveFloatEncoding, l.suspect); err != nil {
 		l.cancel()
 		return nil, err
 	}

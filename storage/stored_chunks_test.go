@@ -8,10 +8,26 @@ import (
 	"testing"
 
 	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
+
+// cachingReader returns the same memory for each read of a chunk, whereas a block returns copies.
+type cachingReader struct {
+	tsdb.ChunkReader
+	cache map[int64]chunkenc.Chunk // By MinTime.
+}
+
+func (r cachingReader) ChunkOrIterable(m chunks.Meta) (_ chunkenc.Chunk, _ chunkenc.Iterable, err error) {
+	if r.cache[m.MinTime] == nil {
+		r.cache[m.MinTime], _, err = r.ChunkReader.ChunkOrIterable(m)
+	}
+	return r.cache[m.MinTime], nil, err
+}
 
 // Only the chunks that a range, a delete or a late sample affects are encoded again.
 func TestStoredChunksPassThrough(t *testing.T) {
@@ -19,11 +35,17 @@ func TestStoredChunksPassThrough(t *testing.T) {
 	x := openManual(t)
 	x.fill("a", base, 1000)
 	x.freezeFlush()
-	// read returns the address of each chunk, which stays the same if the chunk is not copied.
+	// read returns the address of each chunk, which stays the same if the chunk is not encoded again.
+	cache := map[int64]chunkenc.Chunk{}
 	read := func(mint int64, wantSamples int) map[*byte]bool {
 		q, err := x.ChunkQuerier(mint, math.MaxInt64)
 		require.NoError(t, err)
 		defer q.Close()
+		for _, s := range q.(chunkQuerier).Sources {
+			if s.Mapped {
+				s.Chunks = cachingReader{s.Chunks, cache}
+			}
+		}
 		set := q.Select(selectopts.WithStoredChunks(t.Context()), true, nil, named("a")...)
 		require.True(t, set.Next())
 		metas, err := promstorage.ExpandChunks(set.At().Iterator(nil))

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -230,7 +231,7 @@ func TestWriteBlockIsDeterministic(t *testing.T) {
 		require.EqualValues(t, 2, meta.Stats.NumSeries)
 		files[i], err = blocks.Sum(out, blocks.Files{})
 		require.NoError(t, err)
-		require.NoError(t, withBlock(out, func(b *tsdb.Block) error {
+		require.NoError(t, withBlock(out, func(b *blockfile.Block) error {
 			bq, err := tsdb.NewBlockQuerier(b, mint, maxt)
 			require.NoError(t, err)
 			defer bq.Close()

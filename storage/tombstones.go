@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -76,7 +76,7 @@ func (s *storeState) deduplicate(b *block) error {
 	blockpos.Write(b.Dir(), b.Files.Pos) // Import has set the position, but must not wait for the disk.
 	found, err := d.find(s.ctx, b.Block.Block)
 	if err != nil {
-		return s.reportCorruption(durable.MarkCorruption(s.reportReadError(err)))
+		return err
 	}
 	if err := s.resolveDeletes(b, found); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s *storeState) resolveDeletes(b *block, dup seriesIntervals) error {
 	s.opts.onDisk()
 	tombs, err := computeTombstones(s.ctx, b.Block.Block, old, dup)
 	if err != nil {
-		return s.reportCorruption(err)
+		return err
 	}
 	fault.Point(fault.DeleteHalf)
 	s.mu.Lock()
@@ -134,7 +134,7 @@ func (h blockView) source(ctx context.Context, more ...Deletion) (x blocks.Sourc
 
 // computeTombstones returns the union of the tombstones in g, the duplicates in dup, and the
 // intervals that the pending deletes in g match in b. It only reads the index.
-func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup seriesIntervals) (*blocks.Tombstones, error) {
+func computeTombstones(ctx context.Context, b *blockfile.Block, g deleteState, dup seriesIntervals) (*blocks.Tombstones, error) {
 	more := tombstones.NewMemTombstones()
 	for ref, ivs := range dup {
 		blockread.AddTombstones(more, ref, ivs...)
@@ -146,7 +146,7 @@ func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup se
 	defer ir.Close()
 	for _, d := range overlappingDeletes(g.deletes, b.MinTime(), b.MaxTime()-1) {
 		if err := d.addTombstones(ctx, more, ir); err != nil {
-			return nil, fmt.Errorf("delete from block %s: %w", b.Dir(), durable.MarkCorruption(err))
+			return nil, fmt.Errorf("find the series of a delete: %w", err)
 		}
 	}
 	if more.Total() == 0 {

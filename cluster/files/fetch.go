@@ -163,7 +163,7 @@ func (s Source) attempt(ctx context.Context, path string, x blocks.File, name st
 }
 
 // alreadyDownloaded reports whether the file at name matches x. A file that does not match is
-// corrupt or belongs to another set, and is deleted. An unreadable file is an error.
+// corrupt or belongs to another set, and is deleted. Other failures are returned.
 func alreadyDownloaded(name string, x blocks.File) (bool, error) {
 	err := blocks.File{Path: filepath.Base(name), Size: x.Size, CRC32C: x.CRC32C}.CheckFile(filepath.Dir(name))
 	if err == nil || durable.IsSystemError(err) {
@@ -193,7 +193,7 @@ func (s Source) download(ctx context.Context, path string, x blocks.File, name s
 		err = fmt.Errorf("%w: %08x, want %08x", ErrChecksumMismatch, sum.Sum32(), x.CRC32C)
 	}
 	switch {
-	case errors.Is(err, ErrChecksumMismatch):
+	case errors.Is(err, ErrChecksumMismatch), durable.IsReadFailure(err):
 		return errors.Join(err, out.Discard())
 	case err != nil:
 		return errors.Join(err, out.Close())

@@ -9,10 +9,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/prometheus/prometheus/tsdb"
-
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -74,7 +73,7 @@ func CheckDeletes(ctx context.Context, f *fsm.FSM, dirs ...string) error {
 }
 
 func checkBlockAgainst(ctx context.Context, dir string, deletes []storage.Deletion) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -25,7 +24,6 @@ func (m *Importer) Export(ctx context.Context, source storage.Queryable, meta ts
 	if err != nil {
 		return dir, meta, err
 	}
-	ctx = selectopts.WithVerifiedSymbols(ctx)
 	meta, err = blocks.Write(ctx, dir, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, everySeries) })
 	return dir, meta, errors.Join(err, q.Close())
 }

@@ -5,13 +5,13 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
 	"os"
-	"runtime/debug"
 	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
 
 // openBolt creates or verifies a bbolt file, and opens it with raft-boltdb; see checkBolt. inspect
@@ -82,7 +83,6 @@ func boltError(path, part string, err error) error {
 // catchPanic calls fn and converts a panic or memory fault into an error. The underlying stores do
 // not validate the lengths, offsets and page numbers that they read from disk.
 func catchPanic(fn func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -92,7 +92,8 @@ func catchPanic(fn func() error) (err error) {
 			err = fmt.Errorf("panic: %v", r)
 		}
 	}()
-	return fn()
+	fault := mapped.Catch(func() { err = fn() })
+	return cmp.Or(fault, err)
 }
 
 // inspectBolt verifies a file while holding its lock, so that no other process can write to it.

@@ -340,7 +340,7 @@ func (l *unreadableLog) GetLog(uint64, *raft.Log) error {
 
 // An entry that cannot be read because of an OS error is neither truncated nor replaced.
 func TestUnreadableLogIsNotCorrupt(t *testing.T) {
-	for _, errno := range []syscall.Errno{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ETIMEDOUT, syscall.EACCES, syscall.ESTALE} {
+	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ETIMEDOUT, syscall.EACCES, syscall.ESTALE} {
 		end, err := openEndMarker(filepath.Join(t.TempDir(), endMarkerFile), func() uint64 { return 0 }, discard)
 		require.NoError(t, err)
 		l := &unreadableLog{fakeLog{first: 1, last: 9}, errno}
@@ -357,6 +357,16 @@ func TestUnreadableLogIsNotCorrupt(t *testing.T) {
 		require.ErrorIs(t, g.GetLog(3, &raft.Log{}), errno)
 		require.ErrorIs(t, <-fatal, errno, "the error must be reported before Raft can panic")
 	}
+}
+
+// A bad sector would otherwise fail every start.
+func TestLogWithBadSectorIsCorrupt(t *testing.T) {
+	end, err := openEndMarker(filepath.Join(t.TempDir(), endMarkerFile), func() uint64 { return 0 }, discard)
+	require.NoError(t, err)
+	defer end.Close()
+	s := &checksumLog{LogStore: &unreadableLog{fakeLog{first: 1, last: 9}, syscall.EIO}, dir: "/x/wal", end: end}
+	_, err = verifyLog(s, 5, discard)
+	require.ErrorIs(t, err, durable.ErrCorrupt)
 }
 
 // checkReadable reports the OS errors that a store may hide, so that an unreadable file is not

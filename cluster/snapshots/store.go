@@ -124,6 +124,9 @@ func OpenContext(ctx context.Context, dir string, logger *slog.Logger) (_ *Store
 	}
 	s, err := open(dir, logger, suspects, verify)
 	if err == nil && marked {
+		err = s.distrustLinks(ctx)
+	}
+	if err == nil && marked {
 		err = durable.Remove(filepath.Join(dir, verifyAllName))
 	}
 	if err == nil && differs {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -64,7 +65,8 @@ func (d *DataDir) salvageBlock(ctx context.Context, b block) (_ block, lost chun
 		return b, lost, err
 	}
 	dir = filepath.Join(dir, "rewritten")
-	folder, err := blocks.OpenFolder(dir, tsdb.NewCompactorMetrics(nil), d.logger, func() {}, func() chunkenc.Encoding { return chunkenc.EncXOR })
+	xor := func() chunkenc.Encoding { return chunkenc.EncXOR }
+	folder, err := blocks.OpenFolder(dir, tsdb.NewCompactorMetrics(nil), d.logger, func() {}, xor, func(*blocks.Block) {})
 	if err != nil {
 		return b, lost, err
 	}
@@ -80,7 +82,7 @@ func (d *DataDir) salvageBlock(ctx context.Context, b block) (_ block, lost chun
 
 // withTombstones replaces the tombstones of a block.
 type withTombstones struct {
-	*tsdb.Block
+	*blockfile.Block
 	dead tombstones.Reader
 }
 
@@ -88,7 +90,7 @@ func (b withTombstones) Tombstones() (tombstones.Reader, error) { return b.dead,
 
 // openWithNewMeta opens the index and chunks of b through the empty directory dir. It prefers the
 // manifest to meta.json, which has no checksum of its own.
-func openWithNewMeta(b block, dir string) (_ *tsdb.Block, err error) {
+func openWithNewMeta(b block, dir string) (_ *blockfile.Block, err error) {
 	meta := tsdb.BlockMeta{ULID: b.ULID, MinTime: b.MinTime, MaxTime: b.MaxTime}
 	if timeRange(b.Files) == allTime {
 		if meta, err = blocks.ReadMeta(b.dir); err != nil {
@@ -117,11 +119,11 @@ func openWithNewMeta(b block, dir string) (_ *tsdb.Block, err error) {
 			return nil, err
 		}
 	}
-	return tsdb.OpenBlock(nil, dir, nil, nil)
+	return blockfile.Open(dir)
 }
 
 // hideCorruptChunks adds a tombstone to dead for each unreadable chunk, so that a rewrite skips it.
-func hideCorruptChunks(ctx context.Context, b *tsdb.Block, dead *blocks.Tombstones) (lost chunkLoss, _ error) {
+func hideCorruptChunks(ctx context.Context, b *blockfile.Block, dead *blocks.Tombstones) (lost chunkLoss, _ error) {
 	ir, err := b.Index()
 	if err != nil {
 		return lost, err

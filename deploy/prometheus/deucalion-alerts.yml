@@ -267,8 +267,8 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
       #> Apply the remedy in the node's log, such as correcting the permissions or the limit on open
-      #> files. After I/O errors, replace the disk and [rebuild the node](#rebuild-a-node). Queries
-      #> of those blocks may fail on this node, but nothing is moved or deleted.
+      #> files. The blocks may be intact, so nothing is moved or deleted. A sector that the disk
+      #> cannot read causes [`DeucalionBlockDamaged`](#deucalionblockdamaged) instead.
       description: 'The periodic verification of the blocks (the scrub) could not read some files, or could not record its position. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   # The hold is longer than the range, because an election can fail one attempt.

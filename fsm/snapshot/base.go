@@ -9,8 +9,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/prometheus/prometheus/tsdb"
-
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -102,7 +101,7 @@ func openBase(ctx context.Context, dir string, suspects Suspects, corrupt bool) 
 }
 
 func tryOpen(dir string) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return fmt.Errorf("open block %s: %w", dir, err)
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
@@ -108,7 +109,7 @@ func replayHead(ctx context.Context, dir, work string, limit int64) (head Head, 
 
 func canOpen(block string) (ok bool) {
 	defer func() { _ = recover() }() // TSDB panics on some corrupt files.
-	b, err := tsdb.OpenBlock(nil, block, nil, nil)
+	b, err := blockfile.Open(block)
 	return err == nil && b.Close() == nil
 }
 

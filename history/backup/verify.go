@@ -15,12 +15,12 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
@@ -212,7 +212,7 @@ func (r *Repository) download(ctx context.Context, x Block, dir string) error {
 	if err := os.RemoveAll(filepath.Join(dir, "tombstones")); err != nil {
 		return err
 	}
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return err
 	}

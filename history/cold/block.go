@@ -12,21 +12,20 @@ import (
 	"path"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
-
-// tocSize is the size of the table of contents at the end of an index: six offsets and a checksum.
-const tocSize = 6*8 + 4
 
 // block is a block in the bucket. The parts of its index that every query needs, the symbol table
 // and the postings offset table, are kept in a local file that survives restarts. Thanos calls this
@@ -55,8 +54,10 @@ type openAttempt struct {
 
 // openIndex is the index reader that all queries of a block share.
 type openIndex struct {
-	*index.Reader
+	*blockfile.Index
 	data *indexBytes
+	// outdated is set once the header has failed a read. The next open verifies it again, and replaces it.
+	outdated atomic.Bool
 }
 
 func newBlock(s *Store, of catalog.Block) *block {
@@ -133,7 +134,7 @@ func (b *block) release() {
 	defer b.mu.Unlock()
 	if b.users--; b.users == 0 {
 		b.opened.data.window.reset()
-		if b.opened.data.inMemory {
+		if b.opened.data.inMemory || b.opened.outdated.Load() {
 			b.close()
 		}
 	}
@@ -149,7 +150,7 @@ func (b *block) lastUse() time.Time {
 // use.
 func (b *block) close() {
 	if b.opened != nil {
-		_ = syscall.Munmap(b.opened.data.header)
+		_ = b.opened.data.header.Close()
 		b.opened = nil
 	}
 }
@@ -178,29 +179,25 @@ func (b *block) drop() bool {
 
 // open opens the index, after downloading the header if there is no local copy.
 func (b *block) open(ctx context.Context) (_ *openIndex, err error) {
-	defer catch(&err)
-	if b.index == nil || b.index.Size < tocSize {
+	if b.index == nil || b.index.Size < blockfile.TOCSize {
 		return nil, fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrCorrupt)
 	}
 	for attempt := range 2 { // If the local copy is corrupt, download the header again.
 		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
 		info, statErr := os.Stat(b.header)
 		if statErr == nil && info.Size() == b.index.Size && attempt == 0 {
-			x.header, err = mapFile(b.header, b.index.Size)
+			x.header, err = mapped.Open(b.header)
 		} else {
 			err = b.fetchHeader(ctx, x)
 		}
 		if err != nil {
 			return nil, err
 		}
-		var r *index.Reader
-		if err = x.parseTOC(x.header[len(x.header)-tocSize:]); err == nil {
-			// NewReader verifies all checksums in the header.
-			if r, err = index.NewReader(x, index.DecodePostingsRaw); err == nil {
-				return &openIndex{r, x}, nil
-			}
+		var opened *openIndex
+		if opened, err = x.open(); err == nil {
+			return opened, nil
 		}
-		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), syscall.Munmap(x.header))
+		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), x.header.Close())
 	}
 	return nil, err
 }
@@ -236,65 +233,78 @@ func (b *block) fetchHeader(ctx context.Context, x *indexBytes) (err error) {
 		return err
 	}
 	b.store.headerBytes.Add(bytes)
-	x.header, err = mapFile(b.header, b.index.Size)
+	x.header, err = mapped.Open(b.header)
 	return err
 }
 
-// mapFile maps a file into memory. Unlike TSDB's function, it keeps no descriptor, because a query
-// may open thousands of blocks.
-func mapFile(name string, size int64) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	data, err := syscall.Mmap(int(f.Fd()), 0, int(size), syscall.PROT_READ, syscall.MAP_SHARED)
-	return data, os.NewSyscallError("mmap", err)
+// anonymousHeader is a header in an anonymous mapping.
+type anonymousHeader []byte
+
+// ReadAt implements io.ReaderAt for ranges within h.
+func (h anonymousHeader) ReadAt(p []byte, off int64) (int, error) { return copy(p, h[off:]), nil }
+
+// WriteAt implements io.WriterAt for ranges within h.
+func (h anonymousHeader) WriteAt(p []byte, off int64) (int, error) { return copy(h[off:], p), nil }
+
+// Close unmaps h.
+func (h anonymousHeader) Close() error { return syscall.Munmap(h) }
+
+// header is a sparse copy of an index.
+type header interface {
+	io.ReaderAt
+	io.Closer
 }
 
-// byteSlice implements index.ByteSlice for a section of an index that is decoded on its own.
-type byteSlice []byte
-
-func (t byteSlice) Len() int                    { return len(t) }
-func (t byteSlice) Range(start, end int) []byte { return t[start:end] }
-
-// WriteAt implements io.WriterAt for ranges within t.
-func (t byteSlice) WriteAt(p []byte, off int64) (int, error) { return copy(t[off:], p), nil }
-
-// indexBytes implements index.ByteSlice for a whole index. It serves ranges from the header file
-// where possible, and from the page cache otherwise.
+// indexBytes implements blockfile.File for a whole index. It serves ranges from the header where
+// possible, and from the page cache otherwise.
 type indexBytes struct {
 	*window
-	symbols, tables int64  // The header covers the offsets before symbols and from tables on.
-	header          []byte // The mapped header: a sparse file of the same size as the index.
-	inMemory        bool   // The header has no file, and is freed after its last query.
+	symbols, tables int64 // The header covers the offsets before symbols and from tables on.
+	header          header
+	inMemory        bool // The header has no file, and is freed after its last query.
 }
 
-// Len implements index.ByteSlice.
-func (x *indexBytes) Len() int { return len(x.header) }
+// open verifies all checksums in the header, and returns the reader of the index.
+func (x *indexBytes) open() (_ *openIndex, err error) {
+	toc := make([]byte, blockfile.TOCSize)
+	if _, err := x.header.ReadAt(toc, x.Size()-blockfile.TOCSize); err != nil {
+		return nil, err
+	}
+	if err := x.parseTOC(toc); err != nil {
+		return nil, err
+	}
+	opened := &openIndex{data: x}
+	opened.Index, err = blockfile.NewIndex(x, blockfile.IndexOptions{Remote: true, OnError: func(err error) error {
+		if errors.Is(err, blockfile.ErrChanged) {
+			opened.outdated.Store(true)
+		}
+		return err
+	}})
+	return opened, err
+}
 
-// Range implements index.ByteSlice. TSDB requests the whole index to look up symbols; that range is
-// served from the header, which contains all symbols.
-func (x *indexBytes) Range(start, end int) []byte {
-	if int64(end) <= x.symbols || int64(start) >= x.tables || start == 0 && end == len(x.header) {
-		return x.header[start:end]
+// Size implements blockfile.File.
+func (x *indexBytes) Size() int64 { return x.object.Size }
+
+// ReadAt implements io.ReaderAt for ranges within the index.
+func (x *indexBytes) ReadAt(p []byte, start int64) (int, error) {
+	end := start + int64(len(p))
+	if end <= x.symbols || start >= x.tables {
+		return x.header.ReadAt(p, start)
 	}
 	// The cache applies its own timeout.
-	data, err := x.bytes(context.Background(), int64(start), int64(end))
-	if err != nil {
-		panic(readPanic{err})
-	}
-	return data
+	data, err := x.bytes(context.Background(), start, end)
+	return copy(p, data), err
 }
 
 // parseTOC verifies the table of contents and sets the bounds of the header from it.
 func (x *indexBytes) parseTOC(toc []byte) error {
-	t, err := index.NewTOCFromByteSlice(byteSlice(toc))
+	t, err := blockfile.ParseTOC(toc)
 	if err != nil {
 		return err
 	}
 	x.symbols, x.tables = int64(t.Series), int64(t.PostingsTable)
-	if x.symbols > x.tables || x.tables > x.object.Size {
+	if x.symbols < 0 || x.symbols > x.tables || x.tables > x.object.Size {
 		return errors.New("invalid table of contents in index")
 	}
 	return nil
@@ -310,7 +320,7 @@ func (x *indexBytes) fetchTOC(ctx context.Context, budget *prefetchBudget) error
 	if err := x.cache.Fetch(ctx, x.object, ends); err != nil {
 		return err
 	}
-	toc, err := x.bytes(ctx, x.object.Size-tocSize, x.object.Size)
+	toc, err := x.bytes(ctx, x.object.Size-blockfile.TOCSize, x.object.Size)
 	if err != nil {
 		return err
 	}
@@ -327,10 +337,10 @@ func (x *indexBytes) loadHeader(ctx context.Context, s *Store) error {
 	if err != nil {
 		return os.NewSyscallError("mmap", err)
 	}
-	if err := x.copyHeader(ctx, byteSlice(data), s); err != nil {
+	if err := x.copyHeader(ctx, anonymousHeader(data), s); err != nil {
 		return errors.Join(err, syscall.Munmap(data))
 	}
-	x.header, x.inMemory = data, true
+	x.header, x.inMemory = anonymousHeader(data), true
 	return nil
 }
 
@@ -386,20 +396,3 @@ const (
 	// smallIndex is the size, in pages, up to which an index is fetched whole.
 	smallIndex = 16
 )
-
-// readPanic carries a read error through index.Reader as a panic, because index.ByteSlice cannot
-// return errors. Returning zeros instead would look like a series without chunks.
-type readPanic struct{ err error }
-
-// catch converts a readPanic into an error. It also recovers from the panics that TSDB raises on
-// malformed input: all nodes read the same blocks, which other programs may have written, so one
-// bad block must not crash the whole cluster.
-func catch(err *error) {
-	switch x := recover().(type) {
-	case nil:
-	case readPanic:
-		*err = x.err
-	default:
-		*err = fmt.Errorf("%w: %v", pages.ErrCorrupt, x)
-	}
-}

@@ -118,7 +118,7 @@ func (r *reader) fetchBatch(refs []storage.SeriesRef, maxPages int, withChunks b
 func (r *reader) planChunks(refs []storage.SeriesRef, maxPages int) (want pageSet, n int, err error) {
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
-	x := indexReader{r.Reader, r}
+	x := indexReader{r.Index, r}
 	for ; n < len(refs) && want.size() <= maxPages+sharedPages; n++ {
 		if err := x.ChunkMetas(refs[n], &b, &metas); err != nil {
 			return nil, 0, err

@@ -15,12 +15,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -72,7 +72,7 @@ func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
 		c.segments = append(c.segments, newWindow(r.cache, o, chunkPages))
 	}
 	s := &view.Source{
-		Index: &indexReader{r.Reader, r}, Chunks: c, MinTime: of.MinTime, MaxTime: of.MaxTime - 1, Mapped: true, Rank: of.Rank(), Ahead: r.prefetchPostings,
+		Index: &indexReader{r.Index, r}, Chunks: c, MinTime: of.MinTime, MaxTime: of.MaxTime - 1, Mapped: true, Rank: of.Rank(), Ahead: r.prefetchPostings,
 	}
 	if len(dels) > 0 {
 		s.Gone = func(_ storage.SeriesRef, ls labels.Labels) (tombstones.Intervals, error) {
@@ -82,79 +82,48 @@ func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
 	return s
 }
 
-// indexReader converts panics of the index reader into errors, and fails once the query is
-// canceled. The index is shared and read without a context, so the methods that read postings tell
-// the scheduler that they may wait. Series need not, because its entries are prefetched.
+// indexReader fails once the query is canceled. The index is shared and read without a context, so
+// the methods that read postings tell the scheduler that they may wait. Series need not, because its
+// entries are prefetched.
 type indexReader struct {
-	*index.Reader
+	*blockfile.Index
 	r *reader
 }
 
 var _ tsdb.IndexReader = &indexReader{}
 
-// Close implements tsdb.IndexReader.
-func (*indexReader) Close() error { return nil }
-
 // Series implements tsdb.IndexReader.
-func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) (err error) {
-	defer catch(&err)
+func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
 	if x.r.ctx.Err() != nil {
 		return context.Cause(x.r.ctx)
 	}
-	return x.Reader.Series(ref, b, metas)
+	return x.Index.Series(ref, b, metas)
 }
 
-// metaDecoder skips the symbol lookups, which are most of the cost of a short-lived series.
-var metaDecoder = index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }}
-
-// ChunkMetas is like Series, but uses b only as scratch space.
-func (x *indexReader) ChunkMetas(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) (err error) {
-	if x.r.ctx.Err() != nil || x.Version() == index.FormatV1 {
-		return x.Series(ref, b, metas)
+// ChunkMetas implements fastpath.MetaReader.
+func (x *indexReader) ChunkMetas(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
+	if x.r.ctx.Err() != nil {
+		return context.Cause(x.r.ctx)
 	}
-	defer catch(&err)
-	d := encoding.NewDecbufUvarintAt(x.r.data, int(ref)*refSize, durable.Castagnoli)
-	if d.Err() != nil {
-		return d.Err()
-	}
-	return metaDecoder.Series(d.Get(), b, metas)
+	return x.Index.ChunkMetas(ref, b, metas)
 }
 
 // Postings implements tsdb.IndexReader.
-func (x *indexReader) Postings(ctx context.Context, name string, values ...string) (p index.Postings, err error) {
-	defer catch(&err)
+func (x *indexReader) Postings(ctx context.Context, name string, values ...string) (index.Postings, error) {
 	defer scheduler.Block(ctx)()
-	return x.Reader.Postings(ctx, name, values...)
+	return x.Index.Postings(ctx, name, values...)
 }
 
 // PostingsForLabelMatching implements tsdb.IndexReader.
 func (x *indexReader) PostingsForLabelMatching(ctx context.Context, name string, match func(string) bool) index.Postings {
 	defer scheduler.Block(ctx)()
-	return caught(func() index.Postings { return x.Reader.PostingsForLabelMatching(ctx, name, match) })
+	return x.Index.PostingsForLabelMatching(ctx, name, match)
 }
 
 // PostingsForAllLabelValues implements tsdb.IndexReader.
 func (x *indexReader) PostingsForAllLabelValues(ctx context.Context, name string) index.Postings {
 	defer scheduler.Block(ctx)()
-	return caught(func() index.Postings { return x.Reader.PostingsForAllLabelValues(ctx, name) })
-}
-
-// LabelNamesFor implements tsdb.IndexReader.
-func (x *indexReader) LabelNamesFor(ctx context.Context, p index.Postings) (names []string, err error) {
-	defer catch(&err)
-	return x.Reader.LabelNamesFor(ctx, p)
-}
-
-func caught(f func() index.Postings) (p index.Postings) {
-	var err error
-	func() {
-		defer catch(&err)
-		p = f()
-	}()
-	if err != nil {
-		return index.ErrPostings(err)
-	}
-	return p
+	return x.Index.PostingsForAllLabelValues(ctx, name)
 }
 
 // chunkReader reads the chunks of a block for one query.

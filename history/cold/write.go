@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -78,7 +79,7 @@ func (s *Store) Affected(ctx context.Context, b catalog.Block, dels catalog.Dele
 // It reads only the table of contents.
 func (s *Store) TableBytes(ctx context.Context, of catalog.Block) (int64, error) {
 	objects := objectsOf(of)
-	if len(objects) == 0 || objects[0].Size < tocSize {
+	if len(objects) == 0 || objects[0].Size < blockfile.TOCSize {
 		return 0, fmt.Errorf("%w: block %s has no index", pages.ErrCorrupt, of.ULID)
 	}
 	x := &indexBytes{window: newWindow(s.pages, objects[0], indexPages)}

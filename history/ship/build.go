@@ -17,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -136,7 +135,6 @@ func (b builder) build(ctx context.Context, r catalog.Range, expected compaction
 		}
 		return err
 	}
-	ctx = selectopts.WithVerifiedSymbols(ctx)
 	open := func() storage.SeriesSet { return view.WithoutStartTimestamps(q.Select(ctx, true, nil, everySeries)) }
 	out.BlockMeta, err = blocks.WriteMetered(ctx, out.dir, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To}, open, admit)
 	return out, err

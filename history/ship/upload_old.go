@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
@@ -22,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -44,7 +44,7 @@ type Backfiller struct {
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
 // two-hour boundary, so it may also upload some later samples.
 func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/thanos-io/objstore"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
@@ -119,7 +119,7 @@ func readAllSamples(ctx context.Context, dir string) (err error) {
 			err = fmt.Errorf("%v", r)
 		}
 	}()
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return err
 	}

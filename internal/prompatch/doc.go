@@ -8,7 +8,6 @@
 //
 //	File                Entry point         Purpose                          Guarded by
 //	active_alerts.go    UpdateAlerts        restore alerts after a failover  TestUpdateAlerts
-//	block_files.go      MappedFiles         release pages after a scan       TestMappedFiles
 //	config_defaults.go  ConfigDefaults      let flags set config defaults    TestConfigDefaults
 //	evaluation.go       InstallPointPools   memory follows the sample count  TestPointPools
 //	evaluation.go       WithCheckpoint      let the PromQL engine yield      TestWithCheckpoint
@@ -56,7 +55,8 @@
 //   - internal/query/resultcache: which expressions and annotations depend on other steps (make
 //     differential).
 //   - internal/query/fastpath: FloatHistogram.Compact (TestCompactMatchesPrometheus).
-//   - storage/blocks: index and chunk formats (TestWritersMatchTSDB, TestDecodeSeries).
+//   - storage/blocks, internal/query/blockfile: index and chunk formats (TestWritersMatchTSDB,
+//     TestReadsMatchTSDB).
 //   - internal/query/blockread: a panic in tombstone intervals; where a head cuts its chunks
 //     (TestTSDBStillPanics, TestHeadCompaction).
 //   - history/adopt: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -32,7 +33,7 @@ const markerPrefix = "waiting-"
 // a long outage has hundreds. The zero value is ready to use. Safe for concurrent use.
 type lazyBlock struct {
 	mu     sync.Mutex // Protects the fields below.
-	block  *tsdb.Block
+	block  *blockfile.Block
 	closed bool
 }
 
@@ -43,7 +44,7 @@ func (b *lazyBlock) open(dir string) (_ tsdb.BlockReader, err error) {
 		return nil, tsdb.ErrClosing
 	}
 	if b.block == nil {
-		b.block, err = tsdb.OpenBlock(nil, dir, nil, nil)
+		b.block, err = blockfile.Open(dir)
 	}
 	return b.block, err
 }

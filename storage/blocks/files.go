@@ -22,6 +22,7 @@ import (
 )
 
 const (
+	indexName      = "index"
 	metaName       = "meta.json"
 	tombstonesName = "tombstones"
 	// EmptyTombstones is the content of a tombstones file without tombstones: a magic number, the

@@ -18,10 +18,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // Folder manages the directory of a node's live blocks, with one subdirectory per block. It starts
@@ -33,6 +31,7 @@ type Folder struct {
 	metrics *tsdb.CompactorMetrics
 	onDisk  func()                   // Test hook, called before files are created or read.
 	floats  func() chunkenc.Encoding // Returns the float encoding for new blocks.
+	onError func(*Block)
 	pool    chunkenc.Pool
 	// dirSeq makes directory names unique, because a block may be linked again while its previous
 	// copy still has readers.
@@ -49,25 +48,28 @@ type Folder struct {
 
 // OpenFolder deletes the contents of dir and returns a Folder for it. onDisk is called before files
 // are created or read. floats is called before each block is written, and returns the float
-// encoding to use.
-func OpenFolder(dir string, m *tsdb.CompactorMetrics, logger *slog.Logger, onDisk func(), floats func() chunkenc.Encoding) (*Folder, error) {
+// encoding to use. onError is called for each failed read of an open block, and must not block.
+func OpenFolder(
+	dir string, m *tsdb.CompactorMetrics, logger *slog.Logger, onDisk func(), floats func() chunkenc.Encoding, onError func(*Block),
+) (*Folder, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("empty block directory: %w", err)
 	}
-	f := &Folder{dir: dir, logger: logger, metrics: m, onDisk: onDisk, floats: floats, pool: chunkenc.NewPool(), opened: map[string]bool{}}
+	f := &Folder{dir: dir, logger: logger, metrics: m, onDisk: onDisk, floats: floats, onError: onError, pool: chunkenc.NewPool(), opened: map[string]bool{}}
 	return f, os.MkdirAll(dir, 0o777)
 }
 
 // Block is an open, immutable block in a Folder. It is reference counted with Pin and Unpin.
 type Block struct {
-	*tsdb.Block
+	*blockfile.Block
 	Files Files
 	// Ended, if set, is called after the last Unpin, before the block is removed.
 	Ended func() error
 
-	folder *Folder
-	pins   atomic.Int32
-	series seriesTable
+	folder     *Folder
+	pins       atomic.Int32
+	removed    atomic.Bool
+	seriesList atomic.Pointer[seriesList]
 }
 
 // Pin increments the reference count, which keeps the block open and on disk.
@@ -97,7 +99,9 @@ func (b *Block) remove() {
 	if b.Ended != nil {
 		err = b.Ended()
 	}
-	if err := errors.Join(err, b.Close(), b.series.close(), os.RemoveAll(b.Dir())); err != nil {
+	err = errors.Join(err, b.Close())
+	b.removed.Store(true)
+	if err := errors.Join(err, os.RemoveAll(b.Dir())); err != nil {
 		b.folder.logger.Warn("Failed to remove an obsolete block", "block", b.Dir(), "err", err)
 		return
 	}
@@ -105,6 +109,9 @@ func (b *Block) remove() {
 	defer b.folder.mu.Unlock()
 	delete(b.folder.opened, b.Dir())
 }
+
+// Removed reports whether the block is closed, so that its files may be gone.
+func (b *Block) Removed() bool { return b.removed.Load() }
 
 // Dirs returns the directories of the blocks that have been opened and are still on the disk. That
 // includes those whose removal is waiting for a reader, or has failed.
@@ -154,9 +161,6 @@ func (f *Folder) MakeCompacted(ctx context.Context, from ...Source) (*Block, err
 // MakeSplit is like MakeCompacted, but splits one block at the given times, which must be sorted and
 // lie within the block.
 func (f *Folder) MakeSplit(ctx context.Context, from Source, at []int64) (parts []*Block, _ error) {
-	if err := from.VerifySymbols(); err != nil {
-		return nil, err
-	}
 	start := from.MinTime()
 	for _, end := range append(slices.Clip(at), from.MaxTime()) {
 		size := int64(float64(from.Size()) * float64(end-start) / float64(from.MaxTime()-from.MinTime()))
@@ -184,31 +188,17 @@ func (f *Folder) openWritten(x Files, err error) (*Block, error) {
 
 // open opens the block in dir. On failure it removes dir.
 func (f *Folder) open(dir string, x Files) (*Block, error) {
-	b, err := tsdb.OpenBlock(f.logger, dir, fault.ChunkReads(dir, f.pool), nil)
+	out := &Block{folder: f}
+	b, err := blockfile.OpenReporting(dir, func() { f.onError(out) })
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}
 	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // Version 1 manifests do not record the time range.
 	blockpos.Write(dir, x.Pos)
-	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir, maxBytes: memory.MaxSymbolOffsetsBytes()}}
+	out.Block, out.Files = b, x
 	out.Pin()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.opened[dir] = true
 	return out, nil
-}
-
-// Recycling wraps the chunk reader of one of the folder's blocks, so that package view returns the
-// chunk objects to their pool. Reading a whole block then leaves no garbage.
-func (f *Folder) Recycling(r tsdb.ChunkReader) tsdb.ChunkReader { return recyclingReader{r, f.pool} }
-
-type recyclingReader struct {
-	tsdb.ChunkReader
-	pool chunkenc.Pool
-}
-
-var _ fastpath.ChunkRecycler = recyclingReader{}
-
-func (r recyclingReader) Recycle(c *chunkenc.XORChunk) {
-	_ = r.pool.Put(c) // Only fails for an unknown encoding.
 }

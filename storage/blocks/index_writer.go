@@ -22,6 +22,8 @@ import (
 )
 
 const (
+	// entrySize is the alignment of series entries. A series ref is the entry's offset divided by it.
+	entrySize = 16
 	// fieldSize is the size of the length, the count and the checksum of a table or postings list.
 	fieldSize = 4
 	// firstSymbol is the offset of the first symbol in an index.

@@ -5,13 +5,9 @@ package blocks
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/prometheus/prometheus/tsdb/index"
-	"golang.org/x/sys/unix"
-
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // Compactions, uploads and consistency checks scan all series of a block once. The mapped pages
@@ -33,11 +29,7 @@ func (x *indexReader) Postings(ctx context.Context, name string, values ...strin
 	if all, _ := index.AllPostingsKey(); name == all {
 		x.scan.begun.Store(true)
 	}
-	p, err := x.IndexReader.Postings(ctx, name, values...)
-	if err != nil && ctx.Err() == nil {
-		return nil, x.block.readError(err)
-	}
-	return p, err
+	return x.IndexReader.Postings(ctx, name, values...)
 }
 
 // countRead records that a series with that many chunks was read.
@@ -57,20 +49,7 @@ func (x *indexReader) Close() error {
 
 // releasePages removes the block's files from the resident memory of the process.
 func (b *Block) releasePages() {
-	// Without a reader, the files could be unmapped meanwhile, and their addresses be reused.
-	r, err := b.Block.Index()
-	if err != nil {
-		return // The block is being closed.
-	}
-	defer r.Close()
-	files, err := prompatch.MappedFiles(b.Block)
-	if b.series.open() == nil {
-		files = append(files, b.series.file)
-	}
-	for _, f := range files {
-		err = errors.Join(err, unix.Madvise(f.Bytes(), unix.MADV_DONTNEED))
-	}
-	if err != nil {
+	if err := b.ReleasePages(); err != nil {
 		b.folder.logger.Debug("Cannot release the mapped pages of a block", "block", b.Dir(), "err", err)
 	}
 }

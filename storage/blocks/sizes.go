@@ -4,15 +4,9 @@
 package blocks
 
 import (
-	"encoding/binary"
-
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
-
-	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // This file has the shortcuts of view.Querier.ScanSizes. They return no errors, because the caller
@@ -36,15 +30,8 @@ type seriesMatcher struct {
 }
 
 func (m *seriesMatcher) match(ref storage.SeriesRef, ls labels.Labels, other []uint32, metas *[]chunks.Meta) []uint32 {
-	d := encoding.NewDecbufUvarintAt(&m.data, int(ref)*entrySize, durable.Castagnoli)
-	r := varints{b: d.Get()}
-	m.symbols = m.symbols[:0]
-	for range 2 * r.uvarint() {
-		symbol := r.uvarint()
-		if symbol >= uint64(m.numSymbols) || r.failed() {
-			return nil
-		}
-		m.symbols = append(m.symbols, uint32(symbol))
+	if m.SeriesSymbols(ref, &m.symbols, metas) != nil {
+		return nil
 	}
 	if !m.knownToEqual(other) {
 		if !m.equalsText(ls) {
@@ -55,11 +42,7 @@ func (m *seriesMatcher) match(ref storage.SeriesRef, ls labels.Labels, other []u
 			slot.other, slot.own = symbol+1, m.symbols[i]+1
 		}
 	}
-	*metas = r.appendMetas((*metas)[:0])
 	m.countRead(len(*metas))
-	if d.Err() != nil || r.failed() {
-		return nil
-	}
 	return m.symbols
 }
 
@@ -78,7 +61,7 @@ func (m *seriesMatcher) knownToEqual(other []uint32) bool {
 func (m *seriesMatcher) equalsText(ls labels.Labels) bool {
 	rest, equal := m.symbols, true
 	ls.Range(func(l labels.Label) {
-		equal = equal && len(rest) > 0 && m.symbol(int(rest[0])) == l.Name && m.symbol(int(rest[1])) == l.Value
+		equal = equal && len(rest) > 0 && m.symbolIs(rest[0], l.Name) && m.symbolIs(rest[1], l.Value)
 		if equal {
 			rest = rest[2:]
 		}
@@ -86,20 +69,17 @@ func (m *seriesMatcher) equalsText(ls labels.Labels) bool {
 	return equal && len(rest) == 0
 }
 
-// ChunkLengths returns a function that reads only the length of a chunk's data, or returns 0. It is
-// valid until x is closed.
+func (m *seriesMatcher) symbolIs(number uint32, text string) bool {
+	symbol, err := m.Symbol(number)
+	return err == nil && symbol == text
+}
+
+// ChunkLengths returns a function that returns the length of a chunk's data, or 0. It is valid until
+// x is closed.
 func (x *indexReader) ChunkLengths() func(chunks.ChunkRef) int {
-	files, err := prompatch.MappedFiles(x.block.Block)
-	if err != nil {
-		return func(chunks.ChunkRef) int { return 0 }
-	}
-	segments := files[1:] // The index comes first.
+	var buf []byte
 	return func(ref chunks.ChunkRef) int {
-		segment, start := chunks.BlockChunkRef(ref).Unpack()
-		if segment >= len(segments) || start >= len(segments[segment].Bytes()) {
-			return 0
-		}
-		length, _ := binary.Uvarint(segments[segment].Bytes()[start:])
-		return int(length)
+		_, data, _ := x.block.CopyChunk(ref, &buf)
+		return len(data)
 	}
 }

@@ -4,19 +4,14 @@
 package blocks
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
@@ -24,57 +19,29 @@ import (
 // series would stay in the index for as long as any of its samples. This file finds the symbols that
 // are still in use.
 
-// symbolSet is a bit set of the numbers of a block's symbols. A nil set contains every symbol.
+// symbolSet is a bit set of the numbers of a block's symbols.
 type symbolSet []uint64
 
-func (s symbolSet) add(n uint64) { s[n/64] |= 1 << (n % 64) }
+func (s symbolSet) add(n uint32) { s[n/64] |= 1 << (n % 64) }
 
-func (s symbolSet) has(n int) bool { return s == nil || s[n/64]&(1<<(n%64)) != 0 }
-
-// VerifySymbols checks the symbol table and the postings table again. Unlike the other parts of an
-// index, they are otherwise only checked when the block is opened, and a node can run for months.
-func (b *Block) VerifySymbols() error {
-	table := &b.series
-	err := table.open()
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	var toc *index.TOC
-	if err == nil {
-		toc, err = index.NewTOCFromByteSlice(table.data)
-	}
-	if err == nil {
-		symbols := encoding.NewDecbufAt(table.data, int(toc.Symbols), durable.Castagnoli)
-		postings := encoding.NewDecbufAt(table.data, int(toc.PostingsTable), durable.Castagnoli)
-		err = cmp.Or(symbols.Err(), postings.Err())
-	}
-	return durable.MarkCorruption(b.readError(err))
-}
+func (s symbolSet) has(n int) bool { return s[n/64]&(1<<(n%64)) != 0 }
 
 // usedSymbols returns the symbols of the series that have a chunk outside the tombstones in dead,
-// which may be nil. The result is nil for an index of format version 1.
+// which may be nil.
 func (b *Block) usedSymbols(ctx context.Context, dead *Tombstones) (symbolSet, error) {
-	if err := b.VerifySymbols(); err != nil {
-		return nil, err
-	}
-	ir, err := b.Block.Index()
+	ir, err := b.OpenIndex()
 	if err != nil {
 		return nil, err
 	}
 	defer ir.Close()
-	table := &b.series
-	if err := table.open(); errors.Is(err, errors.ErrUnsupported) {
-		return nil, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("index of block %s: %w", b.Dir(), err)
-	}
 	name, value := index.AllPostingsKey()
 	all, err := ir.Postings(ctx, name, value)
 	if err != nil {
 		return nil, err
 	}
-	used := make(symbolSet, table.numSymbols/64+1)
-	var series seriesSymbols
+	used := make(symbolSet, ir.NumSymbols()/64+1)
+	var symbols []uint32
+	var metas []chunks.Meta
 	for all.Next() {
 		if err := progress.Advance(ctx); err != nil {
 			return nil, err
@@ -83,54 +50,28 @@ func (b *Block) usedSymbols(ctx context.Context, dead *Tombstones) (symbolSet, e
 		if dead != nil {
 			deleted, _ = dead.Get(all.At()) // Never fails.
 		}
-		if err := series.read(table, int(all.At())*entrySize, deleted); err != nil {
-			return nil, fmt.Errorf("series %d of block %s: %w", all.At(), b.Dir(), durable.MarkCorruption(err))
+		wantedMetas := &metas
+		if len(deleted) == 0 {
+			wantedMetas = nil
 		}
-		for _, n := range series.numbers {
+		if err := ir.SeriesSymbols(all.At(), &symbols, wantedMetas); err != nil {
+			return nil, err
+		}
+		survives := func(c chunks.Meta) bool {
+			return !tombstones.Interval{Mint: c.MinTime, Maxt: c.MaxTime}.IsSubrange(deleted)
+		}
+		if len(deleted) > 0 && !slices.ContainsFunc(metas, survives) {
+			continue
+		}
+		for _, n := range symbols {
 			used.add(n)
 		}
 	}
 	return used, all.Err()
 }
 
-// seriesSymbols holds the symbols of one series, and the buffers for reading them.
-type seriesSymbols struct {
-	numbers []uint64
-	metas   []chunks.Meta
-}
-
-// read decodes the series entry at offset. It leaves no symbols if all chunks are deleted.
-func (s *seriesSymbols) read(table *seriesTable, offset int, deleted tombstones.Intervals) error {
-	d := encoding.NewDecbufUvarintAt(&table.data, offset, durable.Castagnoli)
-	if d.Err() != nil {
-		return d.Err()
-	}
-	r := varints{b: d.Get()}
-	s.numbers = s.numbers[:0]
-	for n := 2 * r.uvarint(); n > 0 && !r.failed(); n-- {
-		number := r.uvarint()
-		if number >= uint64(table.numSymbols) {
-			return fmt.Errorf("unknown symbol %d", number)
-		}
-		s.numbers = append(s.numbers, number)
-	}
-	if len(deleted) > 0 {
-		s.metas = r.appendMetas(s.metas[:0])
-		survives := func(c chunks.Meta) bool {
-			return !tombstones.Interval{Mint: c.MinTime, Maxt: c.MaxTime}.IsSubrange(deleted)
-		}
-		if !slices.ContainsFunc(s.metas, survives) {
-			s.numbers = s.numbers[:0]
-		}
-	}
-	if r.failed() {
-		return encoding.ErrInvalidSize
-	}
-	return nil
-}
-
 // VisitSymbols calls visit for each symbol of the index, and tells it whether a series of the block
-// has that label name or value. It ignores tombstones. The symbol is only valid during the call.
+// has that label name or value. It ignores tombstones.
 func (b *Block) VisitSymbols(ctx context.Context, visit func(symbol string, used bool)) error {
 	used, err := b.usedSymbols(ctx, nil)
 	if err != nil {

@@ -4,6 +4,7 @@
 package blocks
 
 import (
+	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,7 +80,7 @@ func (x *indexReader) RangeTest(name string, numValues int, mint, maxt int64) fu
 	if spans == nil {
 		return nil
 	}
-	find, start := x.firstPostings(name), x.block.MinTime()
+	find, start := x.FirstPostings(name), x.block.MinTime()
 	return func(position int, value string) (has, known bool) {
 		span := spans[position].Load()
 		if span == 0 {
@@ -100,16 +101,13 @@ func (x *indexReader) readSpan(ref storage.SeriesRef, numSeries int) uint64 {
 	if ref == 0 {
 		return 0
 	}
-	r := x.chunkMetas(ref)
-	numChunks := r.uvarint()
-	first := uint64(r.varint() - x.block.MinTime())
-	last := first + r.uvarint()
-	for ; numChunks > 1 && !r.failed(); numChunks-- {
-		r.uvarint() // The ref of the previous chunk.
-		gap, length := r.uvarint(), r.uvarint()
-		last += gap + length
-	}
-	if r.failed() || max(first, last) > maxSpanTime {
+	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
+	err := x.ChunkTimes(ref, func(start, end int64) bool {
+		mint, maxt = min(mint, start), end
+		return true
+	})
+	first, last := uint64(mint-x.block.MinTime()), uint64(maxt-x.block.MinTime())
+	if err != nil || max(first, last) > maxSpanTime {
 		return 0
 	}
 	span := spanKnown | first<<spanTimeBits | last

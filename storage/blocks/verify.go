@@ -53,8 +53,8 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 // checksum of every file, but skips the checksums of chunk segments unless full is set, because
 // that would read nearly all data on the disk.
 //
-// The error is a durable.ErrCorrupt if a file is corrupt or missing. Any other error means that a
-// file could not be read.
+// The error is a durable.ErrCorrupt if a file is corrupt or missing, or if the disk cannot read it.
+// Any other error says nothing about the file.
 //
 // If sums is not nil, it caches checksums across calls.
 func (f Files) Check(dir string, full bool, sums Sums) error {
@@ -69,9 +69,7 @@ func (f Files) Check(dir string, full bool, sums Sums) error {
 // CheckSizes is like Check, but skips the checksum of the index too, so its cost does not depend on
 // the size of the block. It is for blocks that this node has verified when they arrived.
 //
-// Later corruption causes an error and never a wrong result, because each part has a CRC of its own.
-// Opening a block verifies the table of contents, the symbols and the postings table. A read verifies
-// each postings list, series and chunk that it uses. Test: TestCorruptIndexGivesNoWrongAnswer.
+// Later corruption causes an error and never a wrong result; see package blockfile.
 func (f Files) CheckSizes(dir string) error {
 	for _, x := range f.Files {
 		if err := x.check(f.Dir(dir), !x.IsData(), Sums(nil).sum); err != nil {

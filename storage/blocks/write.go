@@ -23,6 +23,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
@@ -154,9 +155,12 @@ func create(
 	if err != nil {
 		return m, errors.Join(err, chunkWriter.Close())
 	}
-	err = errors.Join(fill(&m, chunkWriter, indexWriter), chunkWriter.Close())
+	// The index writer and the sorters map what they have written.
+	fault := mapped.Catch(func() { err = fill(&m, chunkWriter, indexWriter) })
+	err = errors.Join(err, fault, chunkWriter.Close())
 	if err == nil && m.Stats.NumSamples > 0 {
-		err = indexWriter.finish(ctx)
+		fault = mapped.Catch(func() { err = indexWriter.finish(ctx) })
+		err = errors.Join(err, fault)
 	}
 	if err = errors.Join(err, indexWriter.Close()); err != nil {
 		return m, fmt.Errorf("write block: %w", err)

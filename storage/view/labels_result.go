@@ -123,8 +123,8 @@ func (r *labelResult) blankKnownLocked(sorted []string) {
 	}
 }
 
-// add merges sorted strings into the result, and takes ownership of the slice. For mapped, see
-// Source.Mapped.
+// add merges sorted strings into the result, and takes ownership of the slice. The strings of
+// a mapped source are copied, because they share their memory with unwanted ones.
 func (r *labelResult) add(more []string, mapped bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -61,9 +61,21 @@ func (s *labelSearch) listValues(name string, n int, sorted bool) ([]string, err
 			return nil, err
 		}
 		if len(values) < size || size == n {
-			return values, s.reserve(min(len(values), unreservedValues), stringBytes)
+			return values, cmp.Or(s.reserve(min(len(values), unreservedValues), stringBytes), s.reserveText(values))
 		}
 	}
+}
+
+// reserveText reserves the memory of the values, unless the source holds them anyway.
+func (s *labelSearch) reserveText(values []string) error {
+	if !s.Mapped {
+		return nil
+	}
+	size := 0
+	for _, v := range values {
+		size += len(v)
+	}
+	return s.reserve(size, 1)
 }
 
 // match prepares s.matched and s.unread for a pass over the matching series, and reads at least n of

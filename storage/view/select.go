@@ -51,8 +51,8 @@ type Source struct {
 	// read, and also its chunks if withChunks is true. The result may implement
 	// fastpath.ChunkPrefetcher.
 	Ahead func(p index.Postings, withChunks bool) index.Postings
-	// Mapped is true if the strings returned by Index become invalid when it is closed. It must be
-	// false for a memtable, whose reader assigns labels in a form that Overwrite does not see.
+	// Mapped is true for a block, whose Index returns copies of its strings. It must be false for a
+	// memtable, whose reader assigns labels in a form that Overwrite does not see.
 	Mapped bool
 }
 

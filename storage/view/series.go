@@ -73,7 +73,10 @@ func (s *series) iterator(it chunkenc.Iterator) *iterator {
 	if !ok {
 		i = &iterator{}
 	}
-	*i = iterator{labels: s.labels, parts: s.parts, trim: s.trim, from: s.trim.mint, raw: i.raw, xor: i.xor, metaBuf: i.metaBuf[:0], b: i.b}
+	*i = iterator{
+		labels: s.labels, parts: s.parts, trim: s.trim, from: s.trim.mint, raw: i.raw, xor: i.xor,
+		metaBuf: i.metaBuf[:0], chunkBuf: i.chunkBuf, b: i.b,
+	}
 	return i
 }
 
@@ -95,13 +98,15 @@ type iterator struct {
 	ready bool
 	err   error
 
-	trimmed trimIterator      // Wraps the current chunk if it needs trimming.
-	raw     chunkenc.Iterator // Unwrapped iterator of the latest chunk, kept for reuse.
-	xor     *xorIterator      // Kept for reuse.
-	deleted tsdb.DeletedIterator
-	metaBuf []chunks.Meta
-	single  fastpath.Single
-	b       labels.ScratchBuilder
+	trimmed  trimIterator      // Wraps the current chunk if it needs trimming.
+	raw      chunkenc.Iterator // Unwrapped iterator of the latest chunk, kept for reuse.
+	xor      *xorIterator      // Kept for reuse.
+	deleted  tsdb.DeletedIterator
+	metaBuf  []chunks.Meta
+	chunkBuf []byte            // Holds the current chunk if it is from a block.
+	copied   chunkenc.XORChunk // Saves an allocation for such a chunk.
+	single   fastpath.Single
+	b        labels.ScratchBuilder
 }
 
 // open opens the next chunk that ends at or after t, and reports whether there is one.
@@ -145,10 +150,28 @@ func (i *iterator) openPart() {
 	}
 }
 
+// readChunk is like ChunkOrIterable, but its result is only valid until the next call.
+func (i *iterator) readChunk(m chunks.Meta) (chunkenc.Chunk, chunkenc.Iterable, error) {
+	copier, ok := i.set.source.Chunks.(fastpath.ChunkCopier)
+	if !ok {
+		return i.set.source.Chunks.ChunkOrIterable(m)
+	}
+	encoding, data, err := copier.CopyChunk(m.Ref, &i.chunkBuf)
+	if err != nil {
+		return nil, nil, err
+	}
+	if encoding == chunkenc.EncXOR {
+		i.copied.Reset(data)
+		return &i.copied, nil, nil
+	}
+	c, err := chunkenc.FromData(encoding, data)
+	return c, nil, err
+}
+
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
-	c, iterable, err := i.set.source.Chunks.ChunkOrIterable(m)
+	c, iterable, err := i.readChunk(m)
 	if i.err = err; err != nil {
 		return false
 	}
@@ -158,9 +181,6 @@ func (i *iterator) openChunk() bool {
 			i.xor = &xorIterator{}
 		}
 		i.xor.reset(x.Bytes())
-		if r, ok := i.set.source.Chunks.(fastpath.ChunkRecycler); ok {
-			r.Recycle(x)
-		}
 		i.raw = i.xor
 		if len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
 			i.fast = i.xor

@@ -23,6 +23,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
 )
 
 // endOfTime is the latest end of an interval. It leaves a gap before math.MaxInt64, because TSDB's
@@ -102,7 +104,7 @@ func NewQuerier(b tsdb.BlockReader, mint, maxt int64) (storage.Querier, error) {
 
 // OpenQuerier is like NewQuerier for the block in dir. Closing the querier also closes the block.
 func OpenQuerier(dir string, mint, maxt int64) (storage.Querier, error) {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := blockfile.Open(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +117,7 @@ func OpenQuerier(dir string, mint, maxt int64) (storage.Querier, error) {
 
 type owningQuerier struct {
 	storage.Querier
-	block *tsdb.Block
+	block *blockfile.Block
 }
 
 // Close closes the querier first, because closing a block waits for its queriers.

@@ -18,8 +18,7 @@ import (
 // and storage/view find by type assertion. Each implementation has a compile-time check, because a
 // changed method would otherwise disable its shortcut silently.
 
-// SeriesFinder is implemented by the index readers of memtables, and of blocks in the current index
-// format.
+// SeriesFinder is implemented by the index readers of memtables and blocks.
 type SeriesFinder interface {
 	Find(labels.Labels) (storage.SeriesRef, error)
 }
@@ -89,9 +88,11 @@ type ChunkPrefetcher interface {
 	WillRead(storage.SeriesRef, []chunks.Meta)
 }
 
-// ChunkRecycler is a chunk reader that takes back the chunks that it has returned. Their bytes stay
-// valid.
-type ChunkRecycler interface{ Recycle(*chunkenc.XORChunk) }
+// ChunkCopier is a chunk reader that can copy a chunk into a reused buffer. It returns the encoding
+// and the data of the chunk.
+type ChunkCopier interface {
+	CopyChunk(ref chunks.ChunkRef, buf *[]byte) (chunkenc.Encoding, []byte, error)
+}
 
 // MergedChunk is a memtable's series with out-of-order samples.
 type MergedChunk interface{ Parts() []chunks.Meta }

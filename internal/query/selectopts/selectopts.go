@@ -91,15 +91,3 @@ func WithWarningsIgnored(ctx context.Context) context.Context {
 
 // WarningsIgnored reports whether ctx is derived from WithWarningsIgnored.
 func WarningsIgnored(ctx context.Context) bool { return ctx.Value(warningsIgnoredKey{}) != nil }
-
-type verifiedSymbolsKey struct{}
-
-// WithVerifiedSymbols returns a context for a Select call whose result is stored or hashed. It first
-// verifies the symbol tables of the local blocks, which costs too much for a query. Corruption would
-// otherwise enter the copy with a valid checksum.
-func WithVerifiedSymbols(ctx context.Context) context.Context {
-	return context.WithValue(ctx, verifiedSymbolsKey{}, true)
-}
-
-// VerifiedSymbols reports whether ctx is derived from WithVerifiedSymbols.
-func VerifiedSymbols(ctx context.Context) bool { return ctx.Value(verifiedSymbolsKey{}) != nil }

@@ -15,7 +15,7 @@
 //
 // CrashOn is a failpoint for one scrape, rule, query or write, which DEUCALION_DEADLY selects.
 //
-// Read and ChunkReads let the simulation count and delay the reads of blocks.
+// Read lets the simulation count and delay the reads of blocks.
 package fault
 
 // Name identifies a failpoint.

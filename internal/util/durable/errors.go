@@ -30,11 +30,18 @@ func IsNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
+// IsReadFailure reports whether the disk has failed to return the contents of a file. That counts as
+// corruption, because it is how a bad sector, btrfs and ZFS report a wrong checksum.
+func IsReadFailure(err error) bool {
+	e, ok := errors.AsType[*fs.PathError](err)
+	return ok && e.Op == "read" && errors.Is(e.Err, syscall.EIO)
+}
+
 // IsSystemError reports whether err is a failure of the operating system or a timeout, such as
-// missing permissions, too many open files, lack of memory or an I/O error. Such an error says
-// nothing about the contents of a file, so it must not be treated as corruption.
+// missing permissions, too many open files or lack of memory. Such an error says nothing about the
+// contents of a file, so it must not be treated as corruption.
 func IsSystemError(err error) bool {
-	if errors.Is(err, ErrCorrupt) {
+	if errors.Is(err, ErrCorrupt) || IsReadFailure(err) {
 		return false
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -99,15 +106,6 @@ func Advice(err error, dir string) string {
 // IsSystemError is true are returned unchanged, because the file may be intact.
 func MarkMissing(err error) error {
 	if err == nil || IsSystemError(err) || errors.Is(err, ErrCorrupt) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", ErrCorrupt, err)
-}
-
-// MarkCorruption wraps err in ErrCorrupt if it reports a checksum mismatch. It matches the error
-// text because TSDB has no sentinel for these errors.
-func MarkCorruption(err error) error {
-	if err == nil || errors.Is(err, ErrCorrupt) || IsSystemError(err) || !strings.Contains(err.Error(), "checksum") {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)

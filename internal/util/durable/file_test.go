@@ -28,9 +28,14 @@ func TestFailedSyncRemovesFile(t *testing.T) {
 	require.Empty(t, entries)
 }
 
-func TestReadErrorIsNoCorruption(t *testing.T) {
-	require.NotErrorIs(t, MarkCorruption(fmt.Errorf("checksum of index: %w", syscall.EMFILE)), ErrCorrupt)
-	require.ErrorIs(t, MarkCorruption(fmt.Errorf("index: %w", ErrChecksum)), ErrCorrupt)
+func TestOnlyAFailedReadCountsAsCorruption(t *testing.T) {
+	failure := func(op string, errno syscall.Errno) error {
+		return MarkMissing(fmt.Errorf("checksum of index: %w", &os.PathError{Op: op, Path: "index", Err: errno}))
+	}
+	require.ErrorIs(t, failure("read", syscall.EIO), ErrCorrupt)
+	require.NotErrorIs(t, failure("open", syscall.EMFILE), ErrCorrupt)
+	require.NotErrorIs(t, failure("read", syscall.ETIMEDOUT), ErrCorrupt)
+	require.NotErrorIs(t, failure("sync", syscall.EIO), ErrCorrupt)
 }
 
 func TestCreateSecretHasOneWinner(t *testing.T) {

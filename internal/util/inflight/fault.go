@@ -5,7 +5,8 @@ package inflight
 
 import (
 	"errors"
-	"runtime/debug"
+
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
 
 // ErrFault means that the kernel rejected a write to a memory-mapped file.
@@ -17,17 +18,9 @@ var ErrFault = errors.New("cannot write to a memory-mapped file; the disk is ful
 //
 // pwrite would return an error too, but every query and scrape would then make system calls that
 // wait for a slow disk.
-func CatchFault(write func()) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		switch r := recover().(type) {
-		case nil:
-		case interface{ Addr() uintptr }:
-			err = ErrFault
-		default:
-			panic(r)
-		}
-	}()
-	write()
+func CatchFault(write func()) error {
+	if mapped.Catch(write) != nil {
+		return ErrFault
+	}
 	return nil
 }

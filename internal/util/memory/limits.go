@@ -13,10 +13,6 @@ func MaxExpressionStackBytes() int64 { return partOfLimit(1./8, Unlimited) }
 // MaxRegexpBytes limits the memory for compiling one regular expression.
 func MaxRegexpBytes() int64 { return partOfLimit(1./4, 1<<30) }
 
-// MaxSymbolOffsetsBytes limits the table that speeds up reading the labels of one open block. A
-// node can have dozens of blocks.
-func MaxSymbolOffsetsBytes() int64 { return partOfLimit(1./1000, Unlimited) }
-
 // MaxSymbolBufferBytes limits the label names and values that the writer of one block sorts in
 // memory. It sorts the rest on disk.
 func MaxSymbolBufferBytes() int64 { return partOfLimit(1./128, 64<<20) }

@@ -26,8 +26,9 @@ type tier struct {
 // tiers must list every package outside test/.
 var tiers = []tier{
 	{0, []string{
-		"internal/util/progress internal/util/redact internal/util/textfile internal/util/tick",
+		"internal/util/mapped internal/util/progress internal/util/redact internal/util/textfile internal/util/tick",
 		"internal/testkit/* internal/util/*",
+		"internal/query/blockfile",
 		"internal/query/blockread internal/query/fastpath internal/query/rankmerge internal/query/selectopts internal/query/warn",
 		"internal/access internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/lifecycle/expiry internal/config/defaults internal/config/inherit internal/coordination/kv internal/prompatch",
 		"internal/config/bundle internal/config/nodefiles internal/config/rollout internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",

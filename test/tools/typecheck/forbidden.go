@@ -24,8 +24,18 @@ type rule struct {
 	allowed []string // The packages that may use it.
 }
 
-// rules keep the product away from a panic of TSDB, which package blockread describes.
+// rules keep the product away from the crashes that the packages blockread, blockfile and mapped
+// describe.
 var rules = []rule{
+	// The local store needs Block.Delete.
+	{tsdb + ".OpenBlock", "blockfile.Open", []string{"monitor/internal/localdb"}},
+	{tsdb + "/index.NewReader", "blockfile.NewIndex", nil},
+	{tsdb + "/index.NewFileReader", "blockfile.NewIndex", nil},
+	{tsdb + "/chunks.NewDirReader", "blockfile.Open", nil},
+	// The writers of a block run under mapped.Catch.
+	{tsdb + "/fileutil.OpenMmapFile", "mapped.Open", []string{"storage/blocks"}},
+	{"runtime/debug.SetPanicOnFault", "mapped.Catch", []string{"internal/util/mapped"}},
+
 	{tsdb + ".NewBlockQuerier", "blockread.NewQuerier", []string{blockread}},
 	{tsdb + ".NewBlockChunkQuerier", "blockread.NewChunkQuerier", []string{blockread}},
 	{tsdb + ".NewBlockChunkSeriesSet", "blockread.NewChunkQuerier", nil},
@@ -79,7 +89,7 @@ func (c *useChecker) check(path string, at token.Position, object types.Object) 
 	case slices.Contains(r.allowed, pkg):
 		delete(c.unused, exception{r.name, pkg})
 	default:
-		c.violations = append(c.violations, fmt.Sprintf("%s: %s can panic on tombstones; use %s", at, r.name, r.instead))
+		c.violations = append(c.violations, fmt.Sprintf("%s: %s can crash the process; use %s", at, r.name, r.instead))
 	}
 }
 

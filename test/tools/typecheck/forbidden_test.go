@@ -46,9 +46,9 @@ func TestForbiddenUses(t *testing.T) {
 		got = append(got, strings.TrimPrefix(finding, root+"/"))
 	}
 	want := []string{
-		"product.go:2:26: (lib.List).Add can panic on tombstones; use Add",
-		"product.go:2:49: lib.Open can panic on tombstones; use Open",
-		"product.go:2:75: lib.Writer can panic on tombstones; use Writer",
+		"product.go:2:26: (lib.List).Add can crash the process; use Add",
+		"product.go:2:49: lib.Open can crash the process; use Open",
+		"product.go:2:75: lib.Writer can crash the process; use Writer",
 		"other no longer uses (lib.List).Add; update test/tools/typecheck/forbidden.go",
 	}
 	if len(c.findings) > 0 || !slices.Equal(want, got) {

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/storage/mem"
@@ -20,7 +19,7 @@ import (
 // makeBlocks returns n blocks of one Folder, each with one sample for each of the series.
 func makeBlocks(t *testing.T, n int, series []labels.Labels) (out []*Block) {
 	f, err := OpenFolder(t.TempDir(), tsdb.NewCompactorMetrics(nil), slog.New(slog.DiscardHandler), func() {},
-		func() chunkenc.Encoding { return chunkenc.EncXOR })
+		func() chunkenc.Encoding { return chunkenc.EncXOR }, func(*Block) {})
 	require.NoError(t, err)
 	t.Cleanup(f.Close)
 	table := mem.New()
@@ -35,29 +34,6 @@ func makeBlocks(t *testing.T, n int, series []labels.Labels) (out []*Block) {
 		out = append(out, b)
 	}
 	return out
-}
-
-// A block returns the same labels regardless of how much memory its symbol offsets may use.
-func TestSparseSymbolOffsets(t *testing.T) {
-	series, symbols := randomSeries(500)
-	limits := []int64{4 * int64(len(symbols)), 1000, 100}
-	for i, b := range makeBlocks(t, len(limits), series) {
-		b.series.maxBytes = limits[i]
-		r, err := b.Index()
-		require.NoError(t, err)
-		require.LessOrEqual(t, 4*int64(len(b.series.symbols)-1), limits[i])
-		name, value := index.AllPostingsKey()
-		all, err := r.Postings(t.Context(), name, value)
-		require.NoError(t, err)
-		var got []labels.Labels
-		for all.Next() {
-			var ls labels.ScratchBuilder
-			require.NoError(t, r.Series(all.At(), &ls, nil))
-			got = append(got, ls.Labels())
-		}
-		require.NoError(t, r.Close())
-		require.Equal(t, series, got)
-	}
 }
 
 // Label caches do not accumulate when flushes follow each other quickly.

@@ -1,0 +1,58 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package blocks
+
+import (
+	"sync/atomic"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+)
+
+// Index implements tsdb.BlockReader.
+func (b *Block) Index() (tsdb.IndexReader, error) {
+	r, err := b.OpenIndex()
+	if err != nil {
+		return nil, err
+	}
+	return &indexReader{IndexReader: r, list: &b.seriesList, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
+}
+
+// indexReader adds the shortcuts of package fastpath to the index of a live block.
+type indexReader struct {
+	blockfile.IndexReader
+	list  *atomic.Pointer[seriesList]
+	block *Block
+	cache *labelCache // May be nil.
+	scan  scan
+}
+
+var (
+	_ fastpath.BlockSizer   = (*indexReader)(nil)
+	_ fastpath.LabelCacher  = (*indexReader)(nil)
+	_ fastpath.MetaReader   = (*indexReader)(nil)
+	_ fastpath.Prober       = (*indexReader)(nil)
+	_ fastpath.RangeTester  = (*indexReader)(nil)
+	_ fastpath.SeriesFinder = (*indexReader)(nil)
+
+	_ fastpath.ChunkCopier = (*blockfile.Block)(nil) // Its chunk reader embeds it.
+)
+
+// Series implements tsdb.IndexReader.
+func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
+	if err := x.IndexReader.Series(ref, b, metas); err != nil {
+		return err
+	}
+	if metas == nil {
+		x.countRead(0)
+	} else {
+		x.countRead(len(*metas))
+	}
+	return nil
+}
