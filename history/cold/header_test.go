@@ -21,7 +21,7 @@ func TestCorruptHeaderFailsOneQuery(t *testing.T) {
 	require.NoError(t, err)
 	for name, corrupt := range map[string]func(*os.File, []byte) error{
 		"changed postings table": func(f *os.File, content []byte) error {
-			_, err := f.WriteAt([]byte("?"), int64(bytes.LastIndex(content, []byte("__name__"))))
+			_, err := f.WriteAt([]byte("?"), int64(bytes.LastIndex(content, []byte("part"))))
 			return err
 		},
 		"unreadable pages": func(f *os.File, _ []byte) error { return f.Truncate(0) },
