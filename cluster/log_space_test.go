@@ -178,6 +178,26 @@ func TestReplayIsInterrupted(t *testing.T) {
 	}
 }
 
+// Entries that are not applied cannot be truncated, so they would keep the space that an import in the
+// backlog needs.
+func TestBacklogIsStoredAheadOnlyForTheQuorum(t *testing.T) {
+	simulate(t, func(t *sim) {
+		a := newAbsence(t, raftlog.WAL)
+		a.write(backlogBytes)
+		stalled, resume := context.WithCancel(t.Context())
+		defer resume()
+		a.absent.cfg.Hooks.AfterApply = func() { <-stalled.Done() }
+		a.absent.start()
+		time.Sleep(10 * time.Second)
+		require.Less(t, a.volume().used(), int64(backlogBytes/2))
+
+		a.other.crash()
+		a.absent.eventually("the node stores the backlog", func() bool { return a.volume().used() > backlogBytes })
+		resume()
+		a.requireCaughtUp(0)
+	})
+}
+
 // The log that a node has already stored is released, although the node accepts no further entry.
 func TestDiskFullOfLog(t *testing.T) {
 	for _, free := range []int64{0, 2 * smallMinFree} {
