@@ -147,7 +147,7 @@ func TestBacklogLargerThanTheDisk(t *testing.T) {
 				a.volume().size.Store(size)
 				a.absent.start()
 				a.requireCaughtUp(0)
-				require.Less(a.t, a.volume().mostUsed.Load(), size-a.absent.cfg.MinFree/2)
+				require.Less(a.t, a.volume().mostUsed.Load(), smallVolume+min(a.absent.cfg.MinFree, smallMinFree)/2)
 				regular := float64(backlogBytes / smallSnapshotLog)
 				require.Less(a.t, a.absent.metric("deucalion_raft_snapshots_total"), regular/2)
 			})
