@@ -45,6 +45,10 @@ func (n *Node) ReplayApplied(ctx context.Context) error {
 	return n.machine.Replay(ctx, n.log.Stores().Log, min(n.log.Stores().PreviousAppliedIndex(), last))
 }
 
+// FreezeMemtable starts the flush of the active memtable, unless entries are being applied. It needs
+// no quorum, and does not block.
+func (n *Node) FreezeMemtable() { n.machine.FreezeMemtable() }
+
 // DiskShortage reports whether the cluster rejects new samples, including scrapes and the results of
 // rules, because no quorum has enough free disk space. It does not block.
 func (n *Node) DiskShortage() bool { return n.disk.Shortage() }

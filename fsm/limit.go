@@ -160,16 +160,6 @@ func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
 // is no limit.
 func (f *FSM) SeriesLevel() float64 { return f.limiter.limit.Load().usage(f.tableSize()) }
 
-// ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate
-// local store, such as that of island mode, that already has the given number of series. A series
-// that exists in the replicated state is always allowed.
-func (f *FSM) ExceedsSeriesLimit(series int64, ls labels.Labels) bool {
-	l := f.limiter.limit.Load()
-	limit, _ := l.Effective()
-	full := l.hasLowMemoryNode() || limit > 0 && series >= limit
-	return full && f.table.Load().ByLabels(ls) == nil
-}
-
 // ExceedsFairShare reports whether a job is losing new series to the series limit, or would lose
 // its next ones.
 func (f *FSM) ExceedsFairShare(job string) (exceeds bool) {

@@ -3,7 +3,10 @@
 
 package fsm
 
-import "github.com/deucaliondb/deucalion/internal/util/memory"
+import (
+	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
 
 // Heap sizes of a series in a memtable.
 const (
@@ -23,11 +26,22 @@ func (f *FSM) trackSeriesMemory() {
 // series is in the active memtable, because most of them return to it right after a freeze.
 func (f *FSM) seriesMemory() int64 {
 	t := f.table.Load()
+	return t.MemoryBytes() + f.cardinality.MemoryBytes(t) + f.memtableMemory(t) + f.limiter.shareBytes.Load()
+}
+
+// memtableMemory returns the memory of a memtable that has all series of t.
+func (f *FSM) memtableMemory(t *table.Table) int64 {
 	n := t.N.Load()
 	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.cardinality.NumValues(t)*memtableValueBytes
 	// The number of distinct values lags by a few seconds, which the memtable's own count does not.
-	memtable = max(memtable, f.store.IndexBytes()+n*memtableChunkBytes)
-	return t.MemoryBytes() + f.cardinality.MemoryBytes(t) + memtable + f.limiter.shareBytes.Load()
+	return max(memtable, f.store.IndexBytes()+n*memtableChunkBytes)
+}
+
+// IdleMemtableBytes returns the part of memory.Series that is reserved for the active memtable, but
+// not in use. Island mode borrows it, because no samples are applied meanwhile.
+func (f *FSM) IdleMemtableBytes() int64 {
+	used := f.store.IndexBytes() * memtableSeriesBytes / (memtableSeriesBytes - memtableChunkBytes)
+	return max(0, f.memtableMemory(f.table.Load())-used)
 }
 
 // nominalSeriesBytes is the typical memory of a series apart from its labels.

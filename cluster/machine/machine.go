@@ -183,6 +183,17 @@ func (m *Machine) applyCommand(l *raft.Log) fsm.Result {
 	return m.FSM.Apply(l.Index, l.Term, data)
 }
 
+// FreezeMemtable starts the flush of the active memtable, unless entries are being applied.
+func (m *Machine) FreezeMemtable() {
+	if !m.mu.TryLock() {
+		return
+	}
+	defer m.mu.Unlock()
+	if m.FSM.Err() == nil {
+		m.FSM.Storage().Freeze()
+	}
+}
+
 // Snapshot implements raft.FSM.
 func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return m.SnapshotContext(m.Persisting) }
 

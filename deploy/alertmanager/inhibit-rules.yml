@@ -39,9 +39,6 @@ inhibit_rules:
 - source_matchers: ['alertname="DeucalionNewSeriesRefused"']
   target_matchers: ['alertname=~"Deucalion(SeriesNearLimit|SamplesRefused)"']
   equal: [cluster, job]
-- source_matchers: ['alertname="DeucalionSeriesNearLimit"']
-  target_matchers: ['alertname="DeucalionIslandMemoryLow"']
-  equal: [cluster, job]
 # The remaining rules matter only with the optional alerts.
 - source_matchers: ['alertname=~"Deucalion(NodeDown|NoQuorum|DiskLow)"']
   target_matchers: ['alertname=~"Deucalion(NoFailureTolerance|RulesHeld|DigestIncomplete)"']

@@ -262,18 +262,6 @@ groups:
       description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
-  - alert: DeucalionIslandMemoryLow
-    expr: |
-      max by (job, instance) (deucalion_memory_used_bytes{consumer="series"} / deucalion_memory_allowance_bytes) > 0.4
-      and on (job) deucalion_memory_used_bytes{consumer="scrape_cache"} > ignoring (consumer) deucalion_memory_used_bytes{consumer="series"} / 50
-      unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
-    for: 1h
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
-      description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
     labels:

@@ -1157,33 +1157,6 @@ tests:
     - {labels: '{alertname="DeucalionDiskLow",job="hours"}', value: 1}
     - {labels: '{alertname="DeucalionDiskFullSoon",job="slow"}', value: 1}
 
-- name: island mode needs memory only for scraped series
-  interval: 5m
-  input_series:
-  - series: deucalion_memory_used_bytes{job="half",instance="a",consumer="series"}
-    values: 500x14
-  - series: deucalion_memory_used_bytes{job="half",instance="a",consumer="scrape_cache"}
-    values: 50x14
-  - series: deucalion_memory_allowance_bytes{job="half",instance="a",consumer="series"}
-    values: 1000x14
-  - series: deucalion_memory_used_bytes{job="quarter",instance="a",consumer="series"}
-    values: 250x14
-  - series: deucalion_memory_used_bytes{job="quarter",instance="a",consumer="scrape_cache"}
-    values: 25x14
-  - series: deucalion_memory_allowance_bytes{job="quarter",instance="a",consumer="series"}
-    values: 1000x14
-  - series: deucalion_memory_used_bytes{job="pushed",instance="a",consumer="series"}
-    values: 500x14
-  - series: deucalion_memory_used_bytes{job="pushed",instance="a",consumer="scrape_cache"}
-    values: 1x14
-  - series: deucalion_memory_allowance_bytes{job="pushed",instance="a",consumer="series"}
-    values: 1000x14
-  promql_expr_test:
-  - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
-    eval_time: 65m
-    exp_samples:
-    - {labels: '{alertname="DeucalionIslandMemoryLow",job="half"}', value: 1}
-
 - name: rules and merges fire only if they keep failing
   interval: 1m
   input_series:

@@ -360,20 +360,6 @@ groups:
       #> Avoid `--storage.max-series=0`, which lets a spike crash all nodes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
-  - alert: DeucalionIslandMemoryLow
-    expr: |
-      max by (job, instance) (deucalion_memory_used_bytes{consumer="series"} / deucalion_memory_allowance_bytes) > 0.4
-      and on (job) deucalion_memory_used_bytes{consumer="scrape_cache"} > ignoring (consumer) deucalion_memory_used_bytes{consumer="series"} / 50
-      unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
-    for: 1h
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
-      description: 'Add memory, or drop series. The series of the node use over 40% of the memory that they may have. Without a quorum, it needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full.'
-      #> See [sizing](size.md) and [reducing cardinality](reduce-cardinality.md). If most series
-      #> come from remote write or OTLP, silence the alert, because an island does not copy those.
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
   - alert: DeucalionWorkHeldBack
     expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
     labels:

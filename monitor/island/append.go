@@ -8,6 +8,7 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -50,8 +51,9 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island
 // mode, and to the Raft log otherwise.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	if app := i.localScrape(ctx); app != nil {
-		return app
+	local := i.localScrape(ctx)
+	if local != nil {
+		return local
 	}
 	claim := appender.ClaimOf(ctx)
 	redirected, redirect := context.WithCancel(context.Background())
@@ -174,14 +176,13 @@ func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, 
 	}
 	a.report, a.copy = r, nil // The scrape has failed only on this node.
 	for ls, x := range samples {
-		_, isReplicated := a.island.opts.FSM.StoredLabels(ls)
 		v := math.Float64frombits(value.StaleNaN)
 		switch {
 		case labels.Equal(ls, r.up):
 			v = r.v
 		case r.has(ls, x.T):
 			v = x.V
-		case x.T != r.at, !isReplicated && a.Find(0, ls) == 0:
+		case x.T != r.at, !a.isKnown(ls):
 			continue
 		}
 		_, _ = a.Append(0, ls, 0, r.at, v, nil, nil, storage.AOptions{}) // It counts and logs a lack of memory.
@@ -200,14 +201,13 @@ func (i *Island) expectsIsland() bool {
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
 	*localdb.Appender
+	*trackedSamples
 	ctx      context.Context
 	island   *Island
 	store    *store
 	episode  *episode // Nil for rules.
 	samples  int
 	claim    entry.WriteOptions
-	written  []writers.Sample
-	series   []labels.Labels // The labels of each element of written.
 	task     *scheduler.Task // Nil for rules.
 	report   report          // Zero for rules.
 	copy     *copies.Scrape  // Nil unless the other islands need the samples.
@@ -216,14 +216,25 @@ type localAppender struct {
 	fromRule      bool
 	group         writers.Writer // Zero for scrapes.
 	limitReported bool           // Whether Append has returned errStoreFull to a rule.
+	isOverfull    bool           // See localdb.DB.IsOverfull.
 
-	// The samples of new series wait for Commit, because a tsdb.DB keeps the series of an appender
-	// that is rolled back.
-	pending []labeledSample
+	// The part of Island.pendingSeries and Island.pendingBytes that this appender has added.
+	pendingSeries, pendingBytes int64
 }
 
+// trackedSamples holds the samples that an appender has accepted. Later appenders reuse it.
+type trackedSamples struct {
+	written []writers.Sample
+	series  []labels.Labels // The labels of each element of written.
+}
+
+var idleTrackedSamples = sync.Pool{New: func() any { return &trackedSamples{} }}
+
 func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
-	return &localAppender{Appender: s.db.Appender(ctx), ctx: ctx, island: i, store: s, claim: appender.ClaimOf(ctx)}
+	return &localAppender{
+		Appender: s.db.Appender(ctx), ctx: ctx, island: i, store: s, claim: appender.ClaimOf(ctx), isOverfull: s.db.IsOverfull(),
+		trackedSamples: &trackedSamples{},
+	}
 }
 
 type labeledSample struct {
@@ -239,40 +250,47 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	if err := appender.CheckSize(ls); err != nil {
 		return 0, err
 	}
+	if a.samples == 0 { // Not earlier, because thousands of scrapes may be waiting for their targets.
+		a.trackedSamples = idleTrackedSamples.Get().(*trackedSamples)
+	}
 	a.samples++
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
-	if known := a.Find(ref, ls); known != 0 {
-		known, err := a.Appender.Append(known, ls, st, t, v, h, fh, o)
-		// The report identifies the scrape, even if another job has written the same series first.
-		if err == nil || appender.IsReportMetric(o.MetricFamilyName) {
-			a.track(x, o)
-		}
-		return known, err
-	}
-	class := largeTargetSeries
 	isReport := appender.IsReportMetric(o.MetricFamilyName) || a.report.has(ls, t)
+	class := largeTargetSeries
 	if a.fromRule || isReport {
 		class = essentialSeries
-	} else if a.samples <= smallTargetSamples && !value.IsStaleNaN(v) {
+	} else if a.samples <= smallTargetSamples && !x.IsStale() {
 		class = smallTargetSeries
 	}
-	if !a.island.admits(a.store, ls, class) {
-		a.store.db.NoteRefused(ls, len(a.pending))
-		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
-		if a.island.logLimiter.Allow("full") {
-			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "series", ls, "err", errStoreFull)
-		}
-		if a.limitReported || isReport || value.IsStaleNaN(v) {
-			return 0, nil // In a scrape, an error would also discard the other report metrics.
-		}
-		a.limitReported = a.fromRule
-		return 0, errStoreFull
+	local := a.Find(ls)
+	exceedsSamples := a.isOverfull && class == largeTargetSeries && !x.IsStale()
+	if exceedsSamples || local == 0 && !a.admit(ls, class) {
+		return 0, a.refuse(ls, isReport || x.IsStale())
 	}
-	a.pending = append(a.pending, x)
-	a.track(x, o)
-	a.island.pendingSeries.Add(1)
-	a.island.pendingBytes.Add(localdb.SeriesBytes(ls))
-	return appender.RefOf(ref, ls), nil
+	_, err := a.Appender.Append(local, ls, st, t, v, h, fh, o)
+	// The report identifies the scrape, even if another job has written the same series first.
+	if err == nil || appender.IsReportMetric(o.MetricFamilyName) {
+		a.track(x, o)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return appender.RefOf(ref, ls), nil // Those of the store do not outlast a flush.
+}
+
+// refuse counts and logs a sample that does not fit, and returns the error for Append. isOptional is
+// set for the samples of a failed scrape, where an error would also discard the other report metrics.
+func (a *localAppender) refuse(ls labels.Labels, isOptional bool) error {
+	a.store.db.NoteRefused(ls, int(a.pendingSeries))
+	a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
+	if a.island.logLimiter.Allow("full") {
+		a.island.logger.Warn("Series limit reached in island mode, rejected new series", "series", ls, "err", errStoreFull)
+	}
+	if a.limitReported || isOptional {
+		return nil
+	}
+	a.limitReported = a.fromRule
+	return errStoreFull
 }
 
 func (a *localAppender) Commit() error {
@@ -281,20 +299,16 @@ func (a *localAppender) Commit() error {
 		return a.Rollback()
 	}
 	defer a.release()
-	defer a.publish() // Also after an error, which concerns only this node's disk.
+	defer a.publish()
 	a.endMissingSeries()
 	a.recordWriter()
 	if a.fromRule {
 		a.store.evaluatedAt.Store(time.Now().UnixMilli())
 	}
-	for _, x := range a.pending {
-		_, err := a.Appender.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
-		a.releasePending(x)
-		if err != nil && a.island.logLimiter.Allow("append") {
-			a.island.logger.Warn("Dropped the first sample of a series in island mode", "series", x.labels, "err", err)
-		}
-	}
 	err := a.Appender.Commit()
+	if a.Late > 0 {
+		a.island.opts.Appendable.CountRejected(fsm.OutOfOrder, a.Late)
+	}
 	if err == nil {
 		a.store.put(a.claim.Values)
 	}
@@ -303,22 +317,19 @@ func (a *localAppender) Commit() error {
 
 func (a *localAppender) Rollback() error {
 	defer a.release()
-	for _, x := range a.pending {
-		a.releasePending(x)
-	}
 	return a.Appender.Rollback()
 }
 
 func (a *localAppender) release() {
+	clear(a.series)
+	idleTrackedSamples.Put(&trackedSamples{a.written[:0], a.series[:0]})
+	a.trackedSamples = &trackedSamples{}
+	a.island.pendingSeries.Add(-a.pendingSeries)
+	a.island.pendingBytes.Add(-a.pendingBytes)
 	a.store.changes.appended(a.report.at)
 	if !a.fromRule {
 		a.task.End()
 		a.store.openScrapes.Add(-1)
 	}
 	a.store.release()
-}
-
-func (a *localAppender) releasePending(x labeledSample) {
-	a.island.pendingSeries.Add(-1)
-	a.island.pendingBytes.Add(-localdb.SeriesBytes(x.labels))
 }

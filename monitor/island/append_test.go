@@ -39,8 +39,7 @@ func TestRulePutFollowsIslandMode(t *testing.T) {
 	require.Equal(t, []string{"local"}, kv.RuleAlerts.IDs(kv.Snapshot(local.values)))
 }
 
-// A cached reference finds its series without a lookup by labels, but only in the store that issued
-// it.
+// A scrape loop keeps its references across flushes and stores, so they must not identify a series.
 func TestScrapeReferences(t *testing.T) {
 	scrape := func(i *Island, ref storage.SeriesRef, name string, at int64) storage.SeriesRef {
 		app := i.AppenderV2(t.Context())
@@ -57,7 +56,7 @@ func TestScrapeReferences(t *testing.T) {
 	}
 	first, second := activeIsland(t, 1<<30), activeIsland(t, 1<<30)
 	ref := scrape(first, scrape(first, 0, "a", 1), "a", 2)
-	require.Equal(t, ref, scrape(first, ref, "labels_are_not_read", 3))
+	require.Equal(t, ref, scrape(first, ref, "a", 3))
 	require.Equal(t, map[string][]int64{"a": {1, 2, 3}}, stored(first))
 
 	scrape(second, 0, "b", 1)

@@ -62,6 +62,7 @@ type Island struct {
 	failures      prometheus.Counter
 	dropped       prometheus.Counter
 	shortage      func() bool // See cluster.Node.DiskShortage.
+	freeze        func()      // See cluster.Node.FreezeMemtable.
 	logLimiter    liblog.Limiter
 	running       sync.WaitGroup
 	ctx           context.Context // Canceled by Stop.
@@ -92,15 +93,15 @@ type Island struct {
 	untilIsland atomic.Pointer[progress]
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
+	memtableReleased            atomic.Int64 // The time of the last releaseMemtable, in Unix milliseconds.
 
-	settled      atomic.Uint64         // The latest term in which recovery was complete.
-	updating     chan struct{}         // Has an element during an update of the outage record.
-	merging      chan struct{}         // Has an element during a merge. Acquired before mu.
-	mu           sync.Mutex            // Serializes changes to active and store.
-	store        atomic.Pointer[store] // Nil if there is no local store.
-	closing      atomic.Pointer[store] // The store between Interrupt and Stop.
-	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
-	releaseHold  func()                // Nil unless the deletes are held. Protected by mu.
+	settled     atomic.Uint64         // The latest term in which recovery was complete.
+	updating    chan struct{}         // Has an element during an update of the outage record.
+	merging     chan struct{}         // Has an element during a merge. Acquired before mu.
+	mu          sync.Mutex            // Serializes changes to active and store.
+	store       atomic.Pointer[store] // Nil if there is no local store.
+	closing     atomic.Pointer[store] // The store between Interrupt and Stop.
+	releaseHold func()                // Nil unless the deletes are held. Protected by mu.
 }
 
 // episode is one continuous period of island mode.
@@ -122,7 +123,7 @@ type episode struct {
 func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
-		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage,
+		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage, freeze: o.Cluster.FreezeMemtable,
 		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1), clientReads: gate.New(maxClientReads),
 		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
@@ -206,34 +207,21 @@ func (i *Island) Interrupt() {
 }
 
 func (i *Island) persist(s *store) {
-	if err := errors.Join(s.save(), s.db.Spill()); err != nil {
+	if err := errors.Join(s.save(), s.db.Flush()); err != nil {
 		i.logger.Error("Cannot persist the local store of island mode; the samples and the rule state in memory are lost", "err", err)
 	}
 }
 
 // ensureStore opens or creates the local store, unless it is already open. i.mu must be held.
-func (i *Island) ensureStore() error {
-	if i.store.Load() != nil {
-		return nil
+func (i *Island) ensureStore() {
+	if i.store.Load() == nil {
+		i.holdDeletes()
+		i.store.Store(i.openStore())
+		i.unopened.Store(false)
 	}
-	if time.Since(i.openFailedAt) < localdb.RetryDelay {
-		return errNotYet
-	}
-	s, err := i.openStore()
-	if err != nil {
-		i.openFailedAt = time.Now()
-		i.failures.Inc()
-		i.logger.Error("Cannot open the local store for island mode, will retry", "dir", i.dir(), "err", err)
-		return err
-	}
-	i.holdDeletes()
-	i.store.Store(s)
-	i.unopened.Store(false)
-	return nil
 }
 
-// enter enters island mode, unless the local store cannot be opened, or the trigger must be checked
-// again.
+// enter enters island mode, unless the trigger must be checked again.
 func (i *Island) enter(t *trigger) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -244,9 +232,8 @@ func (i *Island) enter(t *trigger) {
 	if replayErr == nil && time.Since(start) > checkInterval && i.opts.Cluster.HasQuorum() {
 		return
 	}
-	if i.ensureStore() != nil {
-		return
-	}
+	i.releaseMemtable()
+	i.ensureStore()
 	if replayErr != nil {
 		i.failures.Inc()
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",

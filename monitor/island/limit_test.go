@@ -71,7 +71,7 @@ func TestLocalStoreSize(t *testing.T) {
 		require.NoError(t, appendSeries(i.AppenderV2(t.Context()), "a", 5000, at*15_000))
 	}
 	grown := testnode.LiveHeap() - before
-	require.InEpsilon(t, grown, i.memoryBytes(), 0.25)
+	require.InEpsilon(t, grown, i.memoryBytes()+i.sampleBytes(), 0.25)
 	runtime.KeepAlive(i)
 }
 

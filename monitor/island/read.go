@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
@@ -34,6 +33,8 @@ const (
 	readTimeout = 10 * time.Second
 	// maxClientReads limits a node's concurrent requests to readPath, except for those of rules.
 	maxClientReads = 2
+	// fetchedSeriesBytes is the memory of a series from a peer, besides its labels and samples.
+	fetchedSeriesBytes = 620
 	// headerIndex has the log index up to which a response omits the samples of the cluster.
 	headerIndex = "X-Deucalion-Index"
 )
@@ -115,7 +116,7 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 		for set.Next() {
 			series = append(series, newFetchedSeries(set.At()))
 		}
-		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*localdb.HeadSeriesBytes // Labels are held twice.
+		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*fetchedSeriesBytes // Labels are held twice.
 		if set.Err() != nil && ctx.Err() != nil {
 			return errSlowRead
 		}

@@ -74,7 +74,7 @@ func TestShutdownKeepsLateScrapes(t *testing.T) {
 	require.NoError(t, appendSeries(slow, "slow", 1, 1))
 	require.NoError(t, i.Stop())
 
-	require.NoError(t, i.ensureStore())
+	i.ensureStore()
 	q, err := i.store.Load().db.Querier(0, 10)
 	require.NoError(t, err)
 	got, err := selectAll(t, q, 0)

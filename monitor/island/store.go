@@ -54,32 +54,29 @@ type store struct {
 	lastScrapes map[target]lastScrape
 }
 
-// memoryDir is created at startup, because a full disk may have no space even for a directory.
-func (i *Island) memoryDir() string { return filepath.Join(i.opts.Dir, "island-memory") }
-
 // openStore opens or creates the local store.
-func (i *Island) openStore() (*store, error) {
-	db, err := localdb.Open(localdb.Options{
-		Dir: i.dir(), MemoryDir: i.memoryDir(), FSM: i.opts.FSM, StartTimestamps: i.opts.StartTimestamps,
+func (i *Island) openStore() *store {
+	db := localdb.Open(localdb.Options{
+		Dir: i.dir(), FSM: i.opts.FSM, StartTimestamps: i.opts.StartTimestamps,
 		Shortage: i.shortage, HasCaughtUp: i.opts.Cluster.HasCaughtUp, IsGrowing: func() bool { return i.active.Load() != nil },
 		Failed: func(msg string, err error) { i.reportFailure(i.ctx, msg, err) }, Dropped: i.dropped, Logger: i.logger,
 	})
-	if err != nil {
-		return nil, err
-	}
 	s := &store{
 		dir: i.dir(), db: db, cpus: scheduler.New(scheduler.CPUs),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
 		changes: changeWatch{lastScrape: time.Now().UnixMilli()},
 	}
 	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
-	return s, nil
+	return s
 }
 
 // runUpkeep maintains the local store, if there is one, until Stop.
 func (i *Island) runUpkeep() {
 	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, tick.Until(saveInterval)) {
 		if s := i.store.Load(); s != nil && s.acquire() {
+			if i.active.Load() != nil {
+				i.releaseMemtable()
+			}
 			i.reportFailure(i.ctx, "Cannot maintain the local store of island mode, will retry", s.db.Maintain(i.ctx))
 			s.release()
 		}

@@ -25,8 +25,7 @@ func islandOn(t *testing.T, f *fsm.FSM) *Island {
 		opts:    Options{Dir: t.TempDir(), FSM: f, Appendable: appender.New(appender.Options{FSM: f}), StartTimestamps: true},
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped_total"}),
 	}
-	s, err := i.openStore()
-	require.NoError(t, err)
+	s := i.openStore()
 	t.Cleanup(func() { _ = s.close() })
 	i.store.Store(s)
 	i.active.Store(&episode{store: s})

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -157,9 +156,6 @@ func (i *Island) watch() {
 	t := trigger{cluster: i.opts.Cluster, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
 	err := os.RemoveAll(i.dir() + durable.TmpSuffix)
 	i.reportFailure(i.ctx, "Cannot remove a partly deleted local store of island mode", err)
-	if i.opts.After > 0 {
-		_ = os.MkdirAll(filepath.Join(i.memoryDir(), "chunks_head"), 0o777) // See openMemoryTier for a failure.
-	}
 	_, err = os.Stat(i.dir())
 	leftoverStore := err == nil // The node was stopped before it could merge its samples.
 	if leftoverStore {
@@ -168,7 +164,8 @@ func (i *Island) watch() {
 	for t.sleep(i.ctx) {
 		if leftoverStore {
 			i.mu.Lock()
-			leftoverStore = i.ensureStore() != nil
+			i.ensureStore()
+			leftoverStore = false
 			i.mu.Unlock()
 		}
 		i.observeShortage()

@@ -25,7 +25,8 @@
 // differently.
 //
 // testdata/*/outage holds three nodes, one of which has samples from island mode to merge. In
-// testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that.
+// testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that. In
+// testdata/v0.8-logged-writers, only its log has the writers. TestMakeLoggedWriters recorded that.
 // outage-samples.json has all samples after the merge. The binary of the release has read them, or
 // that of 0.8.0 for a recording from between two releases.
 //

@@ -221,7 +221,7 @@ func TestMakeTrackedTimestamps(t *testing.T) {
 	recordOutage(t, "testdata/v0.6-tracked/outage", job)
 }
 
-// TestMakeSpill records an outage whose samples are in island/spilled.
+// TestMakeSpill records an outage whose samples are in island/spilled, with a binary up to 0.8.0.
 func TestMakeSpill(t *testing.T) {
 	targets := fake.StaticTargets("answer 42\n")
 	t.Cleanup(targets.Close)

@@ -64,6 +64,7 @@ var changedDefaults = map[string]string{
 // withdrawn lists the released names that were removed on purpose, as TestSurface would report
 // them. Each needs a line in the changelog.
 var withdrawn = []string{
+	"alert DeucalionIslandMemoryLow",
 	"JSON of schema of /cluster: .data.nodes[].island.episodes array",
 	"JSON of schema of /cluster: .data.nodes[].island.episodes[] object",
 	"JSON of schema of /cluster: .data.nodes[].island.episodes[].after string",

@@ -115,9 +115,14 @@ func requireNoWayBack(t *testing.T, n *local.Server, previous string) {
 	start(t, n)
 }
 
-// TestUndoUpgradeDuringOutage goes back while an island has samples that are not merged. Its disk is
-// low, so it has kept them in memory until its shutdown.
+// TestUndoUpgradeDuringOutage goes back while an island has samples that are not merged. They are in
+// its log, or on a low disk, in memory until its shutdown.
 func TestUndoUpgradeDuringOutage(t *testing.T) {
+	t.Run("free disk", func(t *testing.T) { undoUpgradeDuringOutage(t, false) })
+	t.Run("low disk", func(t *testing.T) { undoUpgradeDuringOutage(t, true) })
+}
+
+func undoUpgradeDuringOutage(t *testing.T, isLow bool) {
 	previous := lastRelease(t)
 	c := startScraping(t, previous)
 	level := releaseLevel(t, c)
@@ -130,10 +135,17 @@ func TestUndoUpgradeDuringOutage(t *testing.T) {
 		require.NoError(t, n.Stop())
 	}
 	withEnoughSpace := island.Flags()
-	island.AddFlags(lowDiskFlag(t, island))
-	require.NoError(t, island.Start())
-	during := awaitIslandScrapes(t, island)
-	require.NoError(t, island.Stop())
+	if isLow {
+		island.AddFlags(lowDiskFlag(t, island))
+	}
+	var during outage
+	for range 2 { // The restart moves the first samples from the log to a block.
+		require.NoError(t, island.Start())
+		awaitIslandScrapes(t, island)
+		now := time.Now().UnixMilli()
+		during = outage{At: now, Scraped: scraped(t, island, now)}
+		require.NoError(t, island.Stop())
+	}
 	island.SetFlags(withEnoughSpace...)
 	for _, n := range c.Nodes {
 		n.SetBinary(previous)

@@ -5,26 +5,30 @@ package localdb
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
 const testMinFree = 1 << 30
@@ -36,10 +40,13 @@ type testDB struct {
 	dataDir string
 	log     *testnode.Solo
 	free    atomic.Int64
+	dropped prometheus.Counter
 }
 
-func newTestDB(t *testing.T, free int64) *testDB {
-	d := &testDB{t: t, dataDir: t.TempDir(), log: testnode.NewSolo(t)}
+func newTestDB(t *testing.T, free int64) *testDB { return newTestDBOn(t, free, testnode.NewSolo(t)) }
+
+func newTestDBOn(t *testing.T, free int64, log *testnode.Solo) *testDB {
+	d := &testDB{t: t, dataDir: t.TempDir(), log: log, dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped_total"})}
 	d.free.Store(free)
 	d.log.FSM.Storage().DiskBudget().Configure(diskbudget.Config{
 		MinFree: testMinFree, DiskSpace: func(string) (int64, int64, error) { return d.free.Load(), 1 << 40, nil },
@@ -49,29 +56,28 @@ func newTestDB(t *testing.T, free int64) *testDB {
 	return d
 }
 
-// stop continues after a spill that does not fit, as a shutdown does.
+// stop continues after a flush that does not fit, as a shutdown does.
 func (d *testDB) stop() error {
 	db := d.DB
 	if db == nil {
 		return nil
 	}
 	d.DB = nil
-	_ = errors.Join(db.Save(), db.Spill())
+	_ = errors.Join(db.Save(), db.Flush())
 	return db.Close()
 }
 
 func (d *testDB) restart() {
 	require.NoError(d.t, d.stop())
-	db, err := Open(Options{
-		Dir: filepath.Join(d.dataDir, "island"), MemoryDir: filepath.Join(d.dataDir, "island-memory"), FSM: d.log.FSM,
-		Shortage: func() bool { return false }, IsGrowing: func() bool { return true },
-		Failed: func(string, error) {}, Logger: slog.New(slog.DiscardHandler),
+	d.DB = Open(Options{
+		Dir: filepath.Join(d.dataDir, "island"), FSM: d.log.FSM, StartTimestamps: true,
+		Shortage: func() bool { return false }, IsGrowing: func() bool { return true }, Failed: func(string, error) {},
+		HasCaughtUp: func() bool { return true },
+		Dropped:     d.dropped, Logger: slog.New(slog.DiscardHandler),
 	})
-	require.NoError(d.t, err)
-	d.DB = db
 }
 
-// crash restarts the DB without the spill of a shutdown.
+// crash restarts the DB without the flush of a shutdown.
 func (d *testDB) crash() {
 	require.NoError(d.t, errors.Join(d.Save(), d.Close()))
 	d.DB = nil
@@ -79,7 +85,7 @@ func (d *testDB) crash() {
 }
 
 func (d *testDB) scrape(at int64) {
-	require.NoError(d.t, d.chooseTier())
+	require.NoError(d.t, d.Maintain(d.t.Context()))
 	app := d.Appender(d.t.Context())
 	for _, name := range []string{"a", "b"} {
 		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, at, 1, nil, nil, storage.AOptions{})
@@ -120,11 +126,26 @@ func TestStoreFollowsTheDisk(t *testing.T) {
 	d.free.Store(0)
 	d.restart()
 	d.scrape(3)
-	require.Equal(t, []int64{3}, d.stored()["a"])
-	require.ErrorIs(t, d.Complete(), durable.ErrDiskFull, "a merge must not delete unread samples")
-	d.free.Store(2 * testMinFree)
 	require.NoError(t, d.Complete())
-	require.Equal(t, []int64{1, 2, 3}, d.stored()["a"])
+	require.Equal(t, []int64{1, 2, 3}, d.stored()["a"], "reading needs no space")
+}
+
+func TestUnreadSamplesStopTheMerge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newTestDB(t, testMinFree-1)
+		d.scrape(1)
+		require.NoError(t, d.stop())
+		index, err := filepath.Glob(filepath.Join(d.dataDir, "island", "samples", "*", "index"))
+		require.NoError(t, err)
+		require.NoError(t, os.Rename(index[0], index[0]+"-away"))
+		d.restart()
+		d.scrape(2)
+		require.Error(t, d.Complete(), "a merge must not delete unread samples")
+		require.NoError(t, os.Rename(index[0]+"-away", index[0]))
+		time.Sleep(retryDelay)
+		require.NoError(t, d.Complete())
+		require.Equal(t, []int64{1, 2}, d.stored()["a"])
+	})
 }
 
 // scrapeHours scrapes once on the disk, and then hourly in memory. It returns the timestamps.
@@ -142,7 +163,7 @@ func TestSpillKeepsTheNewestWindows(t *testing.T) {
 	d := newTestDB(t, 2*testMinFree)
 	times := d.scrapeHours(8)
 	d.diskBudget().Configure(diskbudget.Config{MinFree: testMinFree, DiskSpace: func(string) (int64, int64, error) {
-		written, _ := filepath.Glob(filepath.Join(d.dataDir, "island", "spilled", "*[^p]")) // Without those in *.tmp.
+		written, _ := filepath.Glob(filepath.Join(d.dataDir, "island", "samples", "*[0-9A-Z]")) // Only finished blocks.
 		if len(written) >= 2 {
 			return testMinFree / 4, 1 << 40, nil
 		}
@@ -172,19 +193,19 @@ func TestSpillWhenSpaceReturns(t *testing.T) {
 	_, err := d.log.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{b}}}))
 	require.NoError(t, err)
 	upkeep()
-	later := times[4] + respillAfter.Milliseconds()
+	later := times[4] + 1
 	d.scrape(later)
 	upkeep()
 	d.crash()
 	require.Equal(t, map[string][]int64{"a": append(times, later), "b": {later}}, d.stored())
-	require.Len(t, d.disk.Load().Blocks(), 3)
+	require.Len(t, d.parts.Load().blocks, 3)
 }
 
 // The disk is low again when a delete arrives, so the spilled blocks cannot be written a second time.
 func TestDeleteKeepsSpilledSamples(t *testing.T) {
 	d := newTestDB(t, testMinFree-1)
 	times := d.scrapeHours(5)
-	require.NoError(t, d.Spill())
+	require.NoError(t, d.Flush())
 	b := labels.MustNewMatcher(labels.MatchEqual, "__name__", "b")
 	_, err := d.log.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{b}}}))
 	require.NoError(t, err)
@@ -203,7 +224,7 @@ func TestStoreNeedsNoDirectory(t *testing.T) {
 	require.Equal(t, []int64{1}, d.stored()["a"])
 }
 
-// A delete applies once, to the samples that both tiers have at that time.
+// A delete applies once, to the samples that the store has at that time.
 func TestDeletesReachTheStore(t *testing.T) {
 	d := newTestDB(t, 2*testMinFree)
 	d.scrape(1)
@@ -218,52 +239,61 @@ func TestDeletesReachTheStore(t *testing.T) {
 	require.Equal(t, map[string][]int64{"a": {3}, "b": {1, 2, 3}}, d.stored())
 }
 
-func TestMemoryTierKeepsTheNewestSamples(t *testing.T) {
-	const series, scrapes, interval, maxBytes = 200, 5000, 15_000, 1 << 20
-	d := newTestDB(t, 0)
-	m, before, dropped := d.memory.Load(), testnode.LiveHeap(), 0
-	for n := range int64(scrapes) {
-		app := d.Appender(t.Context())
-		for id := range int64(series) {
-			_, err := app.Append(0, labels.FromStrings("__name__", "a", "id", fmt.Sprint(id)), 0, n*interval, float64(n*interval*id), nil, nil, storage.AOptions{})
-			require.NoError(t, err)
+func TestLowDiskKeepsTheNewestSamples(t *testing.T) {
+	const series, scrapes, interval = 200, 5000, 15 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: own.Options{Manual: true}, Memory: testnode.MemoryPolicy(4 << 20)}, "")
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, f.Close()) })
+		d, before := newTestDBOn(t, 0, &testnode.Solo{FSM: f}), testnode.LiveHeap()
+		for n := range int64(scrapes) {
+			time.Sleep(interval)
+			app := d.Appender(t.Context())
+			for id := range int64(series) {
+				ls := labels.FromStrings("__name__", "a", "id", strconv.FormatInt(id, 10))
+				if _, err := app.Append(0, ls, 0, time.Now().UnixMilli(), float64(n*15_000*id), nil, nil, storage.AOptions{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			require.NoError(t, app.Commit())
+			require.NoError(t, d.Maintain(t.Context()))
 		}
-		require.NoError(t, app.Commit())
-		if n%40 == 0 {
-			more, err := m.trim(t.Context(), maxBytes, Retention)
-			require.NoError(t, err)
-			dropped += more
-		}
-	}
-	require.Less(t, testnode.LiveHeap()-before, int64(2*maxBytes))
-	runtime.KeepAlive(d)
-	kept, _, err := m.measure(t.Context(), math.MaxInt64)
-	require.NoError(t, err)
-	require.Greater(t, dropped, kept)
-	require.Equal(t, series*scrapes, kept+dropped)
-	mint, maxt := m.bounds()
-	require.EqualValues(t, (scrapes-1)*interval, maxt)
-	require.Greater(t, maxt-mint, time.Hour.Milliseconds())
-	require.NoError(t, d.stop())
-	require.Zero(t, durable.Size(d.dataDir))
+		grown := testnode.LiveHeap() - before
+		require.Less(t, grown, 2*d.keptBytes())
+		require.InEpsilon(t, grown, d.SeriesBytes()+d.SampleBytes(), 0.25)
+		kept, dropped := len(d.stored()["a"]), int(testutil.ToFloat64(d.dropped))
+		require.Greater(t, dropped, kept)
+		require.Equal(t, series*scrapes, kept+dropped)
+		mint, maxt := d.Bounds()
+		require.Equal(t, time.Now().UnixMilli(), maxt)
+		require.Greater(t, maxt-mint, time.Hour.Milliseconds())
+		require.NoError(t, d.stop())
+		require.Zero(t, durable.Size(d.dataDir))
+	})
 }
 
-// A merged window frees its disk space, but the newest block must stay.
+// Each window ends up in one block, which is deleted once it is merged.
 func TestMergedBlocksAreDeleted(t *testing.T) {
-	s := newTestDB(t, 2*testMinFree)
-	d, step := s.disk.Load(), Window.Milliseconds()
-	d.DisableCompactions()
-	for n := range int64(6) {
-		s.scrape(n * step)
-		s.scrape(n*step + time.Hour.Milliseconds())
-	}
-	require.NoError(t, d.Compact(t.Context()))
-	require.Len(t, d.Blocks(), 4)
-	require.Equal(t, d.Blocks()[1].Dir(), s.BlockOf(step, 2*step-1))
-	require.Empty(t, s.BlockOf(3*step, 6*step-1), "the head has samples of this range too")
+	synctest.Test(t, func(t *testing.T) {
+		d, start, step := newTestDB(t, 2*testMinFree), time.Now().UnixMilli(), Window.Milliseconds()
+		for n := range 7 {
+			d.scrape(time.Now().UnixMilli())
+			if n%2 == 0 {
+				d.crash() // The restart flushes a part of the window.
+				require.NoError(t, d.Maintain(t.Context()))
+			}
+			time.Sleep(time.Hour)
+		}
+		d.scrape(time.Now().UnixMilli())
+		require.Len(t, d.stored()["a"], 8)
+		require.Len(t, d.parts.Load().blocks, 4)
+		merged := d.BlockOf(start+step, start+2*step-1)
+		require.DirExists(t, merged)
+		require.Empty(t, d.BlockOf(start+3*step, start+4*step-1), "the table has samples of this range too")
 
-	obsolete := obsoleteBlocks(d.Blocks(), step)
-	require.Len(t, obsolete, 2)
-	require.Contains(t, obsolete, d.Blocks()[2].Meta().ULID)
-	require.Contains(t, obsolete, d.Blocks()[1].Meta().ULID)
+		d.SetMergedFrom(start + step)
+		require.NoError(t, d.Maintain(t.Context()))
+		require.Len(t, d.parts.Load().blocks, 1)
+		require.NoDirExists(t, merged)
+	})
 }

@@ -8,8 +8,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -31,7 +34,7 @@ func (db *DB) lastDeleteFile(index uint64) string {
 // loadLastDelete reads the record of an earlier process. A store without samples starts at the given
 // index. It must be called before the store is shared.
 func (db *DB) loadLastDelete(current uint64) error {
-	if !db.hasUnopenedSamples() {
+	if !db.isUnread.Load() {
 		db.lastDelete.Store(current)
 		return nil
 	}
@@ -101,31 +104,52 @@ func (db *DB) applyDeletes() (err error) {
 	if len(missed) == 0 {
 		return nil
 	}
-	for _, t := range db.all() {
-		err = errors.Join(err, applyDeletesTo(t, missed))
+	p := db.parts.Load()
+	for _, b := range p.blocks {
+		err = errors.Join(err, applyEach(missed, &b.lastDelete, b.Delete))
 	}
-	if err == nil && complete && !db.hasUnopenedSamples() {
+	for _, t := range p.tables {
+		err = errors.Join(err, applyEach(missed, &t.lastDelete, func(ctx context.Context, mint, maxt int64, ms ...*labels.Matcher) error {
+			t.hasDeleted.Store(t.hasLog() && t.numSeries.Load() > 0 || t.hasDeleted.Load())
+			_, err := db.remove(ctx, t, mint, maxt, ms...)
+			return err
+		}))
+	}
+	if err == nil && complete && !db.isUnread.Load() {
 		db.lastDelete.Store(missed[len(missed)-1].Index)
 	}
 	return err
 }
 
-// applyDeletesTo applies those of the deletes that t does not reflect yet.
-func applyDeletesTo(t tier, deletes []snapshot.Delete) error {
-	after := t.state().lastDelete
+// deleteToRecord returns the index of the last delete that the files reflect. A delete does not reach
+// the log, so it counts only once the table has been flushed. db.saving must be held.
+func (db *DB) deleteToRecord() uint64 {
+	applied := db.lastDelete.Load() // First, because a table is marked before this index rises.
+	if !slices.ContainsFunc(db.parts.Load().tables, func(t *table) bool { return t.hasDeleted.Load() }) {
+		db.durableDelete = applied
+	}
+	return db.durableDelete
+}
+
+type deleteFunc func(ctx context.Context, mint, maxt int64, matchers ...*labels.Matcher) error
+
+// applyEach applies the deletes after the log index *last, and advances it.
+func applyEach(deletes []snapshot.Delete, last *uint64, remove deleteFunc) error {
+	after := *last
 	for _, logged := range deletes {
 		if logged.Index <= after {
 			continue
 		}
-		if err := applyDelete(t, logged.Payload); err != nil {
+		if err := applyDelete(logged.Payload, remove); err != nil {
+			*last = min(*last, logged.Index-1) // One log entry can cause several deletes.
 			return err
 		}
-		t.state().lastDelete = logged.Index
+		*last = logged.Index
 	}
 	return nil
 }
 
-func applyDelete(t tier, payload []byte) error {
+func applyDelete(payload []byte, remove deleteFunc) error {
 	decoded, err := entry.Decode(entry.KindDelete, payload, nil)
 	if err != nil {
 		return err
@@ -135,7 +159,7 @@ func applyDelete(t tier, payload []byte) error {
 		return nil // Only a retention policy has exceptions, and it applies to the merge anyway.
 	}
 	for _, matchers := range d.Selectors {
-		if err := t.Delete(context.Background(), d.Mint, d.Maxt, matchers...); err != nil {
+		if err := remove(context.Background(), d.Mint, d.Maxt, matchers...); err != nil {
 			return err
 		}
 	}

@@ -59,17 +59,29 @@ func (l *Log) Load(file string) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	for err == nil && len(b) > 0 {
-		d := encoding.Decbuf{B: b}
+	if err != nil {
+		return err
+	}
+	l.saved = int64(l.replayAll(b))
+	if l.saved < int64(len(b)) {
+		return fmt.Errorf("%s is truncated or corrupt at byte %d", file, l.saved)
+	}
+	return nil
+}
+
+// replayAll applies the frames up to the first invalid one, and returns their length.
+func (l *Log) replayAll(b []byte) (valid int) {
+	for valid < len(b) {
+		d := encoding.Decbuf{B: b[valid:]}
 		length, checksum := int64(d.Be32()), d.Be32()
 		payload := d.B[:min(length, int64(d.Len()))]
 		isWhole := length > 0 && int64(len(payload)) == length && crc32.Checksum(payload, castagnoli) == checksum
 		if !isWhole || !l.replay(payload) { // A torn write and a corrupt length look the same.
-			return fmt.Errorf("%s is truncated or corrupt at byte %d", file, l.saved)
+			break
 		}
-		l.saved, b = l.saved+frameHeaderBytes+length, d.B[length:]
+		valid += frameHeaderBytes + len(payload)
 	}
-	return err
+	return valid
 }
 
 // replay applies a frame, and reports whether it is valid.
@@ -99,51 +111,48 @@ func (l *Log) replay(payload []byte) bool {
 	return true
 }
 
-// Write appends the new records to the file, so that they outlast a crash of the process.
-func (l *Log) Write(file string) error {
-	_, err := l.write(file)
-	return err
+// Unsaved returns the frames from a given offset on that Save has not synced yet, and their offset in
+// the file. The caller stores them with its samples, and must not modify them.
+func (l *Log) Unsaved(from int64) (offset int64, frames []byte) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	offset = max(from, l.saved)
+	return offset, l.unsaved[offset-l.saved:]
 }
 
-// write returns how much of l.unsaved is in the file.
-func (l *Log) write(file string) (int, error) {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	l.mu.RLock()
-	frames, offset := l.unsaved[l.written:], l.saved+int64(l.written)
-	l.mu.RUnlock()
+// Restore adds those frames from Unsaved of an earlier process that the file has lost.
+func (l *Log) Restore(offset int64, frames []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	known := l.saved + int64(len(l.unsaved)) - offset
+	if 0 <= known && known < int64(len(frames)) {
+		lost := frames[known:]
+		l.unsaved = append(l.unsaved, lost[:l.replayAll(lost)]...)
+	}
+}
+
+// Save appends the new records to the file, and syncs it. Its calls must not overlap.
+func (l *Log) Save(file string) error {
+	offset, frames := l.Unsaved(0)
 	if len(frames) == 0 {
-		return l.written, nil
+		return nil
 	}
 	if err := durable.MkdirAll(filepath.Dir(file), 0o777); err != nil {
-		return 0, err
-	}
-	if err := writeAt(file, frames, offset); err != nil {
-		return 0, err
-	}
-	l.written += len(frames)
-	return l.written, nil
-}
-
-// Save is like Write, and also syncs the file. Its calls must not overlap.
-func (l *Log) Save(file string) error {
-	n, err := l.write(file)
-	if n == 0 || err != nil {
 		return err
 	}
-	err = durable.SyncFile(file)
-	if err == nil && l.saved == 0 {
+	if err := writeAt(file, frames, offset); err != nil {
+		return err
+	}
+	err := durable.SyncFile(file)
+	if err == nil && offset == 0 {
 		err = durable.SyncDir(filepath.Dir(file))
 	}
-	l.writing.Lock()
-	defer l.writing.Unlock()
 	if err != nil {
-		l.written = 0 // The kernel may have dropped the pages, so they must be written again.
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unsaved, l.saved, l.written = slices.Clone(l.unsaved[n:]), l.saved+int64(n), l.written-n
+	l.unsaved, l.saved = slices.Clone(l.unsaved[len(frames):]), offset+int64(len(frames))
 	return nil
 }
 

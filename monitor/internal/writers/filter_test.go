@@ -407,15 +407,20 @@ func TestEachIntervalOnce(t *testing.T) {
 	}
 }
 
-func TestWrittenRecordsOutlastACrash(t *testing.T) {
+func TestUnsavedRecordsOutlastACrash(t *testing.T) {
 	file, w := filepath.Join(t.TempDir(), "writers"), Writer{Job: "j", Hash: 1, Interval: 1000}
 	var log Log
-	for i, persist := range []func(string) error{log.Write, log.Write, log.Save, log.Write, log.Save} {
+	for i, isSaved := range []bool{false, false, true, false, true} {
 		series := func(i int) labels.Labels { return labels.FromStrings("i", strconv.Itoa(i)) }
 		log.Record(w, 0, []Sample{{Hash: labels.StableHash(series(i))}})
-		require.NoError(t, persist(file))
+		offset, frames := log.Unsaved(0)
+		if isSaved {
+			require.NoError(t, log.Save(file))
+		}
 		var restarted Log
 		require.NoError(t, restarted.Load(file))
+		restarted.Restore(offset, frames)
+		require.Len(t, restarted.all(), 1)
 		for earlier := range i + 1 {
 			_, found := restarted.Target(series(earlier))
 			require.True(t, found, "series %d after step %d", earlier, i)

@@ -99,9 +99,6 @@ type earlierWriter struct {
 
 // Log holds the writers of a store. The zero value is ready to use. Safe for concurrent use.
 type Log struct {
-	writing sync.Mutex // Held while the file is written. Protects written, and is taken before mu.
-	written int        // How much of unsaved is in the file.
-
 	mu      sync.RWMutex // Protects the fields below.
 	writers []Writer     // By ID, from firstWriter on.
 	ids     map[key]ID
@@ -199,6 +196,9 @@ func (l *Log) historyOf(hash uint64) history {
 
 // Current returns the latest writer of a series.
 func (l *Log) Current(series labels.Labels) ID { return l.historyOf(labels.StableHash(series)).current }
+
+// Has reports whether any writer has written a series.
+func (l *Log) Has(series labels.Labels) bool { return l.Current(series) != unknown }
 
 // Tracker returns the target that ends a series with exposed timestamps, if there is one.
 func (l *Log) Tracker(series labels.Labels) (_ ID, found bool) {

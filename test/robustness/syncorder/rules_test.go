@@ -17,7 +17,7 @@ var (
 	// disposable matches the paths that need not survive. Every other file must.
 	disposable = regexp.MustCompile(`(\.tmp|\.swap|\.upload|\.part)(/|$)` +
 		`|^n\d/(live|lock|\w+\.active|adopting|remote-write|objstore-cache)(/|$)` +
-		`|^n\d/(snapshots-raft/incoming|ballast|island-memory|island/fill|island/samples/chunks_head)(/|$)` +
+		`|^n\d/(snapshots-raft/incoming|ballast|island/fill)(/|$)` +
 		`|/raft/log-end$`)
 
 	raftSnapshot = regexp.MustCompile(`^n\d/snapshots-raft/\d+-(\d+)-\d+$`)
