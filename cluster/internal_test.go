@@ -43,7 +43,9 @@ func TestMinFreeHoldsTwoSegments(t *testing.T) {
 // A node may be unable to vote while it repairs a corrupt block, so only one node may repair at a
 // time.
 func TestMayRepair(t *testing.T) {
-	healthy := func(id string) peers.Status { return peers.Status{ID: id, Role: peers.RoleFollower} }
+	healthy := func(id string) peers.Status {
+		return peers.Status{ID: id, Role: peers.RoleFollower, Voter: true, Report: peers.Report{LastIndex: 9}}
+	}
 	for name, tc := range map[string]struct {
 		change func(a, b, c *peers.Status)
 		may    bool // Whether node b may repair.
@@ -52,6 +54,7 @@ func TestMayRepair(t *testing.T) {
 		"other node unreachable":            {func(a, _, _ *peers.Status) { a.Role = peers.RoleUnreachable }, false},
 		"other node failed":                 {func(_, _, c *peers.Status) { c.Err = "applying log entry 7" }, false},
 		"other node recovering":             {func(_, _, c *peers.Status) { c.Recovering = "the data directory was empty" }, false},
+		"other voter catching up":           {func(_, _, c *peers.Status) { c.LastIndex = 8 }, false},
 		"lower ID corrupt":                  {func(a, _, _ *peers.Status) { a.Damaged = "index" }, false},
 		"higher ID corrupt":                 {func(_, _, c *peers.Status) { c.Damaged = "index" }, true},
 		"higher ID corrupt and stopped":     {func(_, _, c *peers.Status) { c.Damaged, c.Err = "index", "applying log entry 7" }, false},
@@ -62,7 +65,7 @@ func TestMayRepair(t *testing.T) {
 			a, b, c := healthy("a"), healthy("b"), healthy("c")
 			b.Damaged = "chunks/000001"
 			tc.change(&a, &b, &c)
-			require.Equal(t, tc.may, peers.MayRepair("b", []peers.Status{a, b, c}))
+			require.Equal(t, tc.may, peers.MayRepair("b", []peers.Status{a, b, c}, 9))
 		})
 	}
 }

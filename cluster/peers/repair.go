@@ -9,7 +9,10 @@ import "slices"
 // vote during its repair, so all other members must be reachable, able to vote and otherwise
 // healthy. Several corrupt nodes repair one at a time. Those whose FSM the corruption has stopped
 // go first, because they are already out of service, and ties are broken by node ID.
-func MayRepair(self string, members []Status) bool {
+//
+// The other voters must also have stored the log up to committed, a recent commit index, because one
+// that is still catching up cannot acknowledge writes.
+func MayRepair(self string, members []Status, committed uint64) bool {
 	own := Status{ID: self}
 	if i := slices.IndexFunc(members, func(s Status) bool { return s.ID == self }); i >= 0 {
 		own = members[i]
@@ -20,6 +23,8 @@ func MayRepair(self string, members []Status) bool {
 		case s.Role == RoleUnreachable || s.Recovering != "":
 			return false
 		case s.Err != "" && s.Damaged == "":
+			return false
+		case s.Voter && s.Damaged == "" && s.LastIndex < committed:
 			return false
 		case s.Damaged != "" && repairsBefore(s, own):
 			return false

@@ -95,7 +95,10 @@ func (r *repairer) repairCorruption(ctx context.Context) {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
 			return
 		}
-		if !r.takeTurn(ctx, r.status.PollMembers, peers.MayRepair) {
+		committed := r.raft.CommitIndex()
+		tick.Sleep(ctx, repairAnnounceDelay) // Lets the healthy voters store that index.
+		isSafe := func(self string, members []peers.Status) bool { return peers.MayRepair(self, members, committed) }
+		if !r.takeTurn(ctx, r.status.PollMembers, isSafe) {
 			r.logger.Error("Data is corrupt; this node will restart to repair it once all other nodes are healthy", "err", err)
 			continue
 		}
