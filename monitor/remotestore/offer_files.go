@@ -76,7 +76,7 @@ func (o *offer) writeMarker(id string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(o.marker(id), content, 0o666)
+	return durable.ReplaceFile(o.marker(id), content)
 }
 
 // setProgress records what an endpoint still needs of o.
@@ -144,7 +144,7 @@ func (s *Shipper) loadOffer(dir string) *offer {
 	o.meta, metaErr = blocks.ReadMeta(dir)
 	files, _ := os.ReadDir(dir) // removeLinks reports a directory that cannot be read.
 	for _, file := range files {
-		if !strings.HasPrefix(file.Name(), markerPrefix) {
+		if !strings.HasPrefix(file.Name(), markerPrefix) || strings.HasSuffix(file.Name(), durable.TmpSuffix) {
 			continue
 		}
 		path := filepath.Join(dir, file.Name())

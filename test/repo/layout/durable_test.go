@@ -27,6 +27,7 @@ var (
 // files need not survive a power failure.
 var disposableWriters = map[string]string{
 	"cluster/imports.unpackFile":                "an upload is rewritten before it is imported",
+	"cluster/raftlog.deallocateFreePages":       "frees only unused pages",
 	"cluster/raftlog.openEndMarker":             "an old or missing marker is valid; lowering it syncs",
 	"cluster/raftlog.zeroFreePages":             "overwrites unused pages, and syncs them",
 	"cluster/survivor.openWithNewMeta":          "temporary view of a block",
