@@ -18,6 +18,9 @@ import (
 const (
 	// fieldSize is the size of a checksum, of a series ref, and of a length that is not a varint.
 	fieldSize = 4
+	// usualRecordSize lets one copy get both the length and the body of most series and many chunks.
+	usualRecordSize = 128
+	pageSize        = 4 << 10
 	// pieceSize is how much of a large record is in memory while it is verified.
 	pieceSize = 64 << 10
 )
@@ -72,15 +75,20 @@ func readLength(f File, offset int64, buf *[]byte) (int64, error) {
 // readRecord returns the verified body of a record whose length is a varint. That length omits the
 // first uncounted bytes of the body.
 func readRecord(f File, offset, uncounted int64, buf *[]byte) ([]byte, error) {
-	field, err := readAt(f, offset, binary.MaxVarintLen32, buf)
+	// The next page may be unreadable, or may have to be fetched from a bucket.
+	inPage := min(usualRecordSize, pageSize-offset%pageSize, f.Size()-offset)
+	head, err := readAt(f, offset, max(inPage, binary.MaxVarintLen32), buf)
 	if err != nil {
 		return nil, err
 	}
-	length, n := binary.Uvarint(field)
+	length, n := binary.Uvarint(head[:binary.MaxVarintLen32])
 	offset += int64(n)
 	size := int64(length) + uncounted
 	if n <= 0 || offset+size+fieldSize > f.Size() {
 		return nil, errSize
+	}
+	if int64(n)+size+fieldSize <= int64(len(head)) {
+		return verifyBody(head[n:], size)
 	}
 	if size > pieceSize { // A corrupt length must not cause a huge allocation.
 		if err := verifyInPieces(f, offset, size, pieceSize, buf, func([]byte, uint32) {}); err != nil {
@@ -96,6 +104,11 @@ func readBody(f File, offset, size int64, buf *[]byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return verifyBody(data, size)
+}
+
+// verifyBody returns the first size bytes of data, if their checksum follows them.
+func verifyBody(data []byte, size int64) ([]byte, error) {
 	if crc32.Checksum(data[:size], durable.Castagnoli) != binary.BigEndian.Uint32(data[size:]) {
 		return nil, errChecksum
 	}
