@@ -20,6 +20,7 @@ func mockMachine(t *testing.T, systemctl string) (dir string) {
 		"ssh":       `[ ! -e "$PATH/off" ] || { echo refused >&2; exit 255; }; echo Welcome; exec sh -c "$2"`,
 		"sudo":      `exec "$@"`,
 		"cat":       `if [ -e "$PATH/rebooted" ]; then echo second; else echo first; fi`,
+		"busctl":    `if [ -e "$PATH/pending" ]; then echo b true; else echo b false; fi`,
 		"systemctl": `[ "$1" = is-enabled ] || echo "$1" >>"$PATH/calls"; ` + systemctl,
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700))
@@ -35,6 +36,7 @@ func TestRebootStopsTheNodeFirst(t *testing.T) {
 		"hangup":          {systemctl: `[ "$1" != stop ] || kill -HUP $PPID`, calls: "stop\nreboot\n"},
 		"lost exit code":  {systemctl: `[ "$1" != reboot ] || kill -KILL $PPID`, calls: "stop\nreboot\n"},
 		"inhibited":       {systemctl: `[ "$1" != reboot ] || { echo inhibited >&2; exit 1; }`, calls: "stop\nreboot\nstart\n", failure: "inhibited"},
+		"already pending": {systemctl: `[ "$1" != reboot ] || { : >"$PATH/pending"; exit 1; }`, calls: "stop\nreboot\n"},
 		"failure to stop": {systemctl: `[ "$1" != stop ] || { echo canceled >&2; exit 1; }`, calls: "stop\nstart\n", failure: "canceled"},
 	} {
 		t.Run(name, func(t *testing.T) {

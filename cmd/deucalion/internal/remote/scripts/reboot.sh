@@ -21,6 +21,10 @@ echo "reboot requested"
 # An inhibitor can delay the shutdown. A node that ran meanwhile would count for the quorum, and
 # another node could be taken down beside it.
 if ! systemctl stop deucalion || ! systemctl reboot; then
+  # logind refuses a second reboot while it delays the first, and the node must then stay stopped.
+  pending=$(busctl get-property org.freedesktop.login1 /org/freedesktop/login1 \
+    org.freedesktop.login1.Manager PreparingForShutdown 2>/dev/null) || true
+  [ "$pending" != "b true" ] || exit 0
   echo "reboot failed" || true
   systemctl start deucalion
   exit 1
