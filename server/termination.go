@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/server/internal/balancers"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -64,7 +65,8 @@ func (t *termination) wait() {
 		limiter  liblog.Limiter
 		armed    time.Time // The deadline that cancels ctx. A second deletion can only advance it.
 	)
-	for lastNeeded := time.Now(); ; time.Sleep(terminationInterval) {
+	start := time.Now()
+	for lastNeeded := start; ; time.Sleep(terminationInterval) {
 		// The pods are listed last. A higher pod that is deleted after that finds this node stopping.
 		members := t.members(ctx)
 		if latest, err := t.replicas(ctx); err == nil {
@@ -98,6 +100,9 @@ func (t *termination) wait() {
 			t.logger.Warn("Shutting down without further delay because the quorum is already lost")
 			return
 		case votes.selfIsLast && votes.staying >= peers.Majority(votes.voters-1):
+			if time.Since(start) < balancers.MinWait {
+				continue // A removed node refuses requests, and the Services may still list this pod.
+			}
 			// A scale-down passes through an even number of voters, where the others may be unable
 			// to remove this node without its vote. If the pod is only replaced, the node rejoins.
 			t.logger.Info("Leaving the cluster so that the remaining voters have a quorum")

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// minWait applies after any recent check, because the interval is known only from the third one
+	// MinWait applies after any recent check, because the interval is known only from the third one
 	// on. It also gives Kubernetes the time to remove a deleted pod from its Services.
-	minWait = 5 * time.Second
+	MinWait = 5 * time.Second
 	// MaxWait bounds the wait from the start of the shutdown.
 	MaxWait = maxNoticeTime + noticeMargin
 
@@ -99,7 +99,7 @@ func (c *Checks) noticedAt(stoppedAt time.Time) time.Time {
 	if stoppedAt.Sub(c.lastPassed) > maxInterval {
 		return stoppedAt
 	}
-	latest := stoppedAt.Add(minWait)
+	latest := stoppedAt.Add(MinWait)
 	for _, client := range c.checkers {
 		noticeTime := min(failedChecks*client.interval, maxNoticeTime)
 		noticed := client.lastPassed.Add(noticeTime + noticeMargin)
