@@ -139,7 +139,7 @@ func (m *Importer) logIndex(id string) (index uint64, ok bool) {
 		return x.Index, true
 	}
 	b, err := os.ReadFile(filepath.Join(m.path(id), indexFile))
-	if durable.IsSystemError(err) {
+	if durable.IsSystemError(err) || durable.IsReadFailure(err) {
 		return unknownIndex, true
 	}
 	if err != nil {
