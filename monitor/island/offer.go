@@ -118,12 +118,11 @@ func (i *Island) AwaitMerges(ctx context.Context, outage writers.Range) (wasOuta
 				lastProgress, steps[p.id] = time.Now(), p.MergeSteps
 			}
 		}
-		finished := len(peersWhere(members, func(s nodeStatus) bool { return !s.mayHaveSamples() }))
 		// After a shorter outage, an absent node is usually a leader that has failed.
 		isLong := outage.To-outage.From >= maxFailover.Milliseconds()
 		awaitsAbsent := isLong && len(members) < len(i.opts.Cluster.Servers()) && time.Since(start) < recoveryTimeout
 		switch {
-		case !awaitsHeartbeat && !awaitsAbsent && finished == len(members):
+		case !awaitsHeartbeat && !awaitsAbsent && haveMerged(members):
 			return true
 		case time.Since(lastProgress) >= mergePatience, time.Since(start) >= maxMergeWait:
 			i.logger.Warn("Resuming remote write before the end of the island merge; endpoints need an out-of-order window for the rest of the outage",
@@ -132,4 +131,10 @@ func (i *Island) AwaitMerges(ctx context.Context, outage writers.Range) (wasOuta
 		}
 	}
 	return false
+}
+
+// haveMerged reports whether none of the members has samples of an outage left.
+func haveMerged(members []cluster.Member) bool {
+	finished := peersWhere(members, func(s nodeStatus) bool { return !s.mayHaveSamples() })
+	return len(finished) == len(members) && !slices.ContainsFunc(members, awaitsReport)
 }

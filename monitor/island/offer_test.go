@@ -4,9 +4,12 @@
 package island
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // A merge that fails at the end of its window must not keep the live samples of remote write waiting.
@@ -18,4 +21,21 @@ func TestRepeatedWindowIsNoProgress(t *testing.T) {
 	require.EqualValues(t, maxWindowAttempts, p.steps.Load())
 	p.begin(0, 9)()
 	require.EqualValues(t, maxWindowAttempts+1, p.steps.Load())
+}
+
+// A leader that was paused still has the report from before the other node became an island.
+func TestOldReportDoesNotEndTheWaitForMerges(t *testing.T) {
+	for name, c := range map[string]struct {
+		member cluster.Member
+		status string
+		want   bool
+	}{
+		"merged":      {status: `{}`, want: true},
+		"has a store": {status: `{"store":true}`},
+		"old report":  {member: cluster.Member{Stale: true}, status: `{}`},
+		"relayed":     {member: cluster.Member{Stale: true, Relay: "n2"}, status: `{}`, want: true},
+	} {
+		c.member.Told = map[string]json.RawMessage{statusAttribute.Name(): json.RawMessage(c.status)}
+		require.Equal(t, c.want, haveMerged([]cluster.Member{c.member}), name)
+	}
 }

@@ -157,8 +157,7 @@ func formerIslands(r outageRecord, members []cluster.Member) []peer {
 // member may still be an island, and either the state is recent or all of the nodes have reported.
 func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 	mayBeIsland := func(m cluster.Member) bool {
-		awaitsReport := m.Stale && m.Relay == "" // As after a pause of this process.
-		return awaitsReport || statusAttribute.Get(m).Value.isIsland()
+		return awaitsReport(m) || statusAttribute.Get(m).Value.isIsland()
 	}
 	if slices.ContainsFunc(members, mayBeIsland) {
 		return false
@@ -168,6 +167,10 @@ func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 	return len(rejoined) == nodes || isRecent(r.FirstDue.From) ||
 		slices.ContainsFunc(rejoined, func(p peer) bool { return isRecent(p.Newest) })
 }
+
+// awaitsReport reports whether the status of m may be from before an outage, as after a pause of this
+// process.
+func awaitsReport(m cluster.Member) bool { return m.Stale && m.Relay == "" }
 
 // restoreRuleState commits the merged rule state of the islands that respond.
 func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
