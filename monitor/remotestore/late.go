@@ -74,8 +74,22 @@ func (n newestSamples) only(series []walrecord.RefSeries) newestSamples {
 	return kept
 }
 
-// enqueue is like queue.append, but keeps late samples from failing the requests of the others.
+// enqueue is like queue.append, but keeps each series in order, and late samples from failing the
+// requests of the others.
 func (f *feed) enqueue(ctx context.Context, added *fsm.Added) bool {
+	parts := splitAtTypeChanges(&added.Samples)
+	if parts == nil {
+		return f.enqueuePart(ctx, added)
+	}
+	accepted := f.queue.append(&fsm.Added{Series: added.Series, Metadata: added.Metadata})
+	for _, part := range parts {
+		accepted = accepted && f.enqueuePart(ctx, &fsm.Added{Samples: part})
+	}
+	return accepted
+}
+
+// enqueuePart enqueues samples that have one type per series.
+func (f *feed) enqueuePart(ctx context.Context, added *fsm.Added) bool {
 	late := &fsm.Added{Samples: f.newest.takeLate(&added.Samples)}
 	count := late.Len()
 	accepted := f.queue.append(added)

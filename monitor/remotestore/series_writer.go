@@ -62,13 +62,6 @@ func (w *seriesWriter) add(ls labels.Labels, samples []storage.Sample) error {
 	return nil
 }
 
-// sampleType identifies the list of entry.Samples to which a sample belongs.
-type sampleType struct{ histogram, floatHistogram, customBuckets bool }
-
-func typeOf(x storage.Sample) sampleType {
-	return sampleType{x.H != nil, x.FH != nil, x.H != nil && x.H.UsesCustomBuckets() || x.FH != nil && x.FH.UsesCustomBuckets()}
-}
-
 func (w *seriesWriter) flush() error {
 	accepted := w.queue.appendInEpoch(&w.batch, writerEpoch)
 	w.batch = fsm.Added{}
