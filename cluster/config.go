@@ -137,8 +137,6 @@ type Config struct {
 	// has missed in an hour if the disk has the space.
 	TrailingLogBytes int64
 	trailingLogSet   bool // Whether TrailingLogBytes was not 0 before withDefaults.
-	// defaultTrailingLogBytes replaces the 64 MiB in tests.
-	defaultTrailingLogBytes int64
 
 	// UnshippedLogBytes limits the log that is kept for remote-write endpoints that have not
 	// received it yet. It is converted using the mean entry size. The default is 1 GiB or two hours
@@ -243,7 +241,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 200_000)
 	c.SnapshotAge = cmp.Or(c.SnapshotAge, 30*time.Minute)
 	c.trailingLogSet = c.TrailingLogBytes != 0
-	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, c.defaultTrailingLogBytes, 64<<20)
+	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, c.Hooks.DefaultTrailingLogBytes, 64<<20)
 	c.unshippedLogSet = c.UnshippedLogBytes != 0
 	c.UnshippedLogBytes = cmp.Or(c.UnshippedLogBytes, c.defaultUnshippedLogBytes, 1<<30)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, memory.MaxProposalBytes())
@@ -280,6 +278,9 @@ type Hooks struct {
 	// CommitTimeout overrides Raft's commit timeout. It is the delay with which followers learn
 	// that the last entry is committed.
 	CommitTimeout time.Duration
+	// DefaultTrailingLogBytes replaces the 64 MiB of Config.TrailingLogBytes. Unlike with that field,
+	// the node still keeps the log for absent members.
+	DefaultTrailingLogBytes int64
 	// Snapshot runs before each Raft snapshot. If it returns an error, the snapshot fails with that
 	// error.
 	Snapshot func() error

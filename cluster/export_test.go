@@ -100,7 +100,9 @@ func (c *Config) SetLoopback(id string) { c.loopback = id }
 func (c *Config) SetInterfaceIPs(list func() []net.IP) { c.interfaceIPs = list }
 
 // ScaleDownTrailingLog leaves TrailingLogBytes unset, but makes any log exceed its default size.
-func (c *Config) ScaleDownTrailingLog() { c.TrailingLogBytes, c.defaultTrailingLogBytes = 0, 1 }
+func (c *Config) ScaleDownTrailingLog() {
+	c.TrailingLogBytes, c.Hooks.DefaultTrailingLogBytes = 0, 1
+}
 
 // ScaleDownUnshippedLog makes any backlog exceed the default of UnshippedLogBytes.
 func (c *Config) ScaleDownUnshippedLog() { c.defaultUnshippedLogBytes = 1 }
