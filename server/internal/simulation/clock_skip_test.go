@@ -68,14 +68,26 @@ func (w *world) idleUntil(end time.Time) {
 
 // idleThrough is like idleUntil, and sends the heartbeat through p.
 func (w *world) idleThrough(p *process, end time.Time) {
+	record := kv.BindJSON[map[string]time.Time](kv.IslandRecord)
 	var heartbeat kv.Changes
-	kv.BindJSON[map[string]time.Time](kv.IslandRecord).Set(&heartbeat, map[string]time.Time{"alive": end})
+	record.Set(&heartbeat, map[string]time.Time{"alive": end})
 	node := p.cluster
-	ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
-	err := node.Put(ctx, node.CurrentTerm(), heartbeat)
-	cancel()
-	require.NoError(w, err, "heartbeat at %s", time.Now().Format(time.DateTime))
-	time.Sleep(quietTime) // A Raft request that is in flight would exceed its deadline.
+	// A heartbeat of the leader that was under way may replace this one.
+	for replaced := true; replaced; {
+		ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+		err := node.Put(ctx, node.CurrentTerm(), heartbeat)
+		cancel()
+		require.NoError(w, err, "heartbeat at %s", time.Now().Format(time.DateTime))
+		time.Sleep(quietTime) // A Raft request that is in flight would exceed its deadline.
+		replaced = slices.ContainsFunc(w.machines, func(m *machine) bool {
+			leader := m.running.Load()
+			if leader == nil || !leader.cluster.IsLeader() || leader.cluster.CurrentTerm() != node.CurrentTerm() {
+				return false
+			}
+			current, _, err := record.Get(leader.fsm)
+			return err != nil || !current["alive"].Equal(end)
+		})
+	}
 	skipTo(end)
 }
 

@@ -10,10 +10,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -77,9 +79,18 @@ func (m *machine) start() {
 	m.running.Store(p)
 }
 
+// takeProcess marks the node as down, and returns the process that the caller must end.
+func (m *machine) takeProcess() *process {
+	p := m.running.Swap(nil)
+	if m.w.beforeExit != nil {
+		m.w.beforeExit(p)
+	}
+	return p
+}
+
 // stop shuts the process down gracefully, as SIGTERM does.
 func (m *machine) stop() {
-	p := m.running.Swap(nil)
+	p := m.takeProcess()
 	if err := p.shutdown.Run(context.Background()); err != nil && p.fatal.Load() == nil {
 		m.w.Errorf("shutdown of %s: %v", m.id, err)
 	}
@@ -89,14 +100,14 @@ func (m *machine) stop() {
 // kill simulates a crash of the process. With powerLoss, the Raft log also loses all writes that
 // were not synced.
 func (m *machine) kill(powerLoss bool) {
-	p := m.running.Swap(nil)
+	p := m.takeProcess()
 	p.bucketDenied.Store(true)
 	if powerLoss {
 		m.disk.CutPower()
 	}
 	synctest.Wait() // Make sure that no goroutine is in a system call.
 	next := filepath.Join(m.w.dir, fmt.Sprintf("%s-%d", m.id, m.starts+1))
-	err := os.CopyFS(next, os.DirFS(p.dir))
+	err := copyWithLinks(p.dir, next)
 	if powerLoss {
 		_, lost := m.disk.DropUnsynced(p.dir, next)
 		err = errors.Join(err, lost)
@@ -115,6 +126,31 @@ func (m *machine) kill(powerLoss bool) {
 		if err := os.RemoveAll(p.dir); err != nil {
 			m.w.Error(err)
 		}
+	})
+}
+
+// copyWithLinks copies a directory. Files that are hard links to each other stay so, because they
+// share their disk space and their corruption.
+func copyWithLinks(from, to string) error {
+	copies := map[uint64]string{} // By the inode of the original.
+	return filepath.Walk(from, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		target := to + strings.TrimPrefix(path, from)
+		if info.IsDir() {
+			return os.MkdirAll(target, 0o777)
+		}
+		inode := info.Sys().(*syscall.Stat_t).Ino
+		if first, ok := copies[inode]; ok {
+			return os.Link(first, target)
+		}
+		copies[inode] = target
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, data, 0o666)
 	})
 }
 

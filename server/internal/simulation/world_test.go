@@ -75,6 +75,8 @@ type world struct {
 	storageFlags
 	// editOptions, if not nil, changes the options with which a process starts.
 	editOptions func(*process, *nodeOptions)
+	// beforeExit, if not nil, is called before a process is stopped or killed.
+	beforeExit func(*process)
 }
 
 // simulate runs a cluster through the faults of seed that have the given indexes.
