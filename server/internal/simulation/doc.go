@@ -92,7 +92,7 @@
 //   - TestRandomWalkOfAbsences takes mostly the steps of absences, on five nodes. Up to two at a time
 //     are paused, partitioned or down, or lose their log or disk. They load snapshots slowly, are
 //     interrupted, and often become the leader. A node must have every acknowledged sample as soon as
-//     it is ready. In both walks, a digest mismatch or a repair without injected corruption fails.
+//     it is ready. Both walks also have the faults of "Random walks" below.
 //   - TestAgeing runs a steady load for two years on small disks, skipping the idle time, and compares
 //     the costs of the second month and the last. It measures its process, so it must run alone. It
 //     ends with a backup, and a restore into an empty cluster.
@@ -128,6 +128,21 @@
 //   - Healthy nodes accept writes and reads, and the faulty node reports why it is degraded.
 //   - Leadership changes at most once, and only if the leader has the fault or the rules change.
 //   - A fault of all nodes moves only failing targets. Without a fault, no request is sent twice.
+//
+// # Random walks
+//
+// In both walks, these faults combine with the other steps and with the returns of absent nodes:
+//
+//   - Half of the machines have a disk that holds little more than their data. All files count. An
+//     absent node can miss more log than its disk holds. It must become ready, and no disk may fill up.
+//   - A bit flips in the chunks or the index of a block, often on the leader. The node's queries return
+//     the model's samples or, until the repair, an error. It repairs itself with at most one restart,
+//     and the others catch up meanwhile. Any other repair, exit or digest mismatch fails the walk.
+//   - The link between two nodes breaks or flaps. Both must serve again, after at most two elections.
+//   - The nodes send floats, counter and gauge histograms and stale markers to Prometheus's own
+//     receiver, through failovers and outages of the receiver. It must get every sample that a TSDB
+//     head accepts, unless no live node can have had the backlog. The nodes must count the samples
+//     that it refuses, and drop none without a cause.
 //
 // # Real and simulated parts
 //

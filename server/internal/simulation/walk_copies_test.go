@@ -34,6 +34,9 @@ type walkSnapshot struct {
 func (s walkSnapshot) dirOn(m *machine) string { return filepath.Join(m.dir, "snapshots", s.name) }
 
 func (r *walk) snapshot() bool {
+	if r.corruption != nil {
+		return false // The call needs every live node to read its blocks.
+	}
 	form := url.Values{"chunk_encoding": {pick(r.random, "", "", "xor")}}
 	r.announce("snapshot with %s", form.Encode())
 	var s walkSnapshot
@@ -145,6 +148,7 @@ func (r *walk) restore() bool {
 // restoreIntoNewCluster continues the walk on empty machines, with the old bucket or an empty one.
 func (r *walk) restoreIntoNewCluster() bool {
 	r.removeSnapshots(0)
+	r.checkEndpoint() // A backup has no backlog.
 	r.backUp()
 	old, next := r.bucket, r.bucket
 	x := backup.Restore{From: r.repository}
@@ -155,6 +159,7 @@ func (r *walk) restoreIntoNewCluster() bool {
 	keepsBucket := old != nil && next == old
 	r.announce("restore into a new cluster (with the old bucket: %t)", keepsBucket)
 	r.replaceCluster(3, r.flags(next), r.model.settings.inPolicyFile())
+	r.forwarding.term = 0
 	r.restoreTo(pick(r.random, r.runningNodes()...), x)
 	if keepsBucket {
 		r.adopt(ship.AdoptRequest{}) // Queries warn until the inherited deletes are confirmed.

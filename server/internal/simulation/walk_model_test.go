@@ -10,19 +10,31 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 const (
-	// walkSeries is the number of series that the walk changes. The last one has histograms.
-	walkSeries      = 8
-	histogramSeries = walkSeries - 1
+	// walkSeries is the number of series that the walk changes. The last two have native
+	// histograms.
+	walkSeries    = floatSeries + 2
+	floatSeries   = 7
+	counterSeries = floatSeries
+	gaugeSeries   = floatSeries + 1
 	// clockSeries always has the newest sample, which the cutoffs follow. It is never deleted.
 	clockSeries = walkSeries
+
+	// staleValue represents a stale marker. All other values are integers.
+	staleValue = 0.5
 )
 
 // errNotHiddenYet is the only deviation from the model that may be temporary.
@@ -35,6 +47,11 @@ func walkLabels(series int) labels.Labels {
 	return labels.FromStrings("__name__", "m", "i", strconv.Itoa(series), "k", strconv.Itoa(series%3))
 }
 
+// seriesOf is the inverse of walkLabels. It returns -1 for other labels.
+func seriesOf(ls labels.Labels) int {
+	return slices.IndexFunc(indexes(clockSeries+1), func(i int) bool { return labels.Equal(ls, walkLabels(i)) })
+}
+
 // point identifies a sample.
 type point struct {
 	series int
@@ -43,8 +60,48 @@ type point struct {
 
 func (p point) String() string { return fmt.Sprintf("series %d at %s", p.series, formatTime(p.t)) }
 
-// points holds the values of samples. A histogram is represented by its count.
+// points holds the values of samples. A histogram is represented by the sum of its buckets.
 type points map[point]float64
+
+// sampleAt returns the sample that v represents. The bucket of a gauge histogram varies, like that
+// of a rate, so a TSDB head pads it with the other buckets of its chunk.
+func sampleAt(p point, v float64) storage.Sample {
+	x := storage.Sample{T: p.t}
+	switch {
+	case v == staleValue:
+		x.V = math.Float64frombits(value.StaleNaN)
+	case p.series == counterSeries:
+		x.H = &histogram.Histogram{Count: uint64(v), ZeroCount: uint64(v), Sum: v}
+	case p.series == gaugeSeries:
+		x.FH = &histogram.FloatHistogram{
+			CounterResetHint: histogram.GaugeType, Count: v, Sum: v,
+			PositiveSpans: []histogram.Span{{Offset: int32(v) % 7, Length: 1}}, PositiveBuckets: []float64{v},
+		}
+	default:
+		x.V = v
+	}
+	return x
+}
+
+// valueAt is the inverse of sampleAt, for the current sample of an iterator.
+func valueAt(it chunkenc.Iterator, kind chunkenc.ValueType) float64 {
+	if kind == chunkenc.ValFloat {
+		_, v := it.At()
+		if value.IsStaleNaN(v) {
+			return staleValue
+		}
+		return v
+	}
+	_, h := it.AtFloatHistogram(nil)
+	if value.IsStaleNaN(h.Sum) {
+		return staleValue
+	}
+	sum := h.ZeroCount
+	for _, count := range h.PositiveBuckets {
+		sum += count
+	}
+	return sum
+}
 
 // sorted returns the keys by time, and then by series.
 func (ps points) sorted() []point {

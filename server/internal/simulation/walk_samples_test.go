@@ -17,14 +17,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/storage"
 )
 
 // This file has the steps of TestRandomWalk that add and remove samples.
@@ -96,18 +94,25 @@ func (r *walk) writeFew(age time.Duration) {
 	r.send(r.generate(r.someSeries(walkSeries, 2), t, t, walkInterval))
 }
 
+// scrape adds a sample to every series, just after the newest ones and without skipping any time.
+// The given series get a stale marker, so the previous step must have been a scrape too.
+func (r *walk) scrape(stale ...int) {
+	r.scrapedAt = max(r.scrapedAt, r.model.newest) + 1
+	samples := r.generate(indexes(walkSeries), r.scrapedAt, r.scrapedAt, walkInterval)
+	for _, i := range stale {
+		samples[point{i, r.scrapedAt}] = staleValue
+	}
+	r.send(samples)
+}
+
 func (r *walk) send(samples points) {
+	r.forwarding.expect(samples, r.model.stored)
 	r.call(func(ctx context.Context, p *process) error {
 		b := p.fsm.NewBatch()
 		defer b.Release()
 		for _, at := range samples.sorted() {
 			b.Series(walkLabels(at.series))
-			v := samples[at]
-			if at.series == histogramSeries {
-				b.Add(storage.Sample{T: at.t, H: &histogram.Histogram{Count: uint64(v), ZeroCount: uint64(v), Sum: v}})
-			} else {
-				b.Add(storage.Sample{T: at.t, V: v})
-			}
+			b.Add(sampleAt(at, samples[at]))
 		}
 		out, err := b.Commit(ctx, p.cluster)
 		if err == nil && len(out.Refused) > 0 {
@@ -121,7 +126,7 @@ func (r *walk) send(samples points) {
 // importBlock imports floats. Where the cluster has a visible sample, the block has another value,
 // which no query may return.
 func (r *walk) importBlock() bool {
-	series := r.someSeries(histogramSeries, histogramSeries)
+	series := r.someSeries(floatSeries, floatSeries)
 	mint, maxt := r.rangeUpTo(r.somePoint().t)
 	if r.bucket == nil && r.model.expired(point{clockSeries, maxt}) {
 		return false // The cluster would reject the block.
@@ -137,7 +142,7 @@ func (r *walk) importBlock() bool {
 				r.model.overridden[p] = v
 			}
 		}
-		rows[p.series] = append(rows[p.series], sample{p.t, v})
+		rows[p.series] = append(rows[p.series], sample{p.t, sampleAt(p, v).V})
 	}
 	var list []promstorage.Series
 	for i, row := range rows {
@@ -148,7 +153,8 @@ func (r *walk) importBlock() bool {
 	defer os.RemoveAll(parent)
 	dir, err := tsdb.CreateBlock(list, parent, (2 * blockSpan).Milliseconds(), slog.New(slog.DiscardHandler))
 	require.NoError(r, err)
-	r.call(func(ctx context.Context, _ *process) error {
+	// An import fails unless every live node can fetch it from the node that has received it.
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
 		_, err := apiclient.Import(ctx, apiURL, []string{dir}, imports.DedupNever, func(int64) {})
 		return err
 	})
@@ -177,6 +183,9 @@ func (r *walk) delete() bool {
 }
 
 func (r *walk) cleanTombstones() bool {
+	if r.corruption != nil {
+		return false // The call needs every live node to read its blocks.
+	}
 	r.announce("clean tombstones")
 	r.post("clean_tombstones", nil)
 	r.model.endUndoWindow()

@@ -7,7 +7,6 @@ package simulation_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -16,14 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-	promstorage "github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -44,8 +38,8 @@ const (
 )
 
 // TestRandomWalk runs random writes, imports, deletes, cleanups, snapshots, retention changes,
-// backups, restores, restarts and absences, one at a time. After each step, every node must return
-// exactly the samples of walkModel. So must Prometheus's TSDB, from each node's copy of a snapshot.
+// backups, restores, restarts, absences and faults. After each step, every node must return exactly
+// the samples of walkModel. So must Prometheus's TSDB, from each node's copy of a snapshot.
 func TestRandomWalk(t *testing.T) {
 	rounds := walkRounds
 	if testing.Short() {
@@ -75,6 +69,22 @@ type walk struct {
 	loads sync.Map
 	// corruptLogs has the latest incarnation of each machine that was given a corrupt log.
 	corruptLogs map[*machine]int
+	// corruption and link are the faults of these kinds that exist now, or nil.
+	corruption *corruption
+	link       *brokenLink
+	// unrepaired marks the machines that have reported no repair since their latest corrupt block, and
+	// repairs has the latest incarnation that has reported one.
+	unrepaired map[*machine]bool
+	repairs    map[*machine]int
+	// damagedAtStart has the corrupt snapshots that the latest process of each machine has inherited.
+	damagedAtStart map[*machine][]string
+	// failedChecks has the number of each node's consistency checks that have met a corrupt block.
+	failedChecks map[*process]float64
+	// diskSizes has the size for each position in machines, and disks the disk of each latest process.
+	diskSizes  []int64
+	disks      map[*machine]*walkDisk
+	forwarding *walkForwarding
+	scrapedAt  int64 // timestamp of the latest scrape
 	// catchUps counts the returns that needed a snapshot, by the kinds in walk_absences_test.go.
 	catchUps     map[string]int
 	caughtUpLast string // ID of the node with the latest such return
@@ -92,6 +102,8 @@ func newWalk(w *world, withBucket bool) *walk {
 	r := &walk{
 		world: w, random: w.rng(11, 0), localFrom: math.MinInt64, repository: objstore.NewInMemBucket(),
 		usual: retentionSettings{local: 6*day + betweenSamples}, catchUps: map[string]int{}, corruptLogs: map[*machine]int{},
+		unrepaired: map[*machine]bool{}, repairs: map[*machine]int{}, failedChecks: map[*process]float64{},
+		damagedAtStart: map[*machine][]string{}, disks: map[*machine]*walkDisk{}, forwarding: newWalkForwarding(w),
 	}
 	if withBucket {
 		// The model cannot predict when whole blocks expire, so no walk reaches the bucket's limit.
@@ -100,13 +112,20 @@ func newWalk(w *world, withBucket bool) *walk {
 	}
 	r.usual.policy = parsePolicy(w, "rules: []")
 	r.model = newWalkModel(r.usual)
-	w.config = "global: {external_labels: {cluster: sim}}"
+	w.config = "global: {external_labels: {cluster: sim}}\n" + walkRemoteWrite
+	w.beforeExit = r.forwarding.countLosses
 	w.editOptions = func(p *process, o *nodeOptions) {
 		o.storage.FreezeSamples = 200
 		o.replication.Cluster.SnapshotEntries = 75
 		// Otherwise most catch-ups would be followed by a snapshot, because the walk skips hours.
 		o.replication.Cluster.SnapshotAge = 2 * day
 		o.replication.Cluster.Hooks.BeforeRestore = func() { r.loadsOf(p.m).begin(p) }
+		o.replication.Cluster.OnFatal = func(err error) {
+			p.fatal.CompareAndSwap(nil, &err)
+			p.host.Kill() // The process exits at once, but only a step can restart it.
+		}
+		r.damagedAtStart[p.m] = damagedSnapshots(p)
+		r.attachDisk(p, &o.replication.Cluster)
 		settings := o.replication.Cluster.Settings
 		o.replication.Cluster.Settings = func() entry.Settings {
 			s := settings()
@@ -117,13 +136,24 @@ func newWalk(w *world, withBucket bool) *walk {
 	return r
 }
 
-func (r *walk) run(rounds int) {
-	defer r.stopAll()
-	r.replaceCluster(3, r.flags(r.bucket), r.usual.inPolicyFile())
+// start starts the first cluster, and writes a day of samples.
+func (r *walk) start(nodes int) {
+	r.chooseDisks(nodes)
+	r.replaceCluster(nodes, r.flags(r.bucket), r.usual.inPolicyFile())
 	r.writeFor(day)
+}
+
+func (r *walk) stop() {
+	r.stopAll()
+	r.forwarding.endpoint.close()
+}
+
+func (r *walk) run(rounds int) {
+	defer r.stop()
+	r.start(3)
 	r.backUp()
 	round := slices.Concat(
-		r.dataSteps(), times(4, r.changeRetention), times(3, r.restore), times(3, r.restartNodes),
+		r.dataSteps(), r.faultSteps(), times(4, r.changeRetention), times(3, r.restore), times(3, r.restartNodes),
 		times(2, r.crashDuringCall), times(1, r.someAbsences), times(1, r.pause), times(1, r.restoreIntoNewCluster),
 	)
 	for range rounds {
@@ -134,6 +164,7 @@ func (r *walk) run(rounds int) {
 	r.check()
 	r.snapshot()
 	r.removeSnapshots(0)
+	r.checkEndpoint()
 }
 
 // dataSteps returns the steps that also work while a node is down.
@@ -142,6 +173,13 @@ func (r *walk) dataSteps() []walkStep {
 		times(5, r.write), times(2, r.writeLate), times(3, r.importBlock), times(6, r.delete),
 		times(1, r.cleanTombstones), times(5, r.snapshot), times(2, r.backUp),
 	)
+}
+
+// faultSteps returns the faults that begin and end while other steps go on.
+func (r *walk) faultSteps() []walkStep {
+	return []walkStep{
+		r.floodDuringAbsence, r.stepsWithCorruptBlock, r.stepsWithBrokenLink, r.failOverWhileScraping, r.beginEndpointOutage,
+	}
 }
 
 func times(n int, step walkStep) []walkStep { return slices.Repeat([]walkStep{step}, n) }
@@ -160,6 +198,7 @@ func (r *walk) take(step walkStep) {
 	}
 	if step() {
 		r.check()
+		r.continueEndpointOutage()
 	}
 }
 
@@ -171,20 +210,49 @@ func (r *walk) announce(format string, args ...any) {
 	r.Logf("%s %s", time.Now().Format(time.DateTime), fmt.Sprintf(format, args...))
 }
 
+// runningNodes returns the nodes that must serve every request.
 func (r *walk) runningNodes() (nodes []*process) {
 	for _, m := range r.machines {
 		p := m.running.Load()
-		if p != nil && m != r.victim && !r.isAbsent(m) {
+		if p != nil && m != r.victim && !r.isAbsent(m) && !r.isCorrupt(m) {
 			nodes = append(nodes, p)
 		}
 	}
 	return nodes
 }
 
+// usuallyLeader returns one of runningNodes. It prefers the leader, whose faults affect all nodes.
+func (r *walk) usuallyLeader() *process {
+	nodes := r.runningNodes()
+	other := pick(r.random, nodes...)
+	leader := slices.IndexFunc(nodes, func(p *process) bool { return p.cluster.IsLeader() })
+	if !r.usually() || leader < 0 {
+		return other
+	}
+	return nodes[leader]
+}
+
+// otherThan returns one of runningNodes that is not p.
+func (r *walk) otherThan(p *process) *process {
+	return pick(r.random, slices.DeleteFunc(r.runningNodes(), func(other *process) bool { return other == p })...)
+}
+
+// term returns the latest Raft term.
+func (r *walk) term() (latest uint64) {
+	for _, p := range r.runningNodes() {
+		latest = max(latest, p.cluster.CurrentTerm())
+	}
+	return latest
+}
+
 // call calls f with a random node. It must succeed at once, unless a node is killed meanwhile.
 func (r *walk) call(f func(context.Context, *process) error) {
 	r.Helper()
-	p := pick(r.random, r.runningNodes()...)
+	r.callOn(pick(r.random, r.runningNodes()...), f)
+}
+
+func (r *walk) callOn(p *process, f func(context.Context, *process) error) {
+	r.Helper()
 	attempt := func() error {
 		ctx, cancel := context.WithTimeout(p.apiContext(), time.Minute)
 		defer cancel()
@@ -192,114 +260,15 @@ func (r *walk) call(f func(context.Context, *process) error) {
 	}
 	if r.victim == nil {
 		require.NoError(r, attempt(), p.m.id)
-	} else if !r.within(recoveryTimeout, attempt) {
+	} else {
+		r.await(attempt)
+	}
+}
+
+// await retries f until it succeeds, and ends the walk if that takes longer than recoveryTimeout.
+func (r *walk) await(f func() error) {
+	r.Helper()
+	if !r.within(recoveryTimeout, f) {
 		r.FailNow()
 	}
-}
-
-// check compares every running node with the model. It waits only for the cutoffs to move.
-func (r *walk) check() {
-	r.Helper()
-	r.model.age()
-	if r.bucket != nil {
-		r.localFrom = max(r.localFrom, r.model.newest-r.model.settings.local.Milliseconds())
-	}
-	deadline := time.Now().Add(retentionInterval + retentionDelay)
-	for _, p := range r.runningNodes() {
-		r.checkIntact(p)
-		got, err := r.checkNode(p)
-		for errors.Is(err, errNotHiddenYet) && time.Now().Before(deadline) {
-			time.Sleep(time.Second)
-			got, err = r.checkNode(p)
-		}
-		require.NoError(r, err, p.m.id)
-		if r.bucket == nil {
-			r.model.learn(got)
-		}
-	}
-	if r.Failed() {
-		r.FailNow()
-	}
-}
-
-// checkIntact fails if p has asked for a restart, has heard of a failed consistency check, or has
-// repaired anything but a log that the walk has corrupted. A repair could hide lost samples.
-func (r *walk) checkIntact(p *process) {
-	r.Helper()
-	require.NoError(r, p.m.fatalError(), "%s has exited", p.m.id)
-	families, err := p.registry.Gather()
-	require.NoError(r, err)
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			var label string
-			if len(m.GetLabel()) > 0 {
-				label = m.GetLabel()[0].GetValue()
-			}
-			var forbidden bool
-			switch f.GetName() {
-			case "deucalion_cluster_digest_mismatch":
-				forbidden = true
-			case "deucalion_cluster_digests_total":
-				forbidden = label == digest.Mismatch || label == digest.Failed
-			case "deucalion_cluster_heals_total":
-				forbidden = label != raftlog.PartLog || p.incarnation != r.corruptLogs[p.m]
-			}
-			if forbidden && m.GetCounter().GetValue()+m.GetGauge().GetValue() != 0 {
-				r.Fatalf("%s reports a mismatch or a repair in %s %s", p.m.id, f.GetName(), label)
-			}
-		}
-	}
-}
-
-func (r *walk) checkNode(p *process) (points, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
-	defer cancel()
-	if err := p.catchUp(ctx); err != nil {
-		return nil, err
-	}
-	got, err := readPoints(ctx, p.longTerm.Queryable)
-	if err != nil {
-		return nil, err
-	}
-	return got, r.model.check(got, math.MinInt64)
-}
-
-// readPoints returns all samples. A warning counts as an error.
-func readPoints(ctx context.Context, from promstorage.Queryable) (points, error) {
-	q, err := from.Querier(0, math.MaxInt64)
-	if err != nil {
-		return nil, err
-	}
-	defer q.Close()
-	got := points{}
-	set := q.Select(ctx, true, nil, everything)
-	for set.Next() {
-		ls := set.At().Labels()
-		series := slices.IndexFunc(indexes(clockSeries+1), func(i int) bool { return labels.Equal(ls, walkLabels(i)) })
-		if series < 0 {
-			return nil, fmt.Errorf("unknown series %s", ls)
-		}
-		it := set.At().Iterator(nil)
-		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-			p := point{series, it.AtT()}
-			_, repeated := got[p]
-			if repeated {
-				return nil, fmt.Errorf("%s was returned twice", p)
-			}
-			got[p] = valueAt(it, kind)
-		}
-		if it.Err() != nil {
-			return nil, it.Err()
-		}
-	}
-	return got, errors.Join(set.Err(), errors.Join(set.Warnings().AsErrors()...))
-}
-
-func valueAt(it chunkenc.Iterator, kind chunkenc.ValueType) float64 {
-	if kind == chunkenc.ValFloat {
-		_, v := it.At()
-		return v
-	}
-	_, h := it.AtFloatHistogram(nil)
-	return h.Count
 }
