@@ -281,6 +281,33 @@ var bugs = []bug{
 		},
 	},
 	{
+		name:        "unlimited-replay",
+		description: "A returning node stores its whole backlog, however little disk space it has.",
+		patches: []patch{
+			insertBefore("cluster/internal/upkeep/log_limiter.go", "l.full.Store(full)", "if BUG { lacksSpace, full = false, false }"),
+			{"cluster/internal/upkeep/snapshotter.go", "!s.isLogOvergrown()", "(BUG || !s.isLogOvergrown())"},
+		},
+		detectors: []detector{{absences, `\w+ has filled its disk|\w+ is not ready .* with more backlog than free space`}},
+	},
+	{
+		name:        "corrupt-leader-stays",
+		description: "A leader with a corrupt block does not hand over.",
+		patches: []patch{
+			insertBefore("internal/coordination/health/health.go", "// State is the outcome of a Check.",
+				"func init() { Ranked = slices.DeleteFunc(Ranked, func(r Reason) bool { return BUG && (r == CorruptSnapshot || r == CorruptData) }) }"),
+		},
+		detectors: []detector{{absences, `\w+ is not ready .* while the leader is corrupt`}},
+	},
+	{
+		name:        "duplicate-loses-request",
+		description: "A request that Prometheus rolls back for a repeated histogram counts as a partial write.",
+		patches: []patch{
+			insertBefore("monitor/remotestore/resend.go", "rejection := err",
+				`if BUG && strings.HasPrefix(bodyOf(err), "duplicate sample") { return stats, err }`),
+		},
+		detectors: []detector{{absences, `Received unexpected error: the endpoint lacks samples`}},
+	},
+	{
 		name:        "ignore-checksum",
 		description: "Snapshot checksums are not verified.",
 		patches: []patch{
