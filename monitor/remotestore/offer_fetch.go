@@ -19,14 +19,13 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // peerTimeout limits a request to a node with offers.
 const peerTimeout = 20 * time.Second
-
-var errNoHandler = errors.New("the node does not serve merged samples")
 
 // Peers is the part of *cluster.Node through which the leader reads the offers of all nodes. The
 // methods are documented there.
@@ -60,8 +59,6 @@ func (s *Shipper) askNode(ctx context.Context, node, method, path string, query 
 	switch {
 	case err != nil:
 		return nil, nodeError{node, err}
-	case resp.StatusCode == http.StatusNotFound:
-		return nil, nodeError{node, errNoHandler}
 	case resp.StatusCode != http.StatusOK:
 		return nil, nodeError{node, fmt.Errorf("status %s: %s", resp.Status, content)}
 	}
@@ -83,7 +80,7 @@ func (s *Shipper) fetchOffers(ctx context.Context, node, id string) ([]*remoteOf
 	// A node that is starting has no handler yet either, but it reports no endpoints until it has one.
 	hasStarted := attribute.Lookup(endpointsAttribute, s.opts.Cluster.Reports(), node).Value != nil
 	body, err := s.askNode(ctx, node, http.MethodGet, offersPath, url.Values{"endpoint": {id}}, nil)
-	if errors.Is(err, errNoHandler) && hasStarted {
+	if errors.Is(err, wire.ErrNoHandler) && hasStarted {
 		return nil, nil
 	}
 	if err != nil {

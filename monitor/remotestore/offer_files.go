@@ -23,8 +23,7 @@ import (
 )
 
 // The directory of an offer has the files of its block, and a marker for each endpoint that still
-// needs samples. The markers are not synced, because the cluster has the samples. One that cannot be
-// read counts the whole block as unsent.
+// needs samples. A marker that cannot be read counts the whole block as unsent.
 
 // markerPrefix starts the name of each result of offer.marker.
 const markerPrefix = "waiting-"

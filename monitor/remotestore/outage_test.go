@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	"github.com/deucaliondb/deucalion/storage"
@@ -32,16 +34,21 @@ type afterOutage struct {
 	pages  atomic.Int64
 	// failsPage reports whether the request for samples with the given number fails.
 	failsPage func(n int64) bool
+	// others are nodes that do not serve offers.
+	others map[string]peers.Report
 }
 
 func (*afterOutage) ID() string                                      { return "self" }
 func (*afterOutage) Voters() []string                                { return []string{"self"} }
-func (*afterOutage) Reports() map[string]peers.Report                { return nil }
+func (a *afterOutage) Reports() map[string]peers.Report              { return a.others }
 func (a *afterOutage) Outages() []writers.Range                      { return []writers.Range{a.outage} }
 func (*afterOutage) AwaitMerges(context.Context, writers.Range) bool { return true }
 func (a *afterOutage) HandlePeers(path string, h http.Handler)       { a.Handle(path, h) }
 
-func (a *afterOutage) AskPeer(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
+	if id != a.ID() {
+		return nil, wire.ErrNoHandler
+	}
 	req := httptest.NewRequestWithContext(ctx, method, uri, body)
 	if req.URL.Path == samplesPath && a.failsPage(a.pages.Add(1)) {
 		return nil, errors.New("connection refused")
@@ -99,6 +106,20 @@ func TestOutageIsSentInOrder(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node of the previous release has no handler for offers.
+func TestNodeWithoutOffersDelaysNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, to, a := newSoloAfterOutage(t)
+		a.failsPage = func(int64) bool { return false }
+		a.others = map[string]peers.Report{"old": {Told: map[string]json.RawMessage{endpointsAttribute.Name(): []byte("[]")}}}
+		s.add("a", 10*minute, 1)
+		s.offer(everyMinute(10, "a"))
+		s.lead()
+		time.Sleep(offerPatience / 2)
+		require.EqualValues(t, 12, to.samples())
+	})
 }
 
 func TestUnreadableOutageDelaysLiveSamplesBriefly(t *testing.T) {
