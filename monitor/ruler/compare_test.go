@@ -140,6 +140,25 @@ func TestMixedRulesPageForScrapedSeries(t *testing.T) {
 	})
 }
 
+// Between the dips, the sum is below the threshold only without the pushed series.
+func TestTwoShortDipsDoNotAddUpToFor(t *testing.T) {
+	inOutageHarness(t, []string{`{alert: Low, expr: sum(load) < 10, for: 40s}`}, func(t *testing.T, h *outageHarness) {
+		h.scraped[`load{site="here"}`], h.pushed["load"] = constant(7), constant(5)
+		h.run(time.Minute)
+		h.loseQuorum()
+		for range 2 {
+			h.scraped[`load{site="here"}`] = constant(7)
+			h.run(time.Minute)
+			h.scraped[`load{site="here"}`] = constant(0)
+			h.run(15 * time.Second)
+			require.Len(t, h.active(), 1)
+		}
+		require.Empty(t, h.paged())
+		h.run(time.Minute)
+		require.Equal(t, []string{"Low"}, h.paged())
+	})
+}
+
 // If the other nodes have exited, nobody else can know whether these alerts are still true.
 func TestIslandRenewsHeldAlerts(t *testing.T) {
 	groups := []string{

@@ -20,8 +20,9 @@ import (
 )
 
 // An undecided result of a compared rule is treated like the results of a paused rule. Its series
-// gets neither a sample nor a stale marker, and its alert does not start, fire, resolve or start
-// over.
+// gets neither a sample nor a stale marker, and its alert does not start, fire or resolve. A pending
+// alert ends if it is false with the stalled series, because its "for" would otherwise span the time
+// between two short spikes.
 
 // undecidedAlerts holds the undecided alerts of one evaluation. Prometheus would end an alert that
 // is not in a rule's result, so they are taken out of the rule while it is evaluated.
@@ -31,14 +32,18 @@ type undecidedAlerts struct {
 	absent []*rules.AlertingRule                           // The rules that lack their alerts right now.
 }
 
-// takeOut removes the alerts with the given label hashes from a rule, and returns them.
+// takeOut removes the alerts with the given label hashes from a rule, and returns them. The values
+// of hashes say whether an alert is true with the stalled series.
 func (u *undecidedAlerts) takeOut(rule *rules.AlertingRule, hashes map[uint64]bool) (map[uint64]*rules.Alert, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	taken := map[uint64]*rules.Alert{}
 	err := prompatch.UpdateAlerts(rule, func(active map[uint64]*rules.Alert) {
 		for hash, a := range active {
-			if hashes[hash] && a.State != rules.StateInactive {
+			isLikely, isUndecided := hashes[hash]
+			staysFiring := isUndecided && a.State == rules.StateFiring
+			staysPending := isLikely && a.State == rules.StatePending
+			if staysFiring || staysPending {
 				taken[hash] = a
 				delete(active, hash)
 			}
@@ -74,7 +79,7 @@ func (t *term) setAside(ctx context.Context, e *evaluation, same []rules.Rule, c
 			if err != nil {
 				return err
 			}
-			hashes[ls.Hash()] = true
+			hashes[ls.Hash()] = undecided[i].with != nil
 		}
 		taken, err := e.undecided.takeOut(rule, hashes)
 		if err != nil {
