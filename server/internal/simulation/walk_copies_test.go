@@ -40,7 +40,7 @@ func (r *walk) snapshot() bool {
 	form := url.Values{"chunk_encoding": {pick(r.random, "", "", "xor")}}
 	r.announce("snapshot with %s", form.Encode())
 	var s walkSnapshot
-	r.call(func(ctx context.Context, _ *process) error {
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
 		created, err := apiclient.PostForm[struct{ Name string }](ctx, apiURL, "api/v1/admin/tsdb/snapshot", form)
 		if err == nil {
 			s.name = created.Name

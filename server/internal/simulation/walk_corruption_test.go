@@ -160,6 +160,11 @@ func (r *walk) awaitRepair() {
 func (r *walk) awaitConsistencyCheck() {
 	const maxChecks = 5 // Each covers a limited time range.
 	hasAlarm := func(m *machine) bool { return m.running.Load().metric(digestAlarm) > 0 }
+	if slices.ContainsFunc(r.machines, hasAlarm) {
+		// A scheduled check covers only the partitions that can get no more samples.
+		r.writeFor(walkOutOfOrderWindow + 2*time.Hour)
+		time.Sleep(awakeTime)
+	}
 	for checks := 0; slices.ContainsFunc(r.machines, hasAlarm); checks++ {
 		require.Less(r, checks, maxChecks, "%s stays set after the repair", digestAlarm)
 		r.writeFor(walkInterval)

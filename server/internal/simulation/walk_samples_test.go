@@ -194,7 +194,8 @@ func (r *walk) cleanTombstones() bool {
 
 // post makes an admin call that returns no data.
 func (r *walk) post(name string, form url.Values) {
-	r.call(func(ctx context.Context, _ *process) error {
+	// Such a call succeeds only once its node has heard from every live node.
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
 		header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
 		resp, err := apiclient.Do(ctx, apiURL, http.MethodPost, "api/v1/admin/tsdb/"+name, header, strings.NewReader(form.Encode()))
 		if err != nil {
