@@ -31,7 +31,7 @@ func TestLeaderTaskFailuresStartAtZero(t *testing.T) {
 				}
 			}
 		}
-		require.ElementsMatch(t, []string{"settings", "retention", "membership", "digest", "clock", "configuration", "machines", "inheritance"}, duties)
+		require.ElementsMatch(t, []string{"settings", "retention", "membership", "digest", "clock", "configuration", "machines", "addresses", "inheritance"}, duties)
 	})
 }
 
