@@ -79,18 +79,17 @@ func (m *machine) start() {
 	m.running.Store(p)
 }
 
-// takeProcess marks the node as down, and returns the process that the caller must end.
-func (m *machine) takeProcess() *process {
-	p := m.running.Swap(nil)
+// announceExit calls world.beforeExit.
+func (m *machine) announceExit(p *process) {
 	if m.w.beforeExit != nil {
 		m.w.beforeExit(p)
 	}
-	return p
 }
 
 // stop shuts the process down gracefully, as SIGTERM does.
 func (m *machine) stop() {
-	p := m.takeProcess()
+	p := m.running.Swap(nil)
+	defer m.announceExit(p) // The shutdown still sends samples.
 	if err := p.shutdown.Run(context.Background()); err != nil && p.fatal.Load() == nil {
 		m.w.Errorf("shutdown of %s: %v", m.id, err)
 	}
@@ -100,7 +99,8 @@ func (m *machine) stop() {
 // kill simulates a crash of the process. With powerLoss, the Raft log also loses all writes that
 // were not synced.
 func (m *machine) kill(powerLoss bool) {
-	p := m.takeProcess()
+	p := m.running.Swap(nil)
+	m.announceExit(p)
 	p.bucketDenied.Store(true)
 	if powerLoss {
 		m.disk.CutPower()

@@ -75,7 +75,7 @@ type world struct {
 	storageFlags
 	// editOptions, if not nil, changes the options with which a process starts.
 	editOptions func(*process, *nodeOptions)
-	// beforeExit, if not nil, is called before a process is stopped or killed.
+	// beforeExit, if not nil, is called when a process is killed, or has shut down.
 	beforeExit func(*process)
 }
 
