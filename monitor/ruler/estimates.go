@@ -41,6 +41,7 @@ type estimates struct {
 type ruleEstimates struct {
 	series map[uint64]estimate // By the hash of their labels.
 	bytes  int64
+	since  int64 // The time of the first complete evaluation, or math.MaxInt64.
 }
 
 // estimate is a withheld series. Its points are never modified, so a copy needs no lock.
@@ -68,17 +69,20 @@ func (x *estimates) begin(rule rules.Rule, reset bool) {
 	if old != nil && !reset {
 		return
 	}
+	next := &ruleEstimates{series: map[uint64]estimate{}, since: math.MaxInt64}
 	if old != nil {
-		x.bytes -= old.bytes
+		x.bytes, next.since = x.bytes-old.bytes, old.since
 	}
-	x.byRule[rule] = &ruleEstimates{series: map[uint64]estimate{}}
+	x.byRule[rule] = next
 }
 
-// has reports whether begin has been called for a rule.
-func (x *estimates) has(rule rules.Rule) bool {
+// has reports whether a query at the given time sees the results of a rule. Groups catch up on their
+// missed slots independently, so the first results may still be incomplete, or be for a later time.
+func (x *estimates) has(rule rules.Rule, at int64) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.byRule[rule] != nil
+	r := x.byRule[rule]
+	return r != nil && r.since <= at
 }
 
 // retain drops the estimates of the rules that a reload has replaced.
@@ -102,6 +106,7 @@ func (x *estimates) add(rule rules.Rule, at int64, withheld, recorded []outcome)
 	if r == nil {
 		return
 	}
+	r.since = min(r.since, at)
 	outcomes := map[uint64]outcome{}
 	for _, o := range slices.Concat(recorded, withheld) {
 		outcomes[o.labels.Hash()] = o

@@ -168,11 +168,12 @@ func (p *pushedReaders) affects(rule rules.Rule) bool {
 // awaitsEstimates reports whether a compared rule skips a slot, because another one has yet to
 // provide its estimates. The rule would see only the gap in those series.
 func (p *pushedReaders) awaitsEstimates(rule rules.Rule, e *evaluation) bool {
+	at := e.slot.Add(-e.state.group.QueryOffset()).UnixMilli()
 	return time.Since(p.createdAt) < failoverTime && slices.ContainsFunc(p.inputsOf(rule), func(input rules.Rule) bool {
 		g := p.groupOf[input]
 		runsFirst := g == e.state.group && !e.skipped[input] && slices.Index(g.Rules(), input) <= slices.Index(g.Rules(), rule)
 		hasGap := g.EvalTimestamp(e.slot.UnixNano()).After(p.earlier.From.Add(heartbeatInterval))
-		return !runsFirst && hasGap && !p.estimates.has(input) && p.compares(input)
+		return !runsFirst && hasGap && !p.estimates.has(input, at) && p.compares(input)
 	})
 }
 
