@@ -19,7 +19,7 @@ import (
 var logsBucket = []byte("logs")
 
 // boltLog is the bbolt log store. It frees disk space in segments, as the WAL does. bbolt itself never
-// shrinks its file, so the log of one long absence would take its space for good.
+// shrinks its file, so the log of one long absence would keep its space permanently.
 type boltLog struct {
 	*boltFile
 	segmentBytes int64

@@ -23,7 +23,7 @@ import (
 const (
 	// maxLostBlocks ends a fetch whose failures are unlikely to concern single blocks.
 	maxLostBlocks = 16
-	// sourceProbeTimeout limits the request that tells a bad file from a source that is gone.
+	// sourceProbeTimeout limits the request that checks whether the source is still reachable.
 	sourceProbeTimeout = 3 * time.Second
 )
 

@@ -17,7 +17,7 @@ type Link struct {
 	Works bool
 	// WorksForOthers is set if that holds for the member and a third node, which is a voter.
 	WorksForOthers bool
-	// Reported is set at the one end that tells operators about a fault, so that it causes one alert.
+	// Reported is set at the one end that reports a fault as degraded, so that it causes one alert.
 	Reported bool
 }
 

@@ -88,7 +88,7 @@ type Result struct {
 	// before the majority and still uses the agreed configuration.
 	CanLead bool
 	// FailsAsLeader says that a node whose state is Unknown would be degraded if it led. Other nodes
-	// are then preferred as successors, but operators are not told.
+	// are then preferred as successors, but the node is not shown as degraded.
 	FailsAsLeader bool
 }
 
