@@ -2,88 +2,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Tests the web UI in a real browser, against a live cluster that is served under a path prefix.
-// The tests fail rather than skip if the binary was built without the UI.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import os from 'node:os';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { after, before, test } from 'node:test';
-import { Browser } from './browser.js';
-import { binary, Cluster, freePorts, Node, until } from './cluster.js';
+import { test } from 'node:test';
+import { binary, freePorts, Node, until } from './cluster.js';
 import { layoutFaults, lengthen, useLongNames } from './layout.js';
+import { accessible, close, cluster, dir, editResponses, expose, follower, navigate, open, openIsolated, pages, param, pollNow, prefix, query, setUp } from './suite.js';
 
-const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-const prefix = '/metrics-db';
-const pages = {
-  query: 'Query',
-  explore: 'Metrics',
-  cardinality: 'Cardinality',
-  alerts: 'Alerts',
-  'metric-usage': 'Metric usage',
-  rules: 'Rule health',
-  backfill: 'Backfill',
-  targets: 'Target health',
-  'service-discovery': 'Service discovery',
-  cluster: 'Cluster',
-  status: 'Runtime & build information',
-  'tsdb-status': 'TSDB status',
-  queries: 'Active & top queries',
-  flags: 'Command-line flags',
-  config: 'Configuration',
-  'alertmanager-discovery': 'Alertmanager discovery',
-};
-
-let dir, cluster, browser, follower;
-
-async function load(page, where) {
-  if (where !== 'about:blank') await page.goto(where.startsWith('http') ? where : `${follower.url}/${where}`);
-  return page;
-}
-
-/** Opens a URL, or a page of the follower, in the shared window. options are viewport and colorScheme. */
-const open = async (where, options) => load(await browser.sharedPage(options), where);
-
-/** Is like open, for a test that needs an empty cache, other options, or its own clock or scripts. */
-const openIsolated = async (where, options) => load(await browser.newPage(options), where);
-
-const close = (page) => browser.release(page);
-
-/** Makes a page fetch the cluster's status now, instead of at its next poll. */
-const pollNow = (page) => page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
-
-/** Opens another page without loading the scripts again, which would take much longer. */
-async function navigate(page, where) {
-  const go = (url) => (history.pushState(null, '', url), dispatchEvent(new PopStateEvent('popstate')));
-  // Nothing of the previous page may remain, even if it has the same path.
-  await page.evaluate(go, 'none');
-  await page.getByText('Page not found').waitFor();
-  await page.evaluate(go, where);
-}
-
-const query = (params) => `query?${new URLSearchParams(Object.entries(params).map(([k, v]) => [`g0.${k}`, v]))}`;
-const param = (page, name) => new URL(page.url()).searchParams.get(`g0.${name}`);
-
-before(async () => {
-  dir = mkdtempSync(path.join(os.tmpdir(), 'deucalion-ui-'));
-  cluster = await Cluster.start(dir, prefix);
-  const html = await (await fetch(`${cluster.nodes[0].url}/query`)).text();
-  assert.match(html, /name="deucalion-ui" content="built"/, 'The binary was built without the web UI. Run "npm ci && npm run build" in ui/, then build it again.');
-  const leader = await cluster.leader();
-  follower = cluster.nodes.find((n) => n !== leader);
-  browser = await Browser.launch();
+setUp(async () => {
   await until('the alert fires', () => cluster.notified.length > 0);
   await until('native histograms are scraped', async () => {
     const { result } = await cluster.api(follower, '/query?query=prometheus_engine_query_duration_histogram_seconds');
     return result.some((s) => s.histogram);
   });
-});
-
-after(async () => {
-  await browser?.close();
-  await cluster?.stop();
-  if (dir) rmSync(dir, { recursive: true, force: true });
 });
 
 test('every page loads, fits the viewport and is accessible', async () => {
@@ -106,14 +39,6 @@ test('every page loads, fits the viewport and is accessible', async () => {
     await close(page);
   }
 });
-
-/** Asserts that axe finds no serious or critical accessibility violations on the page. */
-async function accessible(page, name, rules = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa']) {
-  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe);
-  const { violations } = await page.evaluate((runOnly) => window.axe.run(document, { runOnly, resultTypes: ['violations'] }), rules);
-  const bad = violations.filter((v) => v.impact === 'serious' || v.impact === 'critical');
-  assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], name);
-}
 
 test('a query on another node can be found, canceled and ranked', async () => {
   const markup = '<img src=x onerror=alert(1)>';
@@ -211,15 +136,6 @@ test('a query can be autocompleted, executed, graphed, zoomed and explained', as
   await accessible(page, 'explain');
   await close(page);
 });
-
-/** Changes the data of each response from an API path before the page sees it. */
-const editResponses = (page, path, edit) =>
-  page.route(`**/api/v1${path}`, async (route) => {
-    const response = await route.fetch();
-    const json = await response.json();
-    edit(json.data);
-    await route.fulfill({ response, json });
-  });
 
 /** Returns the rows of the graph's CSV export, without the header. */
 async function exportedRows(page) {
@@ -687,15 +603,6 @@ test('the metric usage page finds an unused metric and offers its drop rule as t
   assert.equal(await page.locator('main img').count(), 0);
   await close(page);
 });
-
-/** Adds series to the app's metrics for the duration of a test, and waits for the first of them. */
-async function expose(t, ...lines) {
-  const earlier = cluster.moreMetrics;
-  t.after(() => (cluster.moreMetrics = earlier));
-  cluster.moreMetrics += `${lines.join('\n')}\n`;
-  const name = /\w+/.exec(lines[0])[0];
-  await until(`${name} is stored`, async () => (await cluster.api(follower, `/status/metric_names_stats?match_pattern=${name}`)).records.length);
-}
 
 test('browsing leaves a metric unused, and querying it does not', async (t) => {
   await expose(t, 'browsed{shelf="upper"} 1');
@@ -1296,5 +1203,3 @@ basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlg
     await node.kill();
   }
 });
-
-test('no page threw an error or contacted another host', () => assert.deepEqual(browser.errors, []));
