@@ -6,9 +6,9 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useMemo, useRef, useState } from 'preact/hooks';
 import { APIError, message } from './api';
 import * as f from './format';
-import { useShortcut, useNow, type Loaded } from './hooks';
+import { useNow, type Loaded } from './hooks';
 import { csvTable, download } from './query/csv';
-import { href, setQuery, useRoute } from './router';
+import { href } from './router';
 import { localTime } from './settings';
 import type { Labels } from './types';
 
@@ -179,50 +179,6 @@ export function Empty({ title, children }: { title: string; children?: Component
     </div>
   );
 }
-
-/** Returns the filter text, which is stored in the "search" URL parameter. */
-export function useSearch(): string {
-  return useRoute().query.get('search') ?? '';
-}
-
-export function Search({ hint }: { hint: string }) {
-  const text = useSearch();
-  const field = useRef<HTMLInputElement>(null);
-  useShortcut('/', 'Filter this page', () => field.current?.select());
-  return (
-    <input
-      ref={field}
-      class="search"
-      type="search"
-      placeholder={hint}
-      aria-label={hint}
-      value={text}
-      onInput={(e) => setQuery({ search: e.currentTarget.value })}
-      onKeyDown={(e) => e.key === 'Escape' && (setQuery({ search: '' }), e.currentTarget.blur())}
-    />
-  );
-}
-
-/**
- * Returns a predicate that reports whether a text contains all words of the filter, ignoring case.
- * A word such as job=node also matches a whole label, and -word excludes matches.
- */
-export function matcher(search: string): (text: string, labels?: Labels) => boolean {
-  const words = search.toLowerCase().split(/\s+/).filter(Boolean);
-  return (text, labels) => {
-    const all = text.toLowerCase();
-    return words.every((word) => {
-      const not = word.length > 1 && word[0] === '-';
-      const w = not ? word.slice(1) : word;
-      const pair = /^([^=]+)="?([^"]*)"?$/.exec(w);
-      const label = pair && labels && Object.entries(labels).some(([k, v]) => k.toLowerCase() === pair[1] && v.toLowerCase() === pair[2]);
-      return (label || all.includes(w)) !== not;
-    });
-  };
-}
-
-/** Returns the text that a filter searches: each label as it is shown, and its unescaped value. */
-export const labelText = (labels: Labels) => Object.entries(labels).map(([k, v]) => `${f.label(k, v)} ${v}`).join(' ');
 
 /** A group of buttons of which exactly one is selected. Each can show a count. */
 export function SegmentedControl<T extends string>(p: {

@@ -4,7 +4,8 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, ServedBy, commonLabels, Empty, IncrementalList, LabelSet, labelText, matcher, Notice, Search, RequestStatus, Time, useSearch, type Tone } from '../components';
+import { Badge, SegmentedControl, ServedBy, commonLabels, Empty, IncrementalList, LabelSet, Notice, RequestStatus, Time, type Tone } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 import { queryFor } from '../query/panels';
 import { href, setQuery, useRoute } from '../router';
 import type { Alert, AlertState, Labels, Rule, RuleGroup } from '../types';
@@ -34,14 +35,14 @@ export default function AlertsPage() {
   }, [rules]);
   // By default, show the active alerts, or all rules if no alert is active.
   const active = counts.firing + counts.pending;
-  const state: Filter = requested === 'all' || states.includes(requested as 'firing') ? (requested as Filter) : search || !active ? 'all' : 'active';
+  const state: Filter = requested === 'all' || requested === 'active' || states.includes(requested as 'firing') ? (requested as Filter) : search || !active ? 'all' : 'active';
   const items = useMemo(() => {
     const matches = matcher(search);
     const wanted = (s?: AlertState) => state === 'all' || s === state || (state === 'active' && (s === 'firing' || s === 'pending'));
     const out: Item[] = [];
     for (const { rule, group } of rules) {
-      const alerts = (rule.alerts ?? []).filter((a) => wanted(a.state) && matches(`${rule.name} ${group.name} ${labelText(a.labels)}`, a.labels));
-      const own = !rule.alerts?.length && wanted(rule.state) && matches(`${rule.name} ${group.name} ${rule.query} ${labelText(rule.labels ?? {})}`, rule.labels);
+      const alerts = (rule.alerts ?? []).filter((a) => wanted(a.state) && matches(`${rule.name} ${group.name} ${Object.values(a.annotations).join(' ')}`, a.labels));
+      const own = !rule.alerts?.length && wanted(rule.state) && matches(`${rule.name} ${group.name} ${rule.query} ${Object.values(rule.annotations ?? {}).join(' ')}`, rule.labels);
       if (alerts.length || own) out.push({ rule, group, alerts: alerts.sort((a, b) => states.indexOf(a.state) - states.indexOf(b.state)) });
     }
     return out.sort((a, b) => states.indexOf(a.rule.state ?? 'unknown') - states.indexOf(b.rule.state ?? 'unknown'));
@@ -105,7 +106,7 @@ function RuleCard({ rule, group, alerts }: Item) {
             </p>
           )}
           <IncrementalList items={alerts} step={100}>
-            {(a) => <Instance key={labelText(a.labels)} alert={a} shared={labels} sharedAnnotations={annotations} showState={a.state !== state} />}
+            {(a) => <Instance key={f.selector(a.labels)} alert={a} shared={labels} sharedAnnotations={annotations} showState={a.state !== state} />}
           </IncrementalList>
         </div>
       )}
@@ -134,7 +135,7 @@ export function HeldBadge({ rule }: { rule: Rule }) {
   );
 }
 
-const pick = (name: string, value: string) => setQuery({ search: /[\s"=]/.test(name + value) ? f.label(name, value) : `${name}=${value}` });
+const pick = (name: string, value: string) => setQuery({ search: f.label(name, value) });
 
 interface InstanceProps {
   alert: Alert;

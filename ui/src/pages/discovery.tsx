@@ -4,7 +4,8 @@
 import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, useSearch } from '../components';
+import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, RequestStatus } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Labels, RelabelStep } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
@@ -36,7 +37,7 @@ export default function DiscoveryPage() {
     const has = matcher(search);
     const found = new Map<string, DiscoveredTarget[]>();
     for (const t of all) {
-      if (search && !has(`${t.pool} ${labelText(t.discovered)} ${labelText(t.labels ?? {})}`, { ...t.discovered, ...t.labels })) continue;
+      if (search && !has(t.pool, t.discovered, t.labels)) continue;
       if (!found.has(t.pool)) found.set(t.pool, []);
       found.get(t.pool)!.push(t);
     }
@@ -89,7 +90,7 @@ function Pool({ name, found, counts }: { name: string; found: DiscoveredTarget[]
         <span>Target labels</span>
       </div>
       <IncrementalList items={found} step={60}>
-        {(t) => <Row key={labelText(t.discovered)} found={t} common={common} />}
+        {(t) => <Row key={f.selector(t.discovered)} found={t} common={common} />}
       </IncrementalList>
     </section>
   );

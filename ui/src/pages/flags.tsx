@@ -2,13 +2,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Empty, ServedBy, matcher, Search, RequestStatus, Table, useSearch } from '../components';
+import { Empty, ServedBy, RequestStatus, Table } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 
 export default function FlagsPage() {
   const response = useData<Record<string, string>>('/status/flags');
   const has = matcher(useSearch());
   const rows = Object.entries(response.data ?? {})
-    .filter(([name, value]) => has(`--${name} ${value}`))
+    .filter(([name, value]) => has(`--${name}=${value}`))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   return (
     <>

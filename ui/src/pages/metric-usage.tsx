@@ -3,7 +3,8 @@
 
 import { useMemo, useState } from 'preact/hooks';
 import { call, message, type APIResponse } from '../api';
-import { Badge, Copy, Dialog, Empty, ExportCSV, ServedBy, matcher, Notice, RequestStatus, Search, SegmentedControl, Table, Time, useSearch } from '../components';
+import { Badge, Copy, Dialog, Empty, ExportCSV, ServedBy, Notice, RequestStatus, SegmentedControl, Table, Time } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { setQuery, useRoute } from '../router';

@@ -6,7 +6,8 @@ import { useMemo, useRef } from 'preact/hooks';
 import type { Params } from '../api';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
-import { Badge, matcher, RequestStatus, Table, useSearch, type Column } from '../components';
+import { Badge, RequestStatus, Table, type Column } from '../components';
+import { matcher, useSearch } from '../filter';
 import { href, setQuery, useRoute } from '../router';
 import type { Targets } from '../types';
 

@@ -4,7 +4,8 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, Empty, IncrementalList, ServedBy, labelText, matcher, Notice, Search, RequestStatus, Time, useSearch } from '../components';
+import { Badge, SegmentedControl, Empty, IncrementalList, ServedBy, Notice, RequestStatus, Time } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
 import { HeldBadge, HeldNotice, RuleBody, tones } from './alerts';
@@ -26,7 +27,7 @@ export default function RulesPage() {
     const has = matcher(search);
     const wanted = (r: Rule) => show === 'all' || (show === 'err' ? r.health === 'err' : show === 'held' ? !!r.held : r.type === show);
     return (all ?? [])
-      .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${labelText(r.labels ?? {})}`, r.labels)) }))
+      .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${Object.values(r.annotations ?? {}).join(' ')}`, r.labels)) }))
       .filter((g) => g.rules.length);
   }, [all, search, show]);
   const n = (test: (r: Rule) => boolean) => rules.filter(test).length;

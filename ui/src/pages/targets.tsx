@@ -5,7 +5,8 @@ import { useMemo, useState } from 'preact/hooks';
 import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, Notice, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, ServedBy, labelText, matcher, Search, RequestStatus, Time, useSearch, Loading, type Tone } from '../components';
+import { Badge, Notice, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, ServedBy, RequestStatus, Time, Loading, type Tone } from '../components';
+import { matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Target } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
@@ -26,7 +27,7 @@ export default function TargetsPage() {
     const found = new Map<string, Target[]>();
     for (const t of all ?? []) {
       if (health && t.health !== health) continue;
-      if (search && !has(`${t.scrapePool} ${t.scrapeUrl} ${t.node} ${t.lastError} ${labelText(t.labels)}`, t.labels)) continue;
+      if (search && !has(`${t.scrapePool} ${t.scrapeUrl} ${t.node} ${t.lastError}`, t.labels)) continue;
       if (!found.has(t.scrapePool)) found.set(t.scrapePool, []);
       found.get(t.scrapePool)!.push(t);
     }
@@ -97,7 +98,7 @@ function Pool({ name, targets, counts }: { name: string; targets: Target[]; coun
         </button>
       </header>
       <IncrementalList items={targets} step={100}>
-        {(t) => <Row key={`${t.scrapeUrl} ${t.node} ${labelText(t.labels)}`} target={t} />}
+        {(t) => <Row key={`${t.scrapeUrl} ${t.node} ${f.selector(t.labels)}`} target={t} />}
       </IncrementalList>
       {config && <PoolConfig name={name} onClose={() => setConfig(false)} />}
     </section>
