@@ -43,10 +43,11 @@ const quoted = String.raw`"(?:\\.|[^"\\])*"`;
 const termPattern = new RegExp(String.raw`(?:${quoted}?|\S)+`, 'g');
 const labelPattern = new RegExp(`^(${quoted}|[^="]+)=(${quoted}|[^"]+)$`);
 
-/** Reverses f.quote. Any other text is returned as it is. */
+/** Reverses f.quote, even if the closing quote is missing. Any other text is returned as it is. */
 function unquote(text: string): string {
+  if (!text.startsWith('"')) return text;
   try {
-    return text.startsWith('"') ? JSON.parse(text) : text;
+    return JSON.parse(text.endsWith('"') && text !== '"' ? text : `${text}"`);
   } catch {
     return text;
   }
@@ -77,6 +78,7 @@ function parseTerm(term: string): (entry: Entry) => boolean {
  * terms of the filter. Spaces separate the terms, except inside quotes.
  *
  *   word        The text or a label contains the word, in any case.
+ *   "a phrase"  Is like a word, but can contain spaces or start with a dash.
  *   job=node    The entry has this whole label, in any case.
  *   job="node"  The entry has exactly this label. Escapes are those of PromQL.
  *   -term       The entry does not match the term.
