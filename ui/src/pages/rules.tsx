@@ -8,7 +8,7 @@ import { Badge, SegmentedControl, Empty, IncrementalList, ServedBy, Notice, Requ
 import { matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
-import { HeldBadge, HeldNotice, RuleBody, tones } from './alerts';
+import { HeldBadge, HeldNotice, isFailing, RuleBody, StateBadge } from './rule';
 
 type Filter = 'all' | 'err' | 'held' | 'alerting' | 'recording';
 
@@ -25,12 +25,12 @@ export default function RulesPage() {
   const rules = useMemo(() => all?.flatMap((g) => g.rules) ?? [], [all]);
   const groups = useMemo(() => {
     const has = matcher(search);
-    const wanted = (r: Rule) => show === 'all' || (show === 'err' ? r.health === 'err' : show === 'held' ? !!r.held : r.type === show);
+    const wanted = (r: Rule) => show === 'all' || (show === 'err' ? isFailing(r) : show === 'held' ? !!r.held : r.type === show);
     return (all ?? [])
       .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${Object.values(r.annotations ?? {}).join(' ')}`, r.labels)) }))
       .filter((g) => g.rules.length);
   }, [all, search, show]);
-  const n = (test: (r: Rule) => boolean) => rules.filter(test).length;
+  const n = (test: (r: Rule) => boolean) => all && rules.filter(test).length;
   const held = n((r) => !!r.held);
   return (
     <>
@@ -41,10 +41,10 @@ export default function RulesPage() {
           value={show}
           onChange={(v) => setQuery({ show: v === 'all' ? '' : v })}
           options={[
-            { value: 'all', text: 'All', count: rules.length },
+            { value: 'all', text: 'All', count: all && rules.length },
             { value: 'alerting', text: 'Alerting', count: n((r) => r.type === 'alerting') },
             { value: 'recording', text: 'Recording', count: n((r) => r.type === 'recording') },
-            { value: 'err', text: 'Failing', count: n((r) => r.health === 'err'), tone: n((r) => r.health === 'err') ? 'bad' : 'ok' },
+            { value: 'err', text: 'Failing', count: n(isFailing), tone: n(isFailing) ? 'bad' : undefined },
             ...(held || show === 'held' ? [{ value: 'held' as const, text: 'Paused', count: held, tone: 'warn' as const }] : []),
           ]}
         />
@@ -95,7 +95,7 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
           <details key={`${r.name} ${i}`} class="rule">
             <summary>
               <span class="kind">
-                {r.type === 'recording' ? <Badge>record</Badge> : <Badge tone={tones[r.state ?? 'unknown']}>{r.state ?? 'alert'}</Badge>}
+                {r.type === 'recording' ? <Badge>record</Badge> : <StateBadge rule={r} />}
               </span>
               <span class="name">
                 {r.name} <HeldBadge rule={r} />
