@@ -4,11 +4,13 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { Failure, useRequest } from '../admin/request';
 import { call, isAbort, type Params } from '../api';
+import { serverNow } from '../clock';
 import { ServedBy, type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { TimeField } from '../query/picker';
-import { base } from '../router';
+import { queryFor } from '../query/panels';
+import { base, href } from '../router';
 import type { RuleGroup } from '../types';
 
 interface RuleReport {
@@ -90,12 +92,13 @@ export default function BackfillPage() {
   const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' });
   const groups = loaded.data?.groups ?? [];
   const [ids, setIDs] = useState<string[]>([]);
+  const [file, setFile] = useState('');
   const backfill = useBackfill();
   const enabled = features.data?.api?.admin;
   const submit = (e: Event) => {
     e.preventDefault();
     const form = new FormData(e.currentTarget as HTMLFormElement);
-    const rules: Params = ids.length ? { id: ids } : { rules: String(form.get('rules')), filename: 'Rule file' };
+    const rules: Params = ids.length ? { id: ids } : { rules: file, filename: 'Rule file' };
     void backfill.run({ ...rules, start: String(form.get('start')).trim(), end: String(form.get('end')).trim() });
   };
   return (
@@ -127,7 +130,7 @@ export default function BackfillPage() {
           {!ids.length && (
             <label class="labelled">
               Rule file
-              <textarea name="rules" class="mono" rows={7} required spellcheck={false} placeholder={example} />
+              <textarea class="mono" rows={7} required spellcheck={false} placeholder={example} value={file} onInput={(e) => setFile(e.currentTarget.value)} />
             </label>
           )}
           <div class="row">
@@ -148,19 +151,30 @@ export default function BackfillPage() {
         </fieldset>
       </form>
       <Failure title="The backfill failed" error={backfill.error} />
+      {backfill.busy && !backfill.total && <FirstSlice />}
       {backfill.total && <Progress of={backfill.total} busy={backfill.busy} />}
       {backfill.total && isDone(backfill.total) && <RepairSteps of={backfill.total} repeat={backfill.repeat} />}
     </>
   );
 }
 
-const columns: Column<RuleReport>[] = [
+/** Returns the URL of a graph of a recorded metric, over the range that has been evaluated. */
+function resultURL(record: string, { start, end, next }: Report): string {
+  const until = Math.min(next, end);
+  const minutes = Math.max(Math.ceil((until - start) / 60_000), 1);
+  return href('query', queryFor(f.selector({ __name__: record }), { tab: 'graph', end: until, range: minutes * 60_000 }));
+}
+
+const columns = (report: Report): Column<RuleReport>[] => [
   { name: 'Group', cell: (r) => r.group },
   {
     name: 'Rule',
     cell: (r) => (
       <>
-        <code>{r.record}</code>
+        {/* In this tab, the link would stop the backfill and discard its report. */}
+        <a href={resultURL(r.record, report)} target="_blank" rel="noreferrer" title="Graph the result in a new tab">
+          <code>{r.record}</code>
+        </a>
         {r.error && <div class="bad-text">{r.error}</div>}
       </>
     ),
@@ -171,6 +185,24 @@ const columns: Column<RuleReport>[] = [
   { name: 'Expired', right: true, cell: (r) => f.count(r.expired) },
   { name: 'Failed evaluations', right: true, cell: (r) => f.count(r.failed) },
 ];
+
+/** Stands in for Progress until the server's first response, which says how far it has come. */
+function FirstSlice() {
+  const [started] = useState(serverNow);
+  return (
+    <section class="card" aria-label="Progress">
+      <header>
+        <h2 aria-live="polite">Running</h2>
+        <span class="dim">
+          Evaluating the first part of the time range, for <Time at={started} elapsed />
+        </span>
+      </header>
+      <div class="body column">
+        <progress aria-label="Evaluated part of the time range" />
+      </div>
+    </section>
+  );
+}
 
 function Progress({ of, busy }: { of: Report; busy?: boolean }) {
   const outcome = of.rules.some((r) => r.failed) ? 'Finished with gaps' : of.repair ? 'Finished, but existing samples differ' : 'Finished';
@@ -192,7 +224,7 @@ function Progress({ of, busy }: { of: Report; busy?: boolean }) {
         ))}
         {empty && <Notice tone="warn">Some rules returned no samples. Check that their input exists in the time range, and first backfill the rules that they read.</Notice>}
       </div>
-      <Table label="Results by rule" columns={columns} rows={of.rules} id={(_, i) => i} />
+      <Table label="Results by rule" columns={columns(of)} rows={of.rules} id={(_, i) => i} />
     </section>
   );
 }
