@@ -11,19 +11,23 @@ export const truncationWarning = 'results truncated due to limit';
 
 export const isTruncated = (response?: { warnings?: string[] }) => !!response?.warnings?.includes(truncationWarning);
 
+/** Returns the warnings of a response, without the one that Truncated puts in better words. */
+export const otherWarnings = (response?: { warnings?: string[] }) => response?.warnings?.filter((w) => w !== truncationWarning) ?? [];
+
 interface TruncatedProps {
   shown: number;
   total?: number; // Undefined if the server has cut the list without counting the rest.
   noun: string; // In the plural.
+  unexpected?: boolean; // Highlights the text, where the user would take the list for complete.
   children?: ComponentChildren; // The consequence, or a way to see the rest.
 }
 
 /** Says how much of a list is shown. It renders nothing if total proves the list complete. */
-export function Truncated({ shown, total, noun, children }: TruncatedProps) {
+export function Truncated({ shown, total, noun, unexpected, children }: TruncatedProps) {
   if (total !== undefined && total <= shown) return null;
   const amount = total === undefined ? `only the first ${f.count(shown)}` : `${f.count(shown)} of ${f.count(total)}`;
   return (
-    <p class={`truncated ${total === undefined ? 'warn-text' : 'dim'}`}>
+    <p class={`truncated ${unexpected ? 'warn-text' : 'dim'}`}>
       Showing {amount} {noun}. {children}
     </p>
   );

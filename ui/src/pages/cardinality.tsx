@@ -8,6 +8,7 @@ import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
 import { TimeInput } from '../query/time';
 import { href, setQuery, useRoute } from '../router';
+import { Truncated } from '../truncated';
 import type { Count, TSDBStatus } from '../types';
 
 interface Estimates {
@@ -154,7 +155,7 @@ function Groups({ title, column, rows, total, to }: { title: string; column: str
     <section class="card ranking">
       <header>
         <h2>{title}</h2>
-        {rest > 0 && <span class="dim">Top {f.count(rows.length)}. The others have {f.count(rest)} series.</span>}
+        {rest > 0 && <Truncated shown={rows.length} noun={`${column.toLowerCase()}s`}>The others have {f.count(rest)} series.</Truncated>}
         <ExportCSV file="cardinality.csv" rows={() => [header, ...rows.map((r) => [r.name, r.value, r.newSeriesPerHour, r.estimatedBytes])]} />
       </header>
       <Table
@@ -179,7 +180,7 @@ function LabelNames({ rows, limit, to }: { rows: Count[]; limit: number; to: (na
     <section class="card ranking">
       <header>
         <h2>Labels</h2>
-        {rows.length >= limit && <span class="dim">Top {f.count(rows.length)} by distinct values.</span>}
+        {rows.length >= limit && <Truncated shown={rows.length} noun="labels" />}
         <ExportCSV file="labels.csv" rows={() => [['label', 'values'], ...rows.map((r) => [r.name, r.value])]} />
       </header>
       <Table

@@ -10,6 +10,7 @@ import { matcher, Search, useSearch } from '../filter';
 import { GraphTab } from '../query/graph';
 import { emptyPanel, queryFor, type Panel } from '../query/panels';
 import { href, setQuery, useRoute } from '../router';
+import { Expandable, isTruncated, otherWarnings, Truncated } from '../truncated';
 import type { Labels, Metadata, TSDBStatus } from '../types';
 
 interface Metric {
@@ -20,17 +21,36 @@ interface Metric {
   series?: number;
 }
 
+/** The most metrics whose series are counted, and the most series whose labels are listed. */
+const limit = 10_000;
+
+/** The series that a metric family of each type has besides the one with its own name. */
+const suffixes: Record<string, string[]> = {
+  counter: ['_total'],
+  histogram: ['_bucket', '_sum', '_count'],
+  gaugehistogram: ['_bucket', '_sum', '_count'],
+  summary: ['_sum', '_count'],
+  info: ['_info'],
+};
+
+/** Returns the metadata of a metric. A gauge named queue does not describe queue_count. */
+function metadataOf(name: string, all: Metadata = {}) {
+  const family = f.metricFamily(name);
+  const find = (key: string) => (Object.hasOwn(all, key) ? all[key] : []);
+  return find(name).at(0) ?? find(family).find((m) => suffixes[m.type]?.includes(name.slice(family.length)));
+}
+
 export default function ExplorePage() {
   const names = useData<string[]>('/label/__name__/values');
   const metadata = useData<Metadata>('/metadata');
-  const sizes = useData<TSDBStatus>('/status/tsdb', { limit: 10_000 });
+  const sizes = useData<TSDBStatus>('/status/tsdb', { limit });
   const search = useSearch();
   const chosen = useRoute().query.get('metric') ?? '';
   const [bySize, setBySize] = useState(false);
   const all = useMemo<Metric[]>(() => {
     const series = new Map(sizes.data?.seriesCountByMetricName.map((c) => [c.name, c.value]));
     return (names.data ?? []).map((name) => {
-      const m = (metadata.data?.[name] ?? metadata.data?.[f.metricFamily(name)])?.[0];
+      const m = metadataOf(name, metadata.data);
       return { name, type: m?.type ?? '', help: m?.help ?? '', unit: m?.unit ?? '', series: series.get(name) };
     });
   }, [names.data, metadata.data, sizes.data]);
@@ -53,6 +73,8 @@ export default function ExplorePage() {
         <ServedBy of={names} />
       </div>
       <RequestStatus of={names} subject="metrics" />
+      {names.data && !!metadata.error && <RequestStatus of={metadata} subject="the types of the metrics" />}
+      {sizes.data?.seriesCountByMetricName.length === limit && <Truncated shown={limit} total={all.length} noun="series counts" />}
       {names.data && !names.data.length && <Empty title="No metrics found">Metrics come from scrapes, recording rules and remote write.</Empty>}
       {all.length > 0 && (
         <div class={`explore ${metric ? 'open' : ''}`}>
@@ -69,27 +91,36 @@ export default function ExplorePage() {
               )}
             </IncrementalList>
           </div>
-          {metric ? <Details key={metric.name} metric={metric} /> : <Empty title="No metric selected">Select a metric to see its graph and labels.</Empty>}
+          {!metric && <Empty title="No metric selected">Select a metric to see its graph and labels.</Empty>}
+          {metric && (metadata.loading ? <Loading /> : <Details key={metric.name} metric={metric} />)}
         </div>
       )}
     </>
   );
 }
 
+/** Reports whether a metric only grows. Its name decides only if its type does not. */
+function isCumulative({ name, type }: Metric): boolean {
+  if (type === 'counter' || type === 'histogram') return true;
+  if (type === 'summary') return /_(sum|count)$/.test(name);
+  const untyped = type === '' || type === 'unknown';
+  return untyped && /_(total|sum|count|bucket)$/.test(name);
+}
+
 /** Returns a default query that suits the type of the metric. */
-function defaultQuery({ name, type }: Metric, sel: string): string {
-  if (type === 'histogram' && name.endsWith('_bucket')) return `sum by (le) (rate(${sel}[5m]))`;
-  if (type === 'counter' || /_(total|sum|count)$/.test(name) || type === 'histogram') return `rate(${sel}[5m])`;
-  return sel;
+function defaultQuery(metric: Metric, selector: string): string {
+  const values = isCumulative(metric) ? `rate(${selector}[5m])` : selector;
+  const buckets = metric.type.endsWith('histogram') && metric.name.endsWith('_bucket');
+  return buckets ? `sum by (le) (${values})` : values;
 }
 
 function Details({ metric }: { metric: Metric }) {
   const selector = f.selector({ __name__: metric.name });
   const preview = f.asPreview(selector);
   const expr = defaultQuery(metric, selector);
-  const [panel, setPanel] = useState<Panel>({ ...emptyPanel, expr: defaultQuery(metric, preview), tab: 'graph' });
+  const [view, setView] = useState<Partial<Panel>>({ tab: 'graph' });
   const [runCount, setRunCount] = useState(0);
-  const series = useData<Labels[]>('/series', { 'match[]': preview, limit: 10_000, start: Math.floor(serverNow() / 6e5) * 600 - 3600 });
+  const series = useData<Labels[]>('/series', { 'match[]': preview, limit, start: Math.floor(serverNow() / 6e5) * 600 - 3600 });
   const labels = useMemo(() => {
     const values = new Map<string, Map<string, number>>();
     for (const s of series.data ?? []) {
@@ -107,7 +138,7 @@ function Details({ metric }: { metric: Metric }) {
         <h2 class="mono">{metric.name}</h2>
         {metric.type && <Badge>{metric.type}</Badge>}
         {metric.unit && <Badge>{metric.unit}</Badge>}
-        <a class="end" href={href('query', queryFor(expr, { tab: 'graph' }))}>
+        <a class="end" href={href('query', queryFor(expr, view))}>
           Open in Query page
         </a>
         <button type="button" class="link" onClick={() => setQuery({ metric: '' })}>
@@ -118,37 +149,38 @@ function Details({ metric }: { metric: Metric }) {
       <div class="query">
         <p class="mono expr">{expr}</p>
         <GraphTab
-          panel={panel}
+          panel={{ ...emptyPanel, ...view, expr: defaultQuery(metric, preview) }}
           runCount={runCount}
           onChange={(change) => {
-            setPanel({ ...panel, ...change });
+            setView({ ...view, ...change });
             setRunCount(runCount + 1);
           }}
         />
       </div>
       <div class="body">
         <h3>Labels in the last hour</h3>
-        <RequestStatus of={series} subject="labels" />
-        {series.loading && !series.data && <Loading />}
+        <RequestStatus of={{ ...series, warnings: otherWarnings(series) }} subject="labels" />
+        {isTruncated(series) && <Truncated shown={limit} noun="series" unexpected>The other series may have more labels and values.</Truncated>}
         {series.data && !labels.length && <p class="dim">No labels.</p>}
         {labels.map(([name, values]) => (
           <details key={name} class="values">
             <summary>
               <span class="mono">{name}</span> <span class="dim">{f.plural(values.size, 'value')}</span>
             </summary>
-            <ul>
-              {[...values]
-                .sort((a, b) => b[1] - a[1])
-                .slice(0, 200)
-                .map(([v, n]) => (
-                  <li key={v}>
-                    <a class="mono" href={href('query', queryFor(f.narrow(selector, [f.label(name, v)])))}>
-                      {v || '""'}
-                    </a>{' '}
-                    <span class="dim">{f.count(n)}</span>
-                  </li>
-                ))}
-            </ul>
+            <Expandable items={[...values].sort((a, b) => b[1] - a[1])} limit={200} noun="values">
+              {(shown) => (
+                <ul>
+                  {shown.map(([v, n]) => (
+                    <li key={v}>
+                      <a class="mono" href={href('query', queryFor(f.narrow(selector, [f.label(name, v)])))}>
+                        {v || '""'}
+                      </a>{' '}
+                      <span class="dim">{f.count(n)}</span>
+                    </li>
+                  ))}
+                </ul>
+              )}
+            </Expandable>
           </details>
         ))}
       </div>
