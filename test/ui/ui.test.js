@@ -773,7 +773,7 @@ test('the picker fills in the times of the delete and backfill forms, and does n
   await page.getByLabel('Local time (').check();
   await page.keyboard.press('Escape');
   // Only the delete form is in local time.
-  for (const [where, submit, sent] of [['tsdb-status', 'Preview', '1709136123'], ['backfill', 'Start backfill', '2024-02-29 01:02:03']]) {
+  for (const [where, submit, sent] of [['tsdb-status', 'Preview', '1709136123'], ['backfill', 'Start backfill', '1709168523']]) {
     await navigate(page, where);
     await page.locator('textarea').fill('up');
     await page.getByLabel('Start (').fill('2024-01-01');

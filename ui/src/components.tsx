@@ -7,10 +7,11 @@ import { useEffect, useId, useMemo, useRef, useState } from 'preact/hooks';
 import { APIError, message } from './api';
 import * as f from './format';
 import { useNow, type Loaded } from './hooks';
-import { csvTable, download } from './query/csv';
+import { downloadCSV, type Cell } from './query/csv';
 import { href } from './router';
 import { localTime } from './settings';
 import type { Labels } from './types';
+import { compareValues } from './value';
 
 export type Tone = 'ok' | 'warn' | 'bad' | 'info' | 'dim';
 
@@ -249,7 +250,7 @@ export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: n
     return p.rows.toSorted((a, b) => {
       const x = value(a);
       const y = value(b);
-      return sign * (typeof x === 'number' && typeof y === 'number' ? x - y : order.compare(String(x), String(y)));
+      return typeof x === 'number' && typeof y === 'number' ? compareValues(x, y, by[1]) : sign * order.compare(String(x), String(y));
     });
   }, [p.rows, by]);
   const more = rows.length > shown;
@@ -307,9 +308,9 @@ export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: n
 }
 
 /** A button that saves a table as a CSV file. rows returns the header, followed by the data. */
-export function ExportCSV({ file, rows }: { file: string; rows: () => (string | number)[][] }) {
+export function ExportCSV({ file, rows }: { file: string; rows: () => Iterable<Cell[]> }) {
   return (
-    <button type="button" class="small" onClick={() => download(file, csvTable(rows()))}>
+    <button type="button" class="small" onClick={() => downloadCSV(file, rows())}>
       Export CSV
     </button>
   );

@@ -44,20 +44,6 @@ export function time(ms: number, local: boolean, fraction = false): string {
   return `${f[0]}-${two(f[1])}-${two(f[2])} ${two(f[3])}:${two(f[4])}:${two(f[5])}${ms3}`;
 }
 
-/**
- * Parses the output of time(). Also accepts a date alone, a time without seconds, RFC 3339 and Unix
- * seconds. Returns undefined if the text is invalid.
- */
-export function parseTime(text: string, local: boolean): number | undefined {
-  const s = text.trim();
-  if (/^\d{9,11}(\.\d+)?$/.test(s)) return Number(s) * 1000;
-  const iso = s.replace(' ', 'T');
-  const zoned = /(Z|[+-]\d\d:?\d\d)$/.test(iso);
-  const whole = /T/.test(iso) ? iso : `${iso}T00:00`;
-  const ms = Date.parse(zoned || local ? whole : `${whole}Z`);
-  return /^\d{4}-\d\d-\d\d/.test(s) && !isNaN(ms) ? ms : undefined;
-}
-
 /** Formats an elapsed time with at most two units, such as "3m 12s". */
 export function age(ms: number): string {
   if (!isFinite(ms)) return 'never';
@@ -96,28 +82,6 @@ export function bytes(n: number): string {
 const grouped = new Intl.NumberFormat('en-US');
 export const count = (n: number) => grouped.format(n).replaceAll(',', '\u202f');
 export const plural = (n: number, one: string, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
-
-/** Formats a number with an SI prefix for an axis label: 1500000 becomes "1.5M". */
-export function short(v: number, digits = 4): string {
-  const a = Math.abs(v);
-  if (a === 0 || !isFinite(v)) return String(v);
-  for (const [size, name] of [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k']] as const) {
-    if (a >= size) return +(v / size).toPrecision(digits) + name;
-  }
-  if (a >= 1e-3) return String(+v.toPrecision(digits));
-  if (a >= 1e-6) return +(v * 1e6).toPrecision(digits) + 'µ';
-  return (+v.toPrecision(digits)).toExponential();
-}
-
-/** Formats sorted axis values like short, with enough digits to tell each from its neighbors. */
-export function axisLabels(values: number[]): string[] {
-  return values.map((v, i) => {
-    const gap = Math.min(v - (values[i - 1] ?? -Infinity), (values[i + 1] ?? Infinity) - v);
-    let digits = 4;
-    while (digits < 15 && Math.abs(+v.toPrecision(digits) - v) > gap / 100) digits++;
-    return short(v, digits);
-  });
-}
 
 // JSON leaves these characters as they are, although they are invisible or reorder the text.
 const unreadable = /[\u007f-\u00a0\u00ad\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufffd]/g;

@@ -43,16 +43,10 @@ const mayMatchHidden = (p: Preview) => p.hidden_max_time !== undefined;
 /** The rule of dryrun.Result.End: the delete covers the counted and the hidden samples. */
 const endOf = (p: Preview) => Math.max(p.max_time, p.hidden_max_time ?? -Infinity);
 
-function parseForm(form: FormData, local: boolean): Params {
+function parseForm(form: FormData): Params {
   const text = (name: string) => String(form.get(name)).trim();
-  const seconds = (name: string) => {
-    if (!text(name)) return undefined;
-    const ms = f.parseTime(text(name), local);
-    if (ms === undefined) throw new Error(`The ${name} "${text(name)}" is not a time such as 2026-01-31 14:05:00.`);
-    return ms / 1000;
-  };
   const selectors = text('selectors').split('\n');
-  return { 'match[]': selectors.filter((s) => s.trim()), start: seconds('start'), end: seconds('end') };
+  return { 'match[]': selectors.filter((s) => s.trim()), start: text('start') || undefined, end: text('end') || undefined };
 }
 
 export function DeleteSeries({ onChange }: { onChange: () => void }) {
@@ -68,7 +62,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
   const showPreview = async (form: FormData) => {
     setDeleted(undefined);
     setDeleting(false);
-    const params = parseForm(form, local);
+    const params = parseForm(form);
     const preview = await dryRun(params, mounted.signal);
     // Samples that are newer than the preview must survive.
     setPlan({ params: { ...params, end: endOf(preview) / 1000 }, preview });

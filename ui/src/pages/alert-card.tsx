@@ -8,6 +8,7 @@ import { queryFor } from '../query/panels';
 import { href, setQuery } from '../router';
 import { Expandable } from '../truncated';
 import type { Alert, Labels } from '../types';
+import { exactValue, parseValue } from '../value';
 import type { Entry } from './alert-list';
 import { HeldBadge, isFailing, RuleBody, ruleState, StateBadge, tones } from './rule';
 
@@ -81,7 +82,7 @@ function Instance({ alert: a, shared, showState }: { alert: Alert; shared: Share
         <LabelSet labels={a.labels} without={['alertname', ...Object.keys(shared.labels)]} onPick={filterByLabel} />
       </div>
       <span class="mono value">
-        <span class="dim">value</span> {f.short(Number(a.value))}
+        <span class="dim">value</span> {exactValue(parseValue(a.value))}
       </span>
       <span class="since">
         {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} active for <Time at={a.activeAt} elapsed />

@@ -134,8 +134,8 @@ export default function BackfillPage() {
             </label>
           )}
           <div class="row">
-            <TimeField label="Start (age or UTC time)" local={false} name="start" required placeholder="30d or 2026-01-31" />
-            <TimeField label="End (age or UTC time)" local={false} name="end" placeholder="now" />
+            <TimeField label="Start (age or UTC time)" local={false} ages name="start" required placeholder="30d or 2026-01-31" />
+            <TimeField label="End (age or UTC time)" local={false} ages name="end" placeholder="now" />
           </div>
           <div class="row">
             <button type="submit" class="btn" disabled={backfill.busy}>

@@ -6,17 +6,18 @@ import { call, isAbort, message } from '../api';
 import { serverNow } from '../clock';
 import * as f from '../format';
 import { shortcuts, type Shortcut } from '../hooks';
-import { SegmentedControl, commonLabels, Empty, IncrementalList, LabelSet, Notice, Series, Time, Loading } from '../components';
-import { matcher } from '../filter';
+import { SegmentedControl, Empty, ExportCSV, LabelSet, Notice, Series, Time, Loading } from '../components';
 import { localTime, theme } from '../settings';
 import type { ExemplarSeries, RangeData } from '../types';
-import { csv, download } from './csv';
+import { exactValue, parseValue } from '../value';
 import { classicGroups, fromClassic, fromNative, isClassic, type Heatmap } from './heatmap';
-import { color, lines, text, type Line } from './lines';
+import { Legend, useSelection } from './legend';
+import { lines } from './lines';
 import { rangeStep, type Display } from './panels';
 import type { Exemplar, Plot, PlotOptions } from './plot';
 import { fetchGraph, type Steps } from './range';
 import { QueryStatus, useResponse } from './run';
+import { sampleRows } from './samples';
 import type { TabProps } from './table';
 import { longer, TimeInput, RangeInput, shorter } from './time';
 
@@ -29,10 +30,6 @@ export function GraphTab({ panel, runCount, onChange }: TabProps) {
   );
   const result = run.response?.data.result;
   const onlyHistograms = !!result?.length && result.every((s) => s.histograms && !s.values);
-  const save = () => {
-    const rows = (result ?? []).flatMap((s) => (s.values ?? []).map(([time, value]) => ({ metric: s.metric, time, value })));
-    download('query_range.csv', csv(rows));
-  };
   return (
     <>
       <div class="controls">
@@ -79,15 +76,14 @@ export function GraphTab({ panel, runCount, onChange }: TabProps) {
               <input type="checkbox" checked={stats} onChange={(e) => setStats(e.currentTarget.checked)} />
               Count samples
             </label>
-            <button type="button" class="small" onClick={save}>
-              Export CSV
-            </button>
+            <ExportCSV file="query_range.csv" rows={() => sampleRows(result)} />
           </span>
         )}
       </div>
       {!panel.expr && <Empty title="No data queried yet" />}
       {result && !result.length && <Empty title="Empty query result">This query returned no data in the selected time range.</Empty>}
-      {run.response && <Graph panel={panel} onChange={onChange} series={run.response.data.result} steps={run.response.data.steps} />}
+      {/* The key drops the choice of series, histogram and exemplar when the expression changes. */}
+      {run.response && <Graph key={panel.expr} panel={panel} onChange={onChange} series={run.response.data.result} steps={run.response.data.steps} />}
     </>
   );
 }
@@ -125,18 +121,13 @@ interface GraphProps {
 function Graph({ panel, onChange, series, steps }: GraphProps) {
   const local = localTime.use();
   const dark = useDark();
-  const [off, setOff] = useState<ReadonlySet<string>>(new Set());
-  const [filter, setFilter] = useState('');
   const [picked, setPicked] = useState<Exemplar | null>(null);
   const chart = useRef<Plot>(null);
   const xs = steps.times;
   const exemplars = useExemplars(panel.exemplars ? panel.expr : null, xs[0], xs[xs.length - 1]);
   const all = useMemo(() => lines(series, steps), [series, steps]);
-  const matching = useMemo(() => {
-    const has = matcher(filter);
-    return filter ? all.filter((l) => has(l.id, l.metric)) : all;
-  }, [all, filter]);
-  const visible = useMemo(() => matching.filter((l) => !off.has(l.id)), [matching, off]);
+  const selection = useSelection(all);
+  const { visible } = selection;
   const histograms = useMemo(() => series.filter((s) => s.histograms), [series]);
   const wantsHeat = histograms.length > 0 || (panel.display === 'heatmap' && isClassic(series));
 
@@ -160,17 +151,6 @@ function Graph({ panel, onChange, series, steps }: GraphProps) {
   };
   const onZoom = (from: number, to: number) => onChange({ range: Math.max(Math.round((to - from) / 1000) * 1000, 1000), end: Math.round(to / 1000) * 1000 });
   const shared = { xs, local, dark, onZoom };
-  const pick = (line: Line, more: boolean) => {
-    const next = new Set(off);
-    if (more) {
-      if (!next.delete(line.id)) next.add(line.id);
-    } else if (visible.length === 1 && visible[0] === line) next.clear();
-    else {
-      all.forEach((l) => next.add(l.id));
-      next.delete(line.id);
-    }
-    setOff(next);
-  };
   return (
     <>
       {panel.display === 'heatmap' && !wantsHeat && (
@@ -192,19 +172,7 @@ function Graph({ panel, onChange, series, steps }: GraphProps) {
           {exemplars.error && <Notice tone="warn">Error fetching exemplars: {exemplars.error}</Notice>}
           {panel.exemplars && exemplars.found?.length === 0 && <p class="dim note">No exemplars in the selected time range.</p>}
           {picked && <Picked exemplar={picked} onClose={() => setPicked(null)} />}
-          {all.length > 0 && (
-            <Legend
-              all={all}
-              matching={matching}
-              visible={visible}
-              off={off}
-              dark={dark}
-              filter={filter}
-              onFilter={setFilter}
-              onPick={pick}
-              onHover={(i) => chart.current?.focus(i)}
-            />
-          )}
+          {all.length > 0 && <Legend selection={selection} dark={dark} onHover={(i) => chart.current?.focus(i)} />}
         </>
       )}
     </>
@@ -213,7 +181,7 @@ function Graph({ panel, onChange, series, steps }: GraphProps) {
 
 function Picked({ exemplar: e, onClose }: { exemplar: Exemplar; onClose: () => void }) {
   return (
-    <Notice tone="info" title={<>Exemplar <span class="mono">{e.value}</span> at <Time at={e.time * 1000} /></>}>
+    <Notice tone="info" title={<>Exemplar <span class="mono">{exactValue(e.value)}</span> at <Time at={e.time * 1000} /></>}>
       <p>
         <LabelSet labels={e.labels} />
       </p>
@@ -236,7 +204,7 @@ function useExemplars(expr: string | null, start: number, end: number) {
     call<ExemplarSeries[] | null>('/query_exemplars', { query: expr, start, end }, { method: 'POST', signal: ctl.signal }).then(
       ({ data }) =>
         setState({
-          found: (data ?? []).flatMap((s) => s.exemplars.map((e) => ({ time: Number(e.timestamp), value: Number(e.value), labels: e.labels, series: s.seriesLabels }))),
+          found: (data ?? []).flatMap((s) => s.exemplars.map((e) => ({ time: Number(e.timestamp), value: parseValue(e.value), labels: e.labels, series: s.seriesLabels }))),
         }),
       (e) => !isAbort(e) && setState({ error: message(e) }),
     );
@@ -304,22 +272,22 @@ function Chart({ label, options, inputs, chart, onKeyDown }: ChartProps) {
 
 /** Shows the heatmap of one histogram, and a selector if the result has several. */
 function HeatmapView(p: { series: RangeData['result']; steps: Steps; shared: Omit<PlotOptions, 'height'>; onKeyDown: (e: KeyboardEvent) => void }) {
-  const [chosen, setChosen] = useState(0);
+  const [chosen, setChosen] = useState('');
   const maps = useMemo(() => {
-    const native = p.series.filter((s) => s.histograms).map((s) => ({ metric: s.metric, heat: () => fromNative(s, p.steps) }));
+    const native = p.series.filter((s) => s.histograms).map((s) => ({ id: f.selector(s.metric), heat: () => fromNative(s, p.steps) }));
     if (native.length) return native;
-    return classicGroups(p.series).map((g) => ({ metric: g.metric, heat: () => fromClassic(g.buckets, p.steps) }));
+    return classicGroups(p.series).map((g) => ({ id: f.selector(g.metric), heat: () => fromClassic(g.buckets, p.steps) }));
   }, [p.series]);
-  const map = maps[Math.min(chosen, maps.length - 1)];
+  const map = maps.find((m) => m.id === chosen) ?? maps[0];
   const heat: Heatmap = useMemo(() => map.heat(), [map]);
   return (
     <>
       {maps.length > 1 && (
         <div class="controls">
-          <select aria-label="Histogram" value={chosen} onChange={(e) => setChosen(Number(e.currentTarget.value))}>
-            {maps.map((m, i) => (
-              <option key={i} value={i}>
-                {f.selector(m.metric)}
+          <select aria-label="Histogram" value={map.id} onChange={(e) => setChosen(e.currentTarget.value)}>
+            {maps.map((m) => (
+              <option key={m.id} value={m.id}>
+                {m.id}
               </option>
             ))}
           </select>
@@ -328,67 +296,5 @@ function HeatmapView(p: { series: RangeData['result']; steps: Steps; shared: Omi
       )}
       <Chart label="Heatmap" onKeyDown={p.onKeyDown} options={{ ...p.shared, heat, height: 340 }} inputs={[heat, p.shared.local, p.shared.dark]} />
     </>
-  );
-}
-
-interface LegendProps {
-  all: Line[];
-  matching: Line[];
-  visible: Line[];
-  off: ReadonlySet<string>;
-  dark: boolean;
-  filter: string;
-  onFilter: (text: string) => void;
-  onPick: (line: Line, more: boolean) => void;
-  onHover: (i: number | null) => void;
-}
-
-function Legend({ all, matching, visible, off, dark, filter, onFilter, onPick, onHover }: LegendProps) {
-  const common = useMemo(() => commonLabels(all.map((l) => l.metric)), [all]);
-  const place = useMemo(() => new Map(visible.map((l, i) => [l, i])), [visible]);
-  const [by, setBy] = useState<'last' | 'mean' | 'max' | null>(null);
-  const sorted = useMemo(() => (by ? matching.toSorted((a, b) => (b[by] || -Infinity) - (a[by] || -Infinity)) : matching), [matching, by]);
-  return (
-    <div class="legend">
-      <div class="controls">
-        {all.length > 8 && (
-          <input class="search" type="search" placeholder="Filter series" aria-label="Filter series" value={filter} onInput={(e) => onFilter(e.currentTarget.value)} />
-        )}
-        {Object.keys(common).length > 0 && (
-          <span class="common">
-            <span class="dim">Common labels:</span> <Series metric={common} />
-          </span>
-        )}
-      </div>
-      <div class="entry heading">
-        <span>Click: show single series. Ctrl+click: toggle series.</span>
-        {(['last', 'mean', 'max'] as const).map((column) => (
-          <button key={column} type="button" title="Sort descending" aria-pressed={by === column} onClick={() => setBy(by === column ? null : column)}>
-            {column}
-          </button>
-        ))}
-      </div>
-      <IncrementalList items={sorted} step={100}>
-        {(l) => (
-          <button
-            key={l.id}
-            type="button"
-            class="entry"
-            aria-pressed={!off.has(l.id)}
-            onClick={(e) => onPick(l, e.ctrlKey || e.metaKey || e.shiftKey)}
-            onPointerEnter={() => onHover(place.get(l) ?? null)}
-            onPointerLeave={() => onHover(null)}
-          >
-            <span>
-              <i class="swatch" style={{ background: color(l.color, dark) }} />
-              <span class="series">{text(l.shown)}</span>
-            </span>
-            <span>{f.short(l.last)}</span>
-            <span>{f.short(l.mean)}</span>
-            <span>{f.short(l.max)}</span>
-          </button>
-        )}
-      </IncrementalList>
-    </div>
   );
 }

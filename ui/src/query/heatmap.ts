@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Labels, RangeSeries } from '../types';
+import { compareValues, parseBuckets, parseValue, type ParsedBucket } from '../value';
 import { indexOf, type Steps } from './range';
 
 /**
@@ -9,31 +10,49 @@ import { indexOf, type Steps } from './range';
  * that occur in the data.
  */
 export interface Heatmap {
-  bounds: number[]; // Sorted. Row i spans bounds[i] to bounds[i+1].
-  // x is the index of the time step. A cell covers the rows [from, to) and has n observations.
-  cells: { x: number; from: number; to: number; n: number }[];
-  max: number; // The highest count per row, which scales the colors.
+  // Sorted. Row i spans bounds[i] to bounds[i+1]. The boundary of a bucket without width occurs
+  // twice, so that the bucket has a row.
+  bounds: number[];
+  cells: HeatCell[];
+  max: number; // The highest density, which scales the colors.
 }
 
-type Column = { x: number; buckets: [lower: number, upper: number, n: number][] };
+/** A bucket at the time step with index x. It covers the rows [from, to). */
+interface HeatCell {
+  x: number;
+  from: number;
+  to: number;
+  count: number;
+}
 
-function heat(columns: Column[]): Heatmap {
-  const bounds = [...new Set(columns.flatMap((c) => c.buckets.flatMap(([lo, hi]) => [lo, hi])))].sort((a, b) => a - b);
-  const row = new Map(bounds.map((b, i) => [b, i]));
-  const cells = columns.flatMap((c) => c.buckets.filter((b) => b[2] > 0).map(([lo, hi, n]) => ({ x: c.x, from: row.get(lo)!, to: row.get(hi)!, n })));
-  return { bounds, cells, max: cells.reduce((m, c) => Math.max(m, c.n / (c.to - c.from || 1)), 0) };
+/** Returns the number of observations per row of a cell, without its sign. */
+export const density = (c: HeatCell) => Math.abs(c.count) / (c.to - c.from);
+
+type TimedBucket = Omit<ParsedBucket, 'brackets'> & { x: number };
+
+function heat(buckets: TimedBucket[]): Heatmap {
+  const distinct = new Set(buckets.flatMap((b) => [b.lower, b.upper]));
+  const repeated = new Set(buckets.filter((b) => b.lower === b.upper).map((b) => b.lower));
+  const bounds = [...distinct, ...repeated].sort(compareValues);
+  const lastIndex = new Map(bounds.map((bound, i) => [bound, i]));
+  const cells = buckets
+    .filter((b) => b.count !== 0 && !isNaN(b.count))
+    .map(({ x, lower, upper, count }) => {
+      const to = lastIndex.get(upper)!;
+      if (lower === upper) return { x, from: to - 1, to, count };
+      return { x, from: lastIndex.get(lower)!, to: repeated.has(upper) ? to - 1 : to, count };
+    });
+  const densities = cells.map(density).filter(isFinite);
+  return { bounds, cells, max: densities.reduce((a, b) => Math.max(a, b), 0) };
 }
 
 export function fromNative(s: RangeSeries, steps: Steps): Heatmap {
-  return heat(
-    (s.histograms ?? []).map(([t, h]) => ({
-      x: indexOf(steps, t),
-      buckets: (h.buckets ?? []).map(([, lo, hi, n]): [number, number, number] => [+lo, +hi, +n]),
-    })),
-  );
+  return heat((s.histograms ?? []).flatMap(([t, h]) => parseBuckets(h).map((b) => ({ ...b, x: indexOf(steps, t) }))));
 }
 
-export const isClassic = (series: RangeSeries[]) => series.length > 1 && series.every((s) => s.values && 'le' in s.metric);
+const upperBound = (s: RangeSeries) => parseValue(s.metric.le ?? '');
+
+export const isClassic = (series: RangeSeries[]) => series.length > 1 && series.every((s) => s.values && !isNaN(upperBound(s)));
 
 /** Groups classic histogram buckets into histograms by all labels except le. */
 export function classicGroups(series: RangeSeries[]): { metric: Labels; buckets: RangeSeries[] }[] {
@@ -48,23 +67,20 @@ export function classicGroups(series: RangeSeries[]): { metric: Labels; buckets:
   return [...groups.values()];
 }
 
-const edge = (s: RangeSeries) => (s.metric.le === '+Inf' ? Infinity : Number(s.metric.le));
-
-export function fromClassic(buckets: RangeSeries[], steps: Steps): Heatmap {
-  const sorted = buckets.toSorted((a, b) => edge(a) - edge(b));
-  const columns = new Map<number, Column>();
-  let lower = edge(sorted[0]) > 0 ? 0 : -Infinity;
-  // The count of the previous bucket at each step. Buckets are cumulative, so it is subtracted.
-  const below = new Map<number, number>();
-  for (const s of sorted) {
-    for (const [t, v] of s.values!) {
+export function fromClassic(series: RangeSeries[], steps: Steps): Heatmap {
+  const buckets: TimedBucket[] = [];
+  // The previous bucket at each step. Buckets are cumulative, so its total is subtracted. It can
+  // differ between steps, because a new version of an application can have other buckets.
+  const previous = new Map<number, { upper: number; total: number }>();
+  for (const s of series.toSorted((a, b) => compareValues(upperBound(a), upperBound(b)))) {
+    const upper = upperBound(s);
+    for (const [t, text] of s.values!) {
       const x = indexOf(steps, t);
-      const column = columns.get(x) ?? { x, buckets: [] };
-      columns.set(x, column);
-      column.buckets.push([lower, edge(s), +v - (below.get(x) ?? 0)]);
-      below.set(x, +v);
+      const total = parseValue(text);
+      const below = previous.get(x) ?? { upper: -Infinity, total: 0 };
+      buckets.push({ x, lower: below.upper, upper, count: Math.max(total - below.total, 0) });
+      previous.set(x, { upper, total });
     }
-    lower = edge(s);
   }
-  return heat([...columns.values()]);
+  return heat(buckets);
 }

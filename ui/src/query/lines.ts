@@ -4,6 +4,7 @@
 import { label, metricName, selector } from '../format';
 import { commonLabels } from '../components';
 import type { Labels, RangeSeries } from '../types';
+import { parseValue } from '../value';
 import { indexOf, type Steps } from './range';
 
 /** One series of a range query, with a value or null for each step. */
@@ -17,7 +18,7 @@ export interface Line {
   // show them.
   isolated: number[];
   last: number;
-  min: number;
+  // max and mean include infinite values. They skip NaN, unless the series has nothing else.
   max: number;
   mean: number;
 }
@@ -30,25 +31,32 @@ export function lines(series: RangeSeries[], steps: Steps): Line[] {
     .filter((s) => s.values)
     .map((s, color) => {
       const ys = new Array<number | null>(length).fill(null);
-      let [min, max, sum, n, last] = [Infinity, -Infinity, 0, 0, NaN];
+      const numbers: number[] = [];
+      let last = NaN;
       for (const [t, text] of s.values!) {
-        const v = +text;
         const i = indexOf(steps, t);
+        if (i < 0 || i >= length) continue;
+        last = parseValue(text);
+        if (!isNaN(last)) numbers.push(last);
         // NaN and infinite values are drawn as gaps.
-        if (i < 0 || i >= length || !isFinite(v)) continue;
-        ys[i] = last = v;
-        sum += v;
-        n++;
-        if (v < min) min = v;
-        if (v > max) max = v;
+        if (isFinite(last)) ys[i] = last;
       }
       const isolated: number[] = [];
       for (let i = 0; i < length; i++) {
         if (ys[i] !== null && (ys[i - 1] ?? null) === null && (ys[i + 1] ?? null) === null) isolated.push(i);
       }
-      const shown = Object.fromEntries(Object.entries(s.metric).filter(([name]) => !(name in common)));
-      return { id: selector(s.metric), metric: s.metric, shown, color, ys, isolated, last, min, max, mean: sum / n };
+      const shown = Object.fromEntries(Object.entries(s.metric).filter(([name]) => !Object.hasOwn(common, name)));
+      return { id: selector(s.metric), metric: s.metric, shown, color, ys, isolated, last, ...summarize(numbers) };
     });
+}
+
+function summarize(numbers: number[]): { max: number; mean: number } {
+  if (!numbers.length) return { max: NaN, mean: NaN };
+  const max = numbers.reduce((a, b) => Math.max(a, b));
+  const sum = numbers.reduce((a, b) => a + b);
+  // Dividing first is less precise, but cannot overflow.
+  const mean = isFinite(sum) ? sum / numbers.length : numbers.reduce((a, b) => a + b / numbers.length, 0);
+  return { max, mean };
 }
 
 export const text = (labels: Labels) =>

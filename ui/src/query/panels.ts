@@ -3,7 +3,8 @@
 
 // The state of the query panels and its encoding in the URL. The parameters are the same as
 // Prometheus's, so bookmarks and links from alerts and Grafana work.
-import { duration, parseDuration, parseTime, time } from '../format';
+import { duration, parseDuration, time } from '../format';
+import { parseTime } from '../parse-time';
 
 export type Tab = 'table' | 'graph' | 'explain';
 export type Display = 'lines' | 'stacked' | 'heatmap';
@@ -45,7 +46,7 @@ export function decode(query: URLSearchParams): Panel[] {
     p.tab = tabs[get('tab')] ?? p.tab;
     p.tree = get('show_tree') === '1';
     p.range = parseDuration(get('range_input')) ?? p.range;
-    p.end = parseTime(get('moment_input') || get('end_input'), false) ?? null;
+    p.end = parseTime(get('moment_input') || get('end_input'), false).ms ?? null;
     if (get('stacked') === '1') p.display = 'stacked'; // Used by Prometheus 2.
     const display = get('display_mode');
     if (display === 'lines' || display === 'stacked' || display === 'heatmap') p.display = display;

@@ -1,10 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { serverNow } from '../clock';
 import { Menu } from '../components';
 import * as f from '../format';
+import { editableTime, isAge, parseTime } from '../parse-time';
 
 interface Props {
   value: number | null; // In Unix milliseconds. null means now.
@@ -12,17 +13,60 @@ interface Props {
   onChange: (value: number) => void;
 }
 
-/** A labelled text field of a form, which a picker can fill in. */
-export function TimeField({ label, local, ...input }: { label: string; local: boolean; name: string; placeholder: string; required?: boolean }) {
+interface FieldProps {
+  label: string;
+  name: string;
+  placeholder: string;
+  local: boolean;
+  required?: boolean;
+  ages?: boolean; // Whether the server also accepts an age, such as "30d".
+}
+
+/**
+ * A labelled time field of a form, which a picker can fill in. The form gets the time in Unix
+ * seconds, or an age as it was typed, and cannot be submitted while the text is invalid.
+ */
+export function TimeField({ label, name, local, ages, ...attributes }: FieldProps) {
   const [text, setText] = useState('');
+  const [refused, setRefused] = useState(false);
+  const input = useRef<HTMLInputElement>(null);
+  const typed = text.trim();
+  const { ms, error } = parseTime(typed, local);
+  const valid = !error || (!typed && !attributes.required) || (ages && isAge(typed));
+  const problem = valid || !text ? '' : `The ${name} "${typed}" ${error}.`;
+  useLayoutEffect(() => input.current?.setCustomValidity(problem), [problem]);
+  const edit = (next: string) => {
+    setText(next);
+    setRefused(false);
+  };
+  const refuse = (e: Event) => {
+    if (!problem) return;
+    e.preventDefault(); // The browser's own message would vanish after a few seconds.
+    setRefused(true);
+    input.current?.focus();
+  };
+  const showProblem = refused && !!problem;
   return (
-    <div class="time-input time-field">
-      <label class="labelled">
-        {label}
-        <input {...input} value={text} onInput={(e) => setText(e.currentTarget.value)} />
-      </label>
-      <DateTimePicker value={f.parseTime(text, local) ?? null} local={local} onChange={(ms) => setText(f.time(ms, local))} />
-    </div>
+    <>
+      <div class="time-input time-field">
+        <label class="labelled">
+          {label}
+          <input {...attributes} ref={input} aria-invalid={showProblem} value={text} onInput={(e) => edit(e.currentTarget.value)} onInvalid={refuse} />
+        </label>
+        <input type="hidden" name={name} value={ms === undefined ? typed : ms / 1000} />
+        <DateTimePicker value={ms ?? null} local={local} onChange={(picked) => edit(editableTime(picked, local))} />
+      </div>
+      {showProblem && <TimeError>{problem}</TimeError>}
+    </>
+  );
+}
+
+/** Says why a time was refused, on a line of its own below a row of controls. */
+export function TimeError({ children }: { children: string }) {
+  return (
+    <p class="time-error bad-text" role="alert">
+      {children}
+    </p>
   );
 }
 
@@ -54,7 +98,7 @@ function Calendar({ value, local, onChange }: Props) {
   const length = dayOfMonth(month, 1, 0).getUTCDate();
   const days = Array.from({ length }, (_, i) => f.time(+dayOfMonth(month, 0, i + 1), false).slice(0, 10));
   const firstColumn = month.getUTCDay() || 7;
-  const picked = time ? f.parseTime(`${date} ${time}`, local) : undefined;
+  const { ms: picked, error } = parseTime(`${date}T${time}`, local);
   const apply = (e: Event) => {
     e.preventDefault(); // Enter would submit the form around a TimeField.
     if (picked !== undefined) onChange(picked);
@@ -91,6 +135,7 @@ function Calendar({ value, local, onChange }: Props) {
           Apply
         </button>
       </div>
+      {time && error && <TimeError>{`This time ${error}.`}</TimeError>}
     </div>
   );
 }

@@ -5,7 +5,8 @@
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import * as f from '../format';
-import type { Heatmap } from './heatmap';
+import { axisLabels, exactValue } from '../value';
+import { density, type Heatmap } from './heatmap';
 import { color, text, type Line } from './lines';
 import type { Labels } from '../types';
 
@@ -49,10 +50,31 @@ function ticks(local: boolean) {
   };
 }
 
-/** Returns the cumulative values for a stacked graph. A missing value counts as 0. */
-function stack(lines: Line[], length: number): number[][] {
+/**
+ * Returns the power of ten by which values are divided for uPlot, which draws no axis for very large
+ * or very small numbers.
+ */
+function unitOf(lines: Line[]): number {
+  let largest = 0;
+  for (const l of lines) {
+    for (const y of l.ys) if (y !== null) largest = Math.max(largest, Math.abs(y));
+  }
+  const ordinary = largest === 0 || (largest > 1e-12 && largest < 1e18);
+  return ordinary ? 1 : 10 ** Math.max(Math.floor(Math.log10(largest)), -308);
+}
+
+/** Returns the cumulative values for a stacked graph. A gap stays a gap, and adds nothing. */
+function stack(lines: Line['ys'][], length: number): Line['ys'][] {
   const sum = new Array<number>(length).fill(0);
-  return lines.map((l) => l.ys.map((y, i) => (sum[i] += y ?? 0)));
+  return lines.map((ys) => ys.map((y, i) => (y === null ? null : (sum[i] += y))));
+}
+
+/** Returns the range of the Y axis. It includes the baseline, if there is one, and all values. */
+function yRange(min: number, max: number, baseline: number | null): uPlot.Range.MinMax {
+  if (baseline === null) return uPlot.rangeNum(min, max, 0.08, true);
+  const [lo, hi] = uPlot.rangeNum(Math.min(min, baseline), Math.max(max, baseline), 0.08, true);
+  if (min >= baseline) return [baseline, hi];
+  return [lo, max <= baseline ? baseline : hi];
 }
 
 export function plot(parent: HTMLElement, o: PlotOptions): Plot {
@@ -68,12 +90,15 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
   const lines = o.lines ?? [];
   const { heat } = o;
   const axis: uPlot.Axis = { stroke: dim, grid: { stroke: line, width: 1 }, ticks: { show: false }, font: '12px system-ui, sans-serif', gap: 6 };
-  const bounds = f.axisLabels(heat?.bounds ?? []);
+  const bounds = axisLabels(heat?.bounds ?? []);
   const bound = (row: number) => bounds[row] ?? '';
   const tip = document.createElement('div');
   tip.className = 'tip';
   tip.hidden = true;
-  const ys = !lines.length ? [o.xs.map(() => null)] : o.stacked ? stack(lines, o.xs.length) : lines.map((l) => l.ys);
+  const unit = unitOf(lines);
+  const scaled = lines.map((l) => (unit === 1 ? l.ys : l.ys.map((y) => (y === null ? null : y / unit))));
+  const ys = !lines.length ? [o.xs.map(() => null)] : o.stacked ? stack(scaled, o.xs.length) : scaled;
+  const baseline = o.stacked ? 0 : o.yMin == null ? null : o.yMin / unit;
   let near: number | null = null;
   let spots: { x: number; y: number; exemplar: Exemplar }[] = [];
   // Highlighting one line redraws all of them, which is too slow for large graphs.
@@ -89,19 +114,13 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
         x: { time: true, range: () => [o.xs[0], o.xs.length > 1 ? o.xs[o.xs.length - 1] : o.xs[0] + 1] },
         y: heat
           ? { range: () => [0, Math.max(heat.bounds.length - 1, 1)] }
-          : {
-              range: (_u, min, max) => {
-                if (min === null || max === null) return [0, 1];
-                const [lo, hi] = uPlot.rangeNum(o.stacked ? Math.min(0, min) : min, max, 0.08, true);
-                return [o.yMin ?? lo, hi];
-              },
-            },
+          : { range: (_u, min, max) => (min === null || max === null ? [0, 1] : yRange(min, max, baseline)) },
       },
       axes: [
         { ...axis, values: ticks(o.local), space: 70, size: 40 },
         {
           ...axis,
-          values: (_u, splits) => (heat ? splits.map(bound) : f.axisLabels(splits)),
+          values: (_u, splits) => (heat ? splits.map(bound) : axisLabels(splits.map((y) => y * unit))),
           incrs: heat ? [1, 2, 5, 10, 20, 50, 100, 200, 500] : undefined,
           size: (_u, values) => 14 + 8 * Math.max(3, ...(values ?? []).map((v) => v.length)),
         },
@@ -121,10 +140,8 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
           stroke: color(l.color, o.dark),
           width: lines.length > 50 ? 1 : 1.5,
           points: l.isolated.length ? { show: true, size: 5, filter: () => l.isolated, fill: color(l.color, o.dark) } : { show: false },
-          fill: o.stacked ? color(l.color, o.dark, 0.35) : undefined,
         })),
       ],
-      bands: o.stacked ? lines.slice(1).map((l, i) => ({ series: [i + 2, i + 1], fill: color(l.color, o.dark, 0.35) })) : undefined,
       hooks: {
         setSelect: [
           (u) => {
@@ -135,7 +152,8 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
         setSeries: [(_u, i) => (near = i)],
         setCursor: [(u) => show(u)],
         drawClear: heat ? [(u) => drawHeat(u, heat, o)] : [],
-        draw: [(u) => (spots = drawExemplars(u, o.exemplars ?? [], o.dark, card))],
+        drawAxes: o.stacked ? [(u) => drawAreas(u, lines, o)] : [],
+        draw: [(u) => (spots = drawExemplars(u, o.exemplars ?? [], unit, o.dark, card))],
       },
     },
     [o.xs, ...ys] as uPlot.AlignedData,
@@ -174,12 +192,12 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
       const y = Math.floor(u.posToVal(top, 'y'));
       const cell = heat.cells.find((c) => c.x === idx && c.from <= y && y < c.to);
       if (!cell) return [];
-      return [time, row(`from ${bound(cell.from)} to ${bound(cell.to)}`, f.short(cell.n))];
+      return [time, row(`from ${exactValue(heat.bounds[cell.from])} to ${exactValue(heat.bounds[cell.to])}`, exactValue(cell.count))];
     }
     const l = near === null ? undefined : lines[near - 1];
     const y = l?.ys[idx];
     if (!l || y == null) return [];
-    return [time, row(text(l.shown), String(+y.toPrecision(8)), color(l.color, o.dark))];
+    return [time, row(text(l.shown), exactValue(y), color(l.color, o.dark))];
   }
 
   return {
@@ -187,6 +205,37 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
     focus: (i) => focusable && u.setSeries(i === null ? null : i + 1, { focus: i !== null }),
     close: () => u.destroy(),
   };
+}
+
+/**
+ * Fills the area between each stacked line and the lines below it. uPlot's bands would leave a hole
+ * in an area wherever the next lower line has a gap.
+ */
+function drawAreas(u: uPlot, lines: Line[], o: PlotOptions) {
+  const { ctx } = u;
+  const xs = o.xs.map((x) => u.valToPos(x, 'x', true));
+  const floor = xs.map(() => u.valToPos(0, 'y', true));
+  ctx.save();
+  lines.forEach((l, n) => {
+    const tops = u.data[n + 1];
+    ctx.beginPath();
+    for (let start = 0; start < xs.length; start++) {
+      if (tops[start] === null) continue;
+      let end = start;
+      while (tops[end + 1] != null) end++;
+      ctx.moveTo(xs[end], floor[end]);
+      for (let i = end - 1; i >= start; i--) ctx.lineTo(xs[i], floor[i]);
+      for (let i = start; i <= end; i++) {
+        floor[i] = u.valToPos(tops[i]!, 'y', true);
+        ctx.lineTo(xs[i], floor[i]);
+      }
+      start = end;
+    }
+    ctx.globalAlpha = u.series[n + 1].alpha ?? 1;
+    ctx.fillStyle = color(l.color, o.dark, 0.35);
+    ctx.fill();
+  });
+  ctx.restore();
 }
 
 function drawHeat(u: uPlot, h: Heatmap, o: PlotOptions) {
@@ -197,7 +246,7 @@ function drawHeat(u: uPlot, h: Heatmap, o: PlotOptions) {
   ctx.rect(u.bbox.left, u.bbox.top, u.bbox.width, u.bbox.height);
   ctx.clip();
   for (const c of h.cells) {
-    const share = Math.sqrt(c.n / (c.to - c.from || 1) / h.max);
+    const share = Math.sqrt(Math.min(density(c) / h.max, 1));
     ctx.fillStyle = o.dark
       ? `oklch(${0.3 + 0.55 * share} ${0.05 + 0.1 * share} ${230 - 130 * share})`
       : `oklch(${0.93 - 0.55 * share} ${0.04 + 0.1 * share} ${215 + 60 * share})`;
@@ -212,7 +261,7 @@ function drawHeat(u: uPlot, h: Heatmap, o: PlotOptions) {
  * Draws the exemplars and returns their positions. Values outside the Y range are clamped to the
  * edge, and only one of several overlapping exemplars is drawn.
  */
-function drawExemplars(u: uPlot, all: Exemplar[], dark: boolean, edge: string) {
+function drawExemplars(u: uPlot, all: Exemplar[], unit: number, dark: boolean, edge: string) {
   const taken = new Set<string>();
   const spots: { x: number; y: number; exemplar: Exemplar }[] = [];
   const { ctx } = u;
@@ -222,7 +271,7 @@ function drawExemplars(u: uPlot, all: Exemplar[], dark: boolean, edge: string) {
   ctx.lineWidth = px;
   for (const exemplar of all) {
     const x = u.valToPos(exemplar.time, 'x');
-    const y = u.valToPos(Math.min(Math.max(exemplar.value, min), max), 'y');
+    const y = u.valToPos(Math.min(Math.max(exemplar.value / unit, min), max), 'y');
     const spot = `${Math.round(x / 7)} ${Math.round(y / 7)}`;
     if (x < 0 || x > u.over.clientWidth || taken.has(spot)) continue;
     taken.add(spot);

@@ -3,13 +3,14 @@
 
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
-import { commonLabels, Copy, Empty, Series, Table, Time } from '../components';
+import { commonLabels, Copy, Empty, ExportCSV, Series, Table, Time } from '../components';
 import type { InstantSeries, Labels, QueryData } from '../types';
+import { parseValue } from '../value';
 import { HistogramChart } from './histogram';
-import { csv, download } from './csv';
 import type { Panel } from './panels';
 import { samplesOf } from './range';
 import { QueryStatus, useRun } from './run';
+import { sampleRows, samples } from './samples';
 import { TimeInput } from './time';
 
 export interface TabProps {
@@ -30,7 +31,6 @@ export function TableTab({ panel, runCount, onChange }: TabProps) {
   );
   const data = run.response?.data;
   const rows = data && (data.resultType === 'vector' || data.resultType === 'matrix') ? data.result : undefined;
-  const save = () => rows && download('query.csv', csv(samples(rows)));
   return (
     <>
       <div class="controls">
@@ -38,9 +38,7 @@ export function TableTab({ panel, runCount, onChange }: TabProps) {
         <QueryStatus run={run} series={rows?.length} read={samplesOf(data)} />
         {rows && rows.length > 0 && (
           <span class="end row">
-            <button type="button" class="small" onClick={save}>
-              Export CSV
-            </button>
+            <ExportCSV file="query.csv" rows={() => sampleRows(rows)} />
           </span>
         )}
       </div>
@@ -62,22 +60,18 @@ export function TableTab({ panel, runCount, onChange }: TabProps) {
   );
 }
 
-function* each(rows: InstantSeries[]) {
-  for (const r of rows) {
-    for (const [time, value] of r.values ?? (r.value ? [r.value] : [])) yield { metric: r.metric, time, value };
-    for (const [time, h] of r.histograms ?? (r.histogram ? [r.histogram] : [])) {
-      yield { metric: r.metric, time, value: `{count:${h.count}, sum:${h.sum}}` };
-    }
-  }
+/** Returns the newest value of a series, or the count of its newest histogram. */
+function sortValue(s: InstantSeries): number {
+  const newest = s.value?.[1] ?? samples(s).at(-1)?.[1] ?? '';
+  return parseValue(typeof newest === 'string' ? newest : newest.count);
 }
-const samples = (rows: InstantSeries[]) => [...each(rows)];
 
 /**
  * The result table. Labels that all series share are shown once, so that the differences stand out.
  */
 function Result({ rows }: { rows: InstantSeries[] }) {
   const common = useMemo(() => commonLabels(rows.map((r) => r.metric)), [rows]);
-  const rest = (metric: Labels) => Object.fromEntries(Object.entries(metric).filter(([name]) => !(name in common)));
+  const rest = (metric: Labels) => Object.fromEntries(Object.entries(metric).filter(([name]) => !Object.hasOwn(common, name)));
   const columns = useMemo(
     () => [
       {
@@ -94,7 +88,7 @@ function Result({ rows }: { rows: InstantSeries[] }) {
       {
         name: 'Value',
         right: true,
-        sort: (r: InstantSeries) => Number(r.value?.[1] ?? r.histogram?.[1].count ?? r.values?.length ?? 0),
+        sort: sortValue,
         cell: (r: InstantSeries) => <Value of={r} />,
       },
     ],
@@ -117,9 +111,9 @@ function Value({ of }: { of: InstantSeries }) {
   if (of.histogram) return <HistogramChart histogram={of.histogram[1]} />;
   return (
     <ul class="mono">
-      {samples([of]).map((s) => (
-        <li key={s.time}>
-          {s.value} <span class="dim">@ <Time at={s.time * 1000} /></span>
+      {samples(of).map(([time, value]) => (
+        <li key={time}>
+          {typeof value === 'string' ? value : `{count:${value.count}, sum:${value.sum}}`} <span class="dim">@ <Time at={time * 1000} /></span>
         </li>
       ))}
     </ul>

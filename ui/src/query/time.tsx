@@ -4,55 +4,62 @@
 import { useEffect, useState } from 'preact/hooks';
 import { serverNow } from '../clock';
 import * as f from '../format';
+import { editableTime, parseTime } from '../parse-time';
 import { localTime } from '../settings';
-import { DateTimePicker } from './picker';
+import { DateTimePicker, TimeError } from './picker';
 
 /** A timestamp input with a picker, and buttons to step back and forward. A null value means now. */
 export function TimeInput({ value, step, label, onChange }: { value: number | null; step: number; label: string; onChange: (v: number | null) => void }) {
   const local = localTime.use();
-  const shown = value === null ? '' : f.time(value, local);
+  const shown = value === null ? '' : editableTime(value, local);
   const [text, setText] = useState(shown);
-  const [bad, setBad] = useState(false);
-  useEffect(() => (setText(shown), setBad(false)), [shown]);
+  const [problem, setProblem] = useState('');
+  useEffect(() => (setText(shown), setProblem('')), [shown]);
   const commit = () => {
+    setProblem('');
     if (text === shown) return;
-    const parsed = text.trim() && text.trim() !== 'now' ? f.parseTime(text, local) : null;
-    setBad(parsed === undefined);
-    if (parsed !== undefined) onChange(parsed);
+    const typed = text.trim();
+    if (!typed || typed === 'now') return onChange(null);
+    const parsed = parseTime(typed, local);
+    if (parsed.ms === undefined) setProblem(`"${typed}" ${parsed.error}.`);
+    else onChange(parsed.ms);
   };
   const move = (by: number) => onChange(Math.min((value ?? serverNow()) + by, serverNow() + 864e5));
   return (
-    <div class="time-input">
-      <span class="stepper">
-        <button type="button" aria-label={`${label}: earlier`} title={`${f.duration(step)} earlier`} onClick={() => move(-step)}>
-          ‹
-        </button>
-        <input
-          size={19}
-          aria-label={label}
-          aria-invalid={bad}
-          placeholder="now"
-          title={`${local ? 'Local time' : 'UTC'}, such as 2026-01-31 14:05`}
-          value={text}
-          onInput={(e) => setText(e.currentTarget.value)}
-          onBlur={commit}
-          onKeyDown={(e) => {
-            if (e.key !== 'Enter') return;
-            e.preventDefault();
-            commit();
-          }}
-        />
-        <button type="button" aria-label={`${label}: later`} title={`${f.duration(step)} later`} disabled={value === null} onClick={() => move(step)}>
-          ›
-        </button>
-        {value !== null && (
-          <button type="button" class="now" onClick={() => onChange(null)}>
-            now
+    <>
+      <div class="time-input">
+        <span class="stepper">
+          <button type="button" aria-label={`${label}: earlier`} title={`${f.duration(step)} earlier`} onClick={() => move(-step)}>
+            ‹
           </button>
-        )}
-      </span>
-      <DateTimePicker value={value} local={local} onChange={onChange} />
-    </div>
+          <input
+            size={19}
+            aria-label={label}
+            aria-invalid={!!problem}
+            placeholder="now"
+            title={`${local ? 'Local time' : 'UTC'}, such as 2026-01-31 14:05`}
+            value={text}
+            onInput={(e) => setText(e.currentTarget.value)}
+            onBlur={commit}
+            onKeyDown={(e) => {
+              if (e.key !== 'Enter') return;
+              e.preventDefault();
+              commit();
+            }}
+          />
+          <button type="button" aria-label={`${label}: later`} title={`${f.duration(step)} later`} disabled={value === null} onClick={() => move(step)}>
+            ›
+          </button>
+          {value !== null && (
+            <button type="button" class="now" onClick={() => onChange(null)}>
+              now
+            </button>
+          )}
+        </span>
+        <DateTimePicker value={value} local={local} onChange={onChange} />
+      </div>
+      {problem && <TimeError>{problem}</TimeError>}
+    </>
   );
 }
 
