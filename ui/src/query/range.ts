@@ -5,6 +5,7 @@
 import { call, type APIResponse, type Params } from '../api';
 import { serverNow } from '../clock';
 import { selector } from '../format';
+import { truncationWarning } from '../truncated';
 import type { QueryData, RangeData, RangeSeries, Stats } from '../types';
 
 /** The maximum number of series in a graph. More would be slow to draw and impossible to read. */
@@ -64,9 +65,10 @@ export async function fetchGraph(r: GraphRequest, signal: AbortSignal): Promise<
   const samplesRead = r.stats ? (samplesOf(ranged.data) ?? 0) + (samplesOf(instant.data) ?? 0) : undefined;
   if (lastStep === end) return { ...ranged, data: { result: ranged.data.result, steps, samplesRead } };
   times.push(end / 1000);
+  const result = append(ranged.data.result, newest);
   return {
-    data: { result: append(ranged.data.result, newest), steps, samplesRead },
-    warnings: union(ranged.warnings, instant.warnings),
+    data: { result: result.slice(0, maxLines), steps, samplesRead },
+    warnings: union(ranged.warnings, instant.warnings, result.length > maxLines ? [truncationWarning] : []),
     infos: union(ranged.infos, instant.infos),
     node: union([ranged.node], [instant.node]).join(' and '),
     local: ranged.local || instant.local,
@@ -76,7 +78,7 @@ export async function fetchGraph(r: GraphRequest, signal: AbortSignal): Promise<
 /** Returns the number of samples that a query has read, if its response has statistics. */
 export const samplesOf = (data?: { stats?: Stats }) => data?.stats?.samples?.totalQueryableSamples;
 
-const union = (a: string[], b: string[]) => [...new Set([...a, ...b])];
+const union = (...lists: string[][]) => [...new Set(lists.flat())];
 
 /** Converts an instant result to series of one point. Other types cannot be graphed. */
 function asSeries(data: QueryData): RangeSeries[] {
@@ -95,5 +97,5 @@ function append(series: RangeSeries[], newest: RangeSeries[]): RangeSeries[] {
     if (histograms) s.histograms = [...(s.histograms ?? []), ...histograms];
     byLabels.set(id, s);
   }
-  return [...byLabels.values()].slice(0, maxLines);
+  return [...byLabels.values()];
 }

@@ -6,6 +6,7 @@ import { call, isAbort, message, type APIResponse, type Params } from '../api';
 import * as f from '../format';
 import { LocalAnswer, Notice, ServedBy } from '../components';
 import { showNotices } from '../settings';
+import { isTruncated, otherWarnings, Truncated } from '../truncated';
 
 export interface Run<T> {
   response?: APIResponse<T>; // The latest response. It is kept while the next query runs.
@@ -57,7 +58,8 @@ export function QueryStatus({ run, series, read }: { run: Run<unknown>; series?:
   return (
     <>
       <LocalAnswer of={response} />
-      {notices && response?.warnings.map((w) => <Notice key={w} tone="warn">{w}</Notice>)}
+      {series !== undefined && isTruncated(response) && <Truncated shown={series} noun="series" unexpected>Narrow or aggregate the query.</Truncated>}
+      {notices && otherWarnings(response).map((w) => <Notice key={w} tone="warn">{w}</Notice>)}
       {notices && response?.infos.map((w) => <Notice key={w} tone="info">{w}</Notice>)}
       <p class="cost" aria-live="polite">
         {run.loading ? (
