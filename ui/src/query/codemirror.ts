@@ -3,20 +3,15 @@
 
 // The CodeMirror expression editor. Its libraries are the largest part of the UI, so this module is
 // loaded lazily.
-import { autocompletion, closeBrackets, closeBracketsKeymap, completionKeymap, type CompletionContext, type CompletionResult } from '@codemirror/autocomplete';
+import { autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, insertNewlineAndIndent } from '@codemirror/commands';
 import { bracketMatching, forceParsing, HighlightStyle, syntaxHighlighting, syntaxTree } from '@codemirror/language';
 import { lintKeymap } from '@codemirror/lint';
 import { EditorState, Prec, StateField, type Extension } from '@codemirror/state';
 import { drawSelection, EditorView, keymap, placeholder, showTooltip, type Tooltip } from '@codemirror/view';
-import { newCompleteStrategy, PromQLExtension } from '@prometheus-io/codemirror-promql';
-import type { CompleteStrategy } from '@prometheus-io/codemirror-promql/dist/esm/complete';
+import { PromQLExtension } from '@prometheus-io/codemirror-promql';
 import { tags } from '@lezer/highlight';
-import { hasQuorum } from '../api';
-import { clusterStatus } from '../cluster/status';
-import { asPreview } from '../format';
-import { base } from '../router';
-import { queryHistory } from '../settings';
+import { completionSource } from './completion';
 import { signature } from './functions';
 
 export interface Options {
@@ -45,27 +40,6 @@ const highlightStyle = HighlightStyle.define([
   { tag: tags.comment, color: 'var(--dim)', fontStyle: 'italic' },
   { tag: tags.invalid, color: 'var(--bad)' },
 ]);
-
-/** Adds matching expressions from the query history to the completions from the server. */
-class WithHistory implements CompleteStrategy {
-  constructor(private readonly server: CompleteStrategy) {}
-  async promQL(context: CompletionContext): Promise<CompletionResult | null> {
-    const found = await this.server.promQL(context);
-    const text = context.state.doc.toString();
-    const past = queryHistory.get().filter((e) => e !== text && text.length > 2 && e.startsWith(text));
-    if (!past.length || context.pos !== text.length) return found;
-    const options = past.slice(0, 5).map((label) => ({
-      label,
-      detail: 'history',
-      boost: -10,
-      apply: (view: EditorView) => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: label }, selection: { anchor: label.length } }),
-    }));
-    return found ? { ...found, options: [...found.options, ...options] } : { from: context.pos, options };
-  }
-  destroy() {
-    this.server.destroy?.();
-  }
-}
 
 /** Returns a tooltip with the signature of the function or aggregation around the cursor. */
 function hint(state: EditorState): Tooltip | null {
@@ -99,33 +73,21 @@ const signatures = StateField.define<Tooltip | null>({
   provide: (f) => showTooltip.from(f),
 });
 
-/** Sends a request for completions, marked so that it does not count as a use of the metric. */
-function fetchCompletions(input: RequestInfo, init?: RequestInit): Promise<Response> {
-  const url = new URL(typeof input === 'string' ? input : input.url);
-  const params = init?.body instanceof URLSearchParams ? init.body : url.searchParams;
-  const selector = params.get('match[]');
-  if (selector) params.set('match[]', asPreview(selector));
-  const cluster = clusterStatus.get().data;
-  if (cluster && !hasQuorum(cluster)) params.set('consistency', 'local');
-  return fetch(url, init);
-}
-
 export function open(parent: HTMLElement, o: Options): Handle {
   const promql = new PromQLExtension()
     .activateCompletion(o.completion)
     .activateLinter(o.linting)
-    .setComplete({
-      completeStrategy: new WithHistory(
-        newCompleteStrategy({ remote: { url: base.origin + base.pathname.replace(/\/$/, ''), fetchFn: fetchCompletions, httpErrorHandler: () => undefined } }),
-      ),
-    });
-  const run = () => {
+    .setComplete({ completeStrategy: completionSource() });
+  const run = (view: EditorView) => {
+    closeCompletion(view);
     o.onRun();
     return true;
   };
   const extensions: Extension[] = [
     promql.asExtension(),
-    autocompletion({ activateOnTyping: o.completion, maxRenderedOptions: 60, icons: false }),
+    // The list opens without a selection, so Enter completes only what the user has chosen. The
+    // list's own keys take precedence over the keys below.
+    autocompletion({ activateOnTyping: o.completion, selectOnOpen: false, interactionDelay: 0, maxRenderedOptions: 60, icons: false }),
     closeBrackets(),
     bracketMatching(),
     history(),
@@ -135,13 +97,13 @@ export function open(parent: HTMLElement, o: Options): Handle {
     EditorView.contentAttributes.of({ 'aria-label': o.label, spellcheck: 'false' }),
     EditorView.updateListener.of((u) => u.docChanged && o.onChange(u.state.doc.toString())),
     signatures,
-    keymap.of([...closeBracketsKeymap, ...completionKeymap]),
+    keymap.of(closeBracketsKeymap),
     Prec.high(
       keymap.of([
-        { key: 'Enter', run: (view) => (completing(view) ? false : run()) },
+        { key: 'Enter', run },
         { key: 'Mod-Enter', run },
         { key: 'Shift-Enter', run: insertNewlineAndIndent },
-        { key: 'Escape', run: (view) => (completing(view) ? false : (view.contentDOM.blur(), true)) },
+        { key: 'Escape', run: (view) => (view.contentDOM.blur(), true) },
       ]),
     ),
     keymap.of([...defaultKeymap, ...historyKeymap, ...lintKeymap]),
@@ -165,5 +127,3 @@ export function open(parent: HTMLElement, o: Options): Handle {
     },
   };
 }
-
-const completing = (view: EditorView) => view.dom.querySelector('.cm-tooltip-autocomplete [aria-selected]') !== null;
