@@ -9,7 +9,7 @@ import { href, setQuery } from '../router';
 import { Expandable } from '../truncated';
 import type { Alert, Labels } from '../types';
 import { exactValue, parseValue } from '../value';
-import type { Entry } from './alert-list';
+import { severityTone, type Entry } from './alert-list';
 import { HeldBadge, isFailing, RuleBody, ruleState, StateBadge, tones } from './rule';
 
 /** Keeps a rule with many alerts from pushing the next rule off the screen. */
@@ -20,6 +20,7 @@ const filterByLabel = (name: string, value: string) => setQuery({ search: f.labe
 /** Shows an alerting rule and its alerts. A click on the title shows the rule's definition. */
 export function AlertCard({ entry: { rule, group, alerts } }: { entry: Entry }) {
   const worst = alerts.at(0);
+  const severity = worst?.labels.severity;
   return (
     <article class={`card alert ${tones[worst?.state ?? ruleState(rule)]}`} aria-label={rule.name}>
       <details>
@@ -30,7 +31,7 @@ export function AlertCard({ entry: { rule, group, alerts } }: { entry: Entry }) 
             return n > 0 && <Badge key={state} tone={tones[state]}>{`${f.count(n)} ${state}`}</Badge>;
           })}
           <h2>{rule.name}</h2>
-          {worst?.labels.severity && <span title="Highest severity">{worst.labels.severity}</span>}
+          {severity && <Badge tone={severityTone(severity)} title="Severity">{severity}</Badge>}
           {worst && isFailing(rule) && <Badge tone="bad">failing</Badge>}
           <HeldBadge rule={rule} />
           <span class="dim group">{group.name}</span>

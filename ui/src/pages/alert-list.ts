@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Selects and orders the entries of the Alerts page.
+import type { Tone } from '../components';
 import { matcher } from '../filter';
 import * as f from '../format';
 import type { Alert, Labels, Rule, RuleGroup } from '../types';
@@ -33,6 +34,12 @@ const severitiesWorstFirst = [
 function severityRank(severity = 'other'): number {
   const rank = severitiesWorstFirst.findIndex((names) => names.includes(severity.toLowerCase()));
   return rank < 0 ? severityRank('other') : rank;
+}
+
+export function severityTone(severity: string): Tone {
+  const rank = severityRank(severity);
+  if (rank <= severityRank('error')) return 'bad';
+  return rank === severityRank('warning') ? 'warn' : 'dim';
 }
 
 const natural = new Intl.Collator('en', { numeric: true });
