@@ -97,7 +97,16 @@ scrape_configs:
 - job_name: j
   proxy_url: http://u:hidden6@proxy
   http_sd_configs: [{url: 'http://u:hidden7@sd/x'}]
-  http_headers: {X-Token: {secrets: [hidden8]}}
+  http_headers: {X-Token: {secrets: [hidden8]}, X-Api-Key: {values: [hidden9, "hidden\n\n10"]}}
+  proxy_connect_header: {X-Token: [hidden11]}
+  params: {api_key: [hidden12]}
+  relabel_configs:
+  - {target_label: __param_key, replacement: hidden13}
+  - {target_label: zone, replacement: north}
+  - {source_labels: [__meta_a_label_with_a_very_long_name, __meta_another_label_with_a_long_name, __param_key], regex: hidden14, action: drop}
+  - {source_labels: [__param_key], regex: (.+), target_label: __param_token, replacement: $1}
+alerting:
+  alertmanagers: [{http_headers: {filters: {values: [hidden15]}}, sigv4: {access_key: hidden16, secret_key: hidden17}}]
 `, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	i := newInstance(t, func(c *api.Config) { c.PrometheusConfig = func() config.Config { return *conf } })
@@ -108,5 +117,7 @@ scrape_configs:
 	require.NoError(t, yaml.UnmarshalStrict([]byte(a.json(t)["data"].(map[string]any)["yaml"].(string)), shown))
 	require.Equal(t, map[string]string{"X-Token": "<secret>"}, shown.RemoteWriteConfigs[0].Headers)
 	require.Equal(t, "http://u:xxxxx@w/x", shown.RemoteWriteConfigs[0].URL.String())
+	rules := shown.ScrapeConfigs[0].RelabelConfigs
+	require.Equal(t, []string{"north", "(.+)", "$1"}, []string{rules[1].Replacement, rules[3].Regex.String(), rules[3].Replacement})
 	require.Equal(t, "hidden2", conf.RemoteWriteConfigs[0].Headers["X-Token"], "redaction must not modify the configuration")
 }

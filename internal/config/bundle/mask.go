@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/deucaliondb/deucalion/internal/util/redact"
@@ -86,18 +85,20 @@ func (m *masker) findSecrets(n *yaml.Node, parent, key string) {
 	}
 }
 
-// findRelabeledSecret records the replacement of a relabeling rule that sets a secret URL parameter.
+// findRelabeledSecret records the values of a secret URL parameter in a relabeling rule.
 func (m *masker) findRelabeledSecret(mapping *yaml.Node) {
 	settings := map[string]*yaml.Node{}
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		settings[pair[0].Value] = cmp.Or(pair[1].Alias, pair[1])
 	}
 	label, replacement := settings["target_label"], settings["replacement"]
-	if label == nil || replacement == nil || strings.HasPrefix(replacement.Value, "$") {
-		return
-	}
-	if strings.HasPrefix(label.Value, model.ParamLabelPrefix) && redact.IsSecret("", label.Value) {
+	if label != nil && replacement != nil && redact.IsSecretReplacement(label.Value, replacement.Value) {
 		m.secret[replacement] = true
+	}
+	var names []string
+	sources, regex := settings["source_labels"], settings["regex"]
+	if sources != nil && regex != nil && sources.Decode(&names) == nil && redact.IsSecretRegex(names, regex.Value) {
+		m.secret[regex] = true
 	}
 }
 

@@ -13,9 +13,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 )
+
+// Secret replaces the value of a secret setting, as in Prometheus.
+const Secret = "<secret>"
 
 // Config returns c as YAML with secrets redacted. Prometheus redacts only fields of its secret
 // types, but service discovery URLs and the headers for remote write, remote read and tracing are
@@ -34,23 +36,34 @@ var yamlKey = regexp.MustCompile(`^((?: |- )*)([^\s:-]\S*):\s`)
 // publicOAuth2Parameters are the endpoint_params that are known to hold no credentials.
 var publicOAuth2Parameters = []string{"audience", "grant_type", "resource", "scope"}
 
-// YAML redacts URLs, OAuth2 parameters and scrape parameters in a marshaled configuration. It works
-// on lines, because every kind of service discovery has its own type with such settings, and
-// because the rest of the text must stay as Prometheus prints it.
+// accountKeys are the credentials of cloud providers that Prometheus holds as plain strings.
+var accountKeys = []string{"access_key", "application_key"}
+
+// YAML redacts URLs, HTTP headers, OAuth2 parameters and scrape parameters in a marshaled
+// configuration. It works on lines, because every kind of service discovery has its own type with
+// such settings, and because the rest of the text must stay as Prometheus prints it.
 func YAML(text string) string {
 	var out strings.Builder
-	keys := map[int]string{} // The latest key at each indentation.
-	hidden := ""             // The indentation of the key whose value is being dropped.
+	latest := map[int]setting{} // By indentation.
+	hidden := ""                // The indentation of the key whose value is being dropped, and a space.
+	end := 0
 	for line := range strings.Lines(text) {
-		if hidden != "" && (line == "\n" || strings.HasPrefix(line, hidden+" ") || strings.HasPrefix(line, hidden+"- ")) {
+		start := end
+		end += len(line)
+		if hidden != "" && (line == "\n" || strings.HasPrefix(line, hidden) || strings.HasPrefix(line, hidden[1:]+"- ")) {
 			continue
 		}
 		hidden = ""
 		if m := yamlKey.FindStringSubmatch(line); m != nil {
-			indent, key := len(m[1]), m[2]
-			keys[indent] = key
-			if value := placeholder(keys[indent-2], key); value != "" {
-				line, hidden = m[1]+key+": "+value+"\n", strings.Repeat(" ", indent)
+			indent := len(m[1])
+			s := setting{key: m[2], value: strings.Trim(line[len(m[0]):], "\"'\n"), parent: latest[indent-2].key, grandparent: latest[indent-4].key}
+			if startsElement := strings.HasSuffix(m[1], "- "); !startsElement {
+				s.rule = latest[indent].rule
+			}
+			s.rule.read(s.key, text[start+len(m[0]):])
+			latest[indent] = s
+			if value := s.placeholder(); value != "" {
+				line, hidden = m[1]+s.key+": "+value+"\n", strings.Repeat(" ", indent+1)
 			}
 		}
 		out.WriteString(line)
@@ -58,18 +71,46 @@ func YAML(text string) string {
 	return URLs(out.String())
 }
 
-// placeholder returns the YAML that replaces the value of a key, or "" if the value is public.
-func placeholder(parent, key string) string {
-	parameter, isParameter := strings.CutPrefix(key, model.ParamLabelPrefix)
+// setting is a key in a YAML file.
+type setting struct {
+	grandparent, parent, key string
+	value                    string // The rest of the key's line.
+	rule                     ruleLabels
+}
+
+// placeholder returns the YAML that replaces the value of s, or "" if the value is public.
+func (s setting) placeholder() string {
 	switch {
-	case parent == "params" && secretName.MatchString(key):
-		return "[<secret>]"
-	case parent == "endpoint_params" && !slices.Contains(publicOAuth2Parameters, key),
-		parent == "claims" && secretName.MatchString(key),
-		isParameter && secretName.MatchString(parameter):
-		return "<secret>"
+	case s.parent == "params" && secretName.MatchString(s.key),
+		s.grandparent == "http_headers" && s.key == "values":
+		return "[" + Secret + "]"
+	case s.parent == "endpoint_params" && !slices.Contains(publicOAuth2Parameters, s.key),
+		s.parent == "claims" && secretName.MatchString(s.key),
+		s.key == "replacement" && IsSecretReplacement(s.rule.target, s.value),
+		s.key == "regex" && IsSecretRegex(s.rule.sources, s.value),
+		slices.Contains(accountKeys, s.key),
+		isSecretLabel(s.key):
+		return Secret
 	}
 	return ""
+}
+
+// ruleLabels holds the labels of a relabeling rule, which Prometheus prints before the settings that
+// may hold their values.
+type ruleLabels struct {
+	sources []string
+	target  string
+}
+
+// read takes the text that follows a key, because a long list of labels spans several lines.
+func (r *ruleLabels) read(key, rest string) {
+	switch key {
+	case "source_labels":
+		list, _, _ := strings.Cut(rest, "]")
+		r.sources = strings.FieldsFunc(list, func(c rune) bool { return strings.ContainsRune("[, \n", c) })
+	case "target_label":
+		r.target, _, _ = strings.Cut(rest, "\n")
+	}
 }
 
 // modifyCopies returns shallow copies of the elements, with change applied to each.
@@ -86,7 +127,7 @@ func modifyCopies[T any](all []*T, change func(*T)) []*T {
 func redactValues(headers map[string]string) map[string]string {
 	headers = maps.Clone(headers)
 	for name := range headers {
-		headers[name] = "<secret>"
+		headers[name] = Secret
 	}
 	return headers
 }
@@ -132,4 +173,4 @@ var (
 )
 
 // Text redacts the secrets in a message or a value that does not belong to a secret setting.
-func Text(text string) string { return gluedSecret.ReplaceAllString(URLs(text), "${1}<secret>") }
+func Text(text string) string { return gluedSecret.ReplaceAllString(URLs(text), "${1}"+Secret) }

@@ -79,6 +79,21 @@ func TestYAML(t *testing.T) {
 		YAML(fmt.Sprintf(format, "|\n        a\n\n        b: c", "\n    - a\n    - b", "a\n      b")))
 }
 
+// The configuration of a scrape pool has its settings at the top level.
+func TestYAMLHeaders(t *testing.T) {
+	const format = `http_headers:
+  X-Api-Key:
+    values:%s
+    files:
+    - f
+filters:
+- name: n
+  values:
+  - v
+`
+	require.Equal(t, fmt.Sprintf(format, " [<secret>]"), YAML(fmt.Sprintf(format, "\n    - a\n    - b")))
+}
+
 func TestTargets(t *testing.T) {
 	require.JSONEq(t, `{"__param_key":"xxxxx","__param_module":"m"}`, string(Targets([]byte(`{"__param_key":"a\"b","__param_module":"m"}`))))
 }

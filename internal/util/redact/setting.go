@@ -17,7 +17,7 @@ var (
 
 // IsSecret reports whether key, in the section parent of a configuration file, may hold a secret.
 func IsSecret(parent, key string) bool {
-	if placeholder(parent, key) != "" || slices.Contains(secretSections, parent) {
+	if (setting{parent: parent, key: key}).placeholder() != "" || slices.Contains(secretSections, parent) {
 		return true
 	}
 	isHeaderValue := key == "values" && parent != "filters"
