@@ -138,9 +138,11 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
     const evaluated = response.headers.has('X-Deucalion-Index');
     throw new APIError(reason || unexplained, body.errorType ?? 'http', response.status, node, evaluated);
   }
+  // A response without a body has its warnings in a header.
+  const warning = response.headers.get('X-Deucalion-Warning');
   return {
     data: body.data as T,
-    warnings: body.warnings ?? [],
+    warnings: body.warnings ?? (warning ? [warning] : []),
     infos: body.infos ?? [],
     node,
   };

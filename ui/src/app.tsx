@@ -157,15 +157,15 @@ function ConnectionError() {
   if (!p.error) return null;
   if (isDenied(p.error)) {
     return (
-      <Notice tone="bad" title="Access denied.">
+      <Notice tone="bad" title="Access denied." stale>
         {message(p.error)}
       </Notice>
     );
   }
   const others = peerURLs(p);
   return (
-    <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`}>
-      {message(p.error)} Retrying automatically.
+    <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`} stale>
+      {message(p.error)} {p.data && 'The data below is stale. '}Retrying automatically.
       {others.length > 0 && (
         <>
           {' '}

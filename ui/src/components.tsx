@@ -23,9 +23,10 @@ export function Badge({ tone = 'dim', children, title }: { tone?: Tone; children
   );
 }
 
-export function Notice({ tone, title, children }: { tone: Tone; title?: ComponentChildren; children?: ComponentChildren }) {
+/** With stale, the notice says that the data after it is old, and takes the green color from that data. */
+export function Notice({ tone, title, stale, children }: { tone: Tone; title?: ComponentChildren; stale?: boolean; children?: ComponentChildren }) {
   return (
-    <div class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
+    <div class={`notice ${tone}${stale ? ' stale' : ''}`} role={tone === 'bad' ? 'alert' : 'status'}>
       {title && <strong>{title}</strong>}
       {children && <div>{children}</div>}
     </div>
@@ -122,9 +123,11 @@ export function RequestStatus({ of, subject }: { of: Loaded<unknown>; subject: s
     return (
       <Notice
         tone={of.data ? 'warn' : 'bad'}
+        stale={!!of.data}
         title={`Error fetching ${subject}${of.data ? '. The data below is stale.' : ''}`}
       >
         {message(e)}{' '}
+        {!!of.data && <>The data is from <Time at={of.at} />. </>}
         {notReady && 'See the Cluster page for the cause. '}
         <button type="button" class="link" onClick={of.reload}>
           Retry

@@ -2,15 +2,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
-import { call, isAbort, type APIResponse, type Params } from './api';
+import { call, type APIResponse, type Params } from './api';
 import { clockOffset, serverNow } from './clock';
+import { poll } from './poll';
 import { store } from './store';
 
 /** The state of a request made by useData. */
 export interface Loaded<T> extends Partial<APIResponse<T>> {
   error?: unknown; // Set if the latest request failed. data then holds the previous result.
   loading: boolean;
-  at?: number; // When the data arrived, in Unix milliseconds.
+  at?: number; // The server's time when the data arrived, in Unix milliseconds.
   reload(): void;
 }
 
@@ -20,42 +21,24 @@ export interface Loaded<T> extends Partial<APIResponse<T>> {
  * fetches nothing.
  */
 export function useData<T>(path: string | null, params: Params = {}, every = 0): Loaded<T> {
-  const [state, setState] = useState<Omit<Loaded<T>, 'reload'>>({ loading: path !== null });
-  const [runCount, setRunCount] = useState(0);
   const key = path === null ? null : JSON.stringify([path, params]);
-  const last = useRef(key);
+  // The state names its request, so that it is never shown as the response to another one.
+  const [state, setState] = useState<Omit<Loaded<T>, 'reload'> & { key?: string | null }>({ loading: false });
+  const [runCount, setRunCount] = useState(0);
   useEffect(() => {
-    if (key === null || path === null) return;
-    const same = last.current === key;
-    last.current = key;
-    const ctl = new AbortController();
-    let timer = 0;
-    const next = () => {
-      if (every) timer = setTimeout(fetchData, every);
-    };
-    const fetchData = async () => {
-      if (document.hidden) {
-        next();
-        return;
-      }
+    if (path === null) return;
+    setState((s) => (s.key === key ? { ...s, loading: true } : { key, loading: true }));
+    return poll(async (signal) => {
       try {
-        const response = await call<T>(path, params, { signal: ctl.signal });
-        setState({ ...response, loading: false, at: Date.now() });
+        const response = await call<T>(path, params, { signal });
+        if (!signal.aborted) setState({ ...response, key, loading: false, at: serverNow() });
       } catch (error) {
-        if (isAbort(error)) return;
-        setState((s) => ({ ...s, error, loading: false }));
+        if (!signal.aborted) setState((s) => ({ ...s, error, loading: false }));
       }
-      next();
-    };
-    setState((s) => (same ? { ...s, loading: true } : { loading: true }));
-    void fetchData();
-    return () => {
-      ctl.abort();
-      clearTimeout(timer);
-    };
+    }, every);
   }, [key, every, runCount]);
   const reload = useCallback(() => setRunCount((t) => t + 1), []);
-  return { ...state, reload };
+  return state.key === key ? { ...state, reload } : { loading: path !== null, reload };
 }
 
 /**
@@ -63,7 +46,7 @@ export function useData<T>(path: string | null, params: Params = {}, every = 0):
  * one timer.
  */
 const clock = store(Date.now());
-setInterval(() => !document.hidden && clock.set(Date.now()), 1000);
+poll(async () => clock.set(Date.now()), 1000);
 
 /** Returns the server's current time, and renders the component again every second. */
 export function useNow(): number {

@@ -247,6 +247,8 @@ export interface Rollout {
 }
 export type Severity = 'critical' | 'warning' | 'info';
 export interface Cluster {
+  /** What the caller may do on the node that has responded. */
+  access?: { admin_api: boolean; admin_role: boolean; can_sign_in: boolean };
   configuration: Rollout;
   leader: string;
   cluster_id: string;

@@ -5,6 +5,7 @@ import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { Params } from '../api';
 import { DescriptionList, Dialog, Notice, Series, Time } from '../components';
 import * as f from '../format';
+import { outcomeOf, OutcomeNotice, type Outcome } from '../outcome';
 import { TimeField } from '../query/picker';
 import { localTime } from '../settings';
 import type { Labels } from '../types';
@@ -30,7 +31,7 @@ interface Plan {
   grown?: boolean; // The user has confirmed a smaller preview.
 }
 
-const dryRun = (params: Params, signal: AbortSignal) => post<Preview>('delete_series/preview', params, Infinity, signal);
+const dryRun = async (params: Params, signal: AbortSignal) => (await post<Preview>('delete_series/preview', params, Infinity, signal)).data;
 
 /** The rule of dryrun.Result.Exceeds: only one scrape in flight per series is tolerated. */
 const exceeds = (recount: Preview, confirmed: Preview) =>
@@ -43,6 +44,10 @@ const mayMatchHidden = (p: Preview) => p.hidden_max_time !== undefined;
 /** The rule of dryrun.Result.End: the delete covers the counted and the hidden samples. */
 const endOf = (p: Preview) => Math.max(p.max_time, p.hidden_max_time ?? -Infinity);
 
+const describeDelete = (p: Preview) =>
+  `Deleted ${p.more_samples ? 'more than ' : ''}${f.plural(p.samples, 'sample')} of ${f.count(p.series)} series.` +
+  (mayMatchHidden(p) ? ' Any matching hidden samples were deleted too.' : '');
+
 function parseForm(form: FormData): Params {
   const text = (name: string) => String(form.get(name)).trim();
   const selectors = text('selectors').split('\n');
@@ -52,7 +57,7 @@ function parseForm(form: FormData): Params {
 export function DeleteSeries({ onChange }: { onChange: () => void }) {
   const local = localTime.use();
   const [plan, setPlan] = useState<Plan>();
-  const [deleted, setDeleted] = useState<Preview>();
+  const [outcome, setOutcome] = useState<Outcome>();
   const [deleting, setDeleting] = useState(false);
   const request = useRequest();
   // Leaving the page stops a dry run, and thus a delete that has not been sent yet.
@@ -60,7 +65,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
   useEffect(() => () => mounted.abort(), []);
 
   const showPreview = async (form: FormData) => {
-    setDeleted(undefined);
+    setOutcome(undefined);
     setDeleting(false);
     const params = parseForm(form);
     const preview = await dryRun(params, mounted.signal);
@@ -72,8 +77,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
     const recount = await dryRun(params, mounted.signal);
     if (exceeds(recount, preview)) return setPlan({ params, preview: recount, grown: true });
     setDeleting(true);
-    await post('delete_series', params, 1);
-    setDeleted(recount);
+    setOutcome(await outcomeOf(post('delete_series', params, 1), () => describeDelete(recount)));
     onChange();
   };
   const submit = (e: Event) => {
@@ -102,13 +106,9 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
           </span>
         </div>
       </form>
-      {deleted && (
-        <Notice tone="ok">
-          Deleted {deleted.more_samples && 'more than '}{f.plural(deleted.samples, 'sample')} of {f.count(deleted.series)} series.
-          {mayMatchHidden(deleted) && ' Any matching hidden samples were deleted too.'}
-        </Notice>
-      )}
-      <Failure title={deleting ? 'The delete failed. A preview shows whether it has taken effect.' : 'The preview failed'} error={request.error} />
+      <OutcomeNotice of={outcome} />
+      {outcome?.failed && <p class="dim">A preview shows whether the delete has taken effect.</p>}
+      <Failure title="The preview failed" error={request.error} />
       {plan && <Confirmation plan={plan} onConfirm={() => request.run(() => commit(plan))} onClose={() => setPlan(undefined)} />}
     </>
   );

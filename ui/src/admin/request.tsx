@@ -6,8 +6,8 @@ import { call, isDenied, message, type Params } from '../api';
 import { Notice } from '../components';
 
 /** Calls an endpoint under /admin/tsdb, with a timeout in minutes. */
-export const post = async <T,>(path: string, params: Params, minutes: number, signal?: AbortSignal) =>
-  (await call<T>(`/admin/tsdb/${path}`, params, { method: 'POST', timeout: minutes * 60_000, signal })).data;
+export const post = <T,>(path: string, params: Params, minutes: number, signal?: AbortSignal) =>
+  call<T>(`/admin/tsdb/${path}`, params, { method: 'POST', timeout: minutes * 60_000, signal });
 
 /** Tracks whether the work that a button has started is running or has failed. */
 export function useRequest() {

@@ -14,7 +14,7 @@ export interface Finding {
 const tones: Record<Severity, Tone> = { critical: 'bad', warning: 'warn', info: 'info' };
 
 /** Turns the server's text into a sentence. A leading flag or metric name keeps its case. */
-const sentence = (text: string) => text.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, '.');
+export const sentence = (text: string) => text.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, '.');
 
 /** Returns the health of one node, which sets the color of its status dot. */
 export function nodeTone(c: Cluster, n: ClusterNode): Tone {

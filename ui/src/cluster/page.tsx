@@ -6,6 +6,7 @@ import { hasQuorum } from '../api';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, ServedBy, Time, Loading, type Tone } from '../components';
+import { useAdmin } from '../role';
 import type { Cluster, ClusterNode, Role, RolloutState } from '../types';
 import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
 import { DegradedConditions } from './degraded';
@@ -32,47 +33,52 @@ const rolloutStates: Record<RolloutState, { text: string; tone?: Tone }> = {
 };
 
 export default function ClusterPage() {
-  const { data, node, error } = clusterStatus.use();
-  const admin = useData<Record<string, Record<string, boolean>>>('/features').data?.api?.admin;
-  const snapshots = useData<Snapshot[]>(admin ? '/admin/tsdb/snapshots' : null);
+  const { data, node, error, at } = clusterStatus.use();
+  const admin = useAdmin();
+  const snapshots = useData<Snapshot[]>(admin.permitted ? '/admin/tsdb/snapshots' : null, {}, 10_000);
   const [pending, setPending] = useState<Action | null>(null);
   if (!data) return error ? null : <Loading />; // The ConnectionError banner shows the error.
-  const findings = healthSummary(data);
   const commitIndex = Math.max(...data.nodes.map((n) => n.commit_index), 1);
+  const button = (action: Action, text: string, size = 'small') =>
+    admin.shown && (
+      <button type="button" class={size} disabled={!admin.enabled || !data.leader} onClick={() => setPending(action)}>
+        {text}
+      </button>
+    );
   return (
     <>
       <h1 class="sr">Cluster</h1>
       <div class="overview">
-        <HealthSummary findings={findings} />
-        <div class="row" title={admin === false ? 'Requires --web.enable-admin-api' : undefined}>
+        {error ? <UnknownHealth since={at} /> : <HealthSummary findings={healthSummary(data)} />}
+        <div class="row" title={admin.shown && !admin.permitted ? 'Requires --web.enable-admin-api' : undefined}>
           <ServedBy of={{ node }} />
-          <button type="button" class="btn" disabled={!admin || !data.leader} onClick={() => setPending(consistencyCheck)}>
-            Check consistency
-          </button>
-          <button type="button" class="btn" disabled={!admin || !data.leader} onClick={() => setPending({ ...snapshot, run: () => snapshot.run().finally(snapshots.reload) })}>
-            Create snapshot
-          </button>
+          {button(consistencyCheck, 'Check consistency', 'btn')}
+          {button(snapshot, 'Create snapshot', 'btn')}
         </div>
       </div>
       <RolloutSummary cluster={data} />
       <HeldUpgrade cluster={data} />
       <div class="nodes">
         {data.nodes.map((n) => (
-          <NodeCard
-            key={n.id}
-            node={n}
-            commitIndex={commitIndex}
-            isLocal={n.id === node}
-            cluster={data}
-            onAction={admin && data.leader ? setPending : undefined}
-          />
+          <NodeCard key={n.id} node={n} commitIndex={commitIndex} isLocal={n.id === node} cluster={data} button={admin.permitted ? button : () => null} />
         ))}
       </div>
-      <Timeline nodes={data.nodes} />
+      <Timeline nodes={data.nodes} until={error ? at : undefined} />
       <Replicas all={data.senders ?? []} />
-      {admin !== undefined && <Snapshots list={snapshots} enabled={admin} />}
-      {pending && <ConfirmDialog action={pending} onClose={() => setPending(null)} />}
+      <Snapshots list={snapshots} onAction={setPending} />
+      {pending && <ConfirmDialog action={pending} onClose={() => setPending(null)} onEnd={snapshots.reload} />}
     </>
+  );
+}
+
+function UnknownHealth({ since }: { since: number }) {
+  return (
+    <section class="health warn" aria-live="polite">
+      <p class="headline">The state of the cluster is unknown.</p>
+      <p>
+        This page shows the last known state, from <Time at={since} />.
+      </p>
+    </section>
   );
 }
 
@@ -131,10 +137,10 @@ interface CardProps {
   commitIndex: number; // Highest commit index of any node.
   isLocal: boolean; // Whether this node serves the page.
   cluster: Cluster;
-  onAction?: (a: Action) => void; // Undefined if admin actions are unavailable.
+  button: (action: Action, text: string) => preact.ComponentChildren;
 }
 
-function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProps) {
+function NodeCard({ node: n, commitIndex, isLocal, cluster, button }: CardProps) {
   const all = cluster.nodes;
   const down = n.role === 'unreachable';
   const progress = n.catch_up?.fetch_bytes ? n.catch_up.fetched_bytes / n.catch_up.fetch_bytes : undefined;
@@ -161,8 +167,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
         </p>
       </div>
       <dl class="facts body">
-        {down && n.err && <Field name="Error" value={n.err} tone="bad" />}
-        {n.err && !down && <Field name="Error" value={n.err} tone="bad" />}
+        {n.err && <Field name="Error" value={n.err} tone="bad" />}
         {!down && n.island?.since && (
           <Field
             name="Island mode"
@@ -219,21 +224,9 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
         {!isLocal && !down && n.http_address && (
           <a href={`${location.protocol}//${n.http_address}${location.pathname}`}>Open web UI</a>
         )}
-        {onAction && n.role === 'leader' && all.length > 1 && (
-          <button type="button" class="small" onClick={() => onAction(transfer())}>
-            Transfer leadership
-          </button>
-        )}
-        {onAction && n.role === 'follower' && (
-          <button type="button" class="small" onClick={() => onAction(transfer(n.id))}>
-            Make leader
-          </button>
-        )}
-        {onAction && down && (
-          <button type="button" class="small" onClick={() => onAction(remove(n.id, heldOnlyBy(cluster, n.id)))}>
-            Remove node
-          </button>
-        )}
+        {n.role === 'leader' && all.length > 1 && button(transfer(), 'Transfer leadership')}
+        {n.role === 'follower' && button(transfer(n.id), 'Make leader')}
+        {down && button(remove(n.id, heldOnlyBy(cluster, n.id)), 'Remove node')}
       </footer>
     </article>
   );

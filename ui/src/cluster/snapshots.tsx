@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { isDenied } from '../api';
 import { Badge, Empty, RequestStatus, Table, type Tone } from '../components';
 import type { Loaded } from '../hooks';
+import { AdminRequirement, useAdmin } from '../role';
+import { deleteSnapshot, type Action } from './actions';
 
 /** A user snapshot, and the nodes that have a copy of it. */
 export interface Snapshot {
@@ -19,27 +20,23 @@ const states: Record<string, { tone: Tone; meaning: string } | undefined> = {
   deleting: { tone: 'warn', meaning: 'It was deleted, and a node has yet to drop its copy.' },
 };
 
-/** Lists the user snapshots of all nodes. enabled says whether the admin API is on. */
-export function Snapshots({ list, enabled }: { list: Loaded<Snapshot[]>; enabled: boolean }) {
-  const denied = isDenied(list.error);
+/** Lists the user snapshots of all nodes. */
+export function Snapshots({ list, onAction }: { list: Loaded<Snapshot[]>; onAction: (a: Action) => void }) {
+  // A delete needs no quorum, because it may be what frees a full disk.
+  const disabled = !useAdmin().enabled || !!list.error;
+  const deleteButton = (s: Snapshot) => (
+    <button type="button" class="small" disabled={disabled} onClick={() => onAction(deleteSnapshot(s.name))}>
+      Delete
+    </button>
+  );
   return (
     <section class="card snapshots">
       <header>
         <h2>Snapshots</h2>
-        {!enabled && <span class="dim">Requires --web.enable-admin-api.</span>}
-        {denied && <span class="dim">Requires the role admin.</span>}
-        {!!list.data?.length && (
-          <span class="dim">
-            They keep disk space in use until you run <code>deucalion snapshot delete</code>.
-          </span>
-        )}
-        {list.data && (
-          <button type="button" class="small end" onClick={list.reload}>
-            Refresh
-          </button>
-        )}
+        <AdminRequirement />
+        {!!list.data?.length && <span class="dim">They keep disk space in use until you delete them.</span>}
       </header>
-      {!denied && <RequestStatus of={list} subject="snapshots" />}
+      <RequestStatus of={list} subject="snapshots" />
       {list.data?.length === 0 && <Empty title="No snapshots" />}
       {!!list.data?.length && (
         <Table
@@ -51,6 +48,7 @@ export function Snapshots({ list, enabled }: { list: Loaded<Snapshot[]>; enabled
             { name: 'Name', cell: (s) => s.name, sort: (s) => s.name, class: 'mono nowrap' },
             { name: 'State', cell: (s) => <Badge tone={states[s.state]?.tone} title={states[s.state]?.meaning}>{s.state}</Badge>, sort: (s) => s.state },
             { name: 'Nodes', cell: (s) => s.nodes.join(', '), wide: true },
+            { name: 'Action', class: 'nowrap', cell: deleteButton },
           ]}
         />
       )}

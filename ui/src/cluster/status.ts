@@ -3,6 +3,8 @@
 
 import { useEffect } from 'preact/hooks';
 import { call, isAbort } from '../api';
+import { serverNow } from '../clock';
+import { poll } from '../poll';
 import { store } from '../store';
 import type { Cluster } from '../types';
 
@@ -10,43 +12,25 @@ export interface ClusterStatus {
   data?: Cluster;
   node: string; // ID of the node that serves the UI.
   error?: unknown; // Set if the latest poll failed. data then holds the previous result.
-  at: number; // Time of the last successful poll, in Unix milliseconds.
+  at: number; // The server's time at the last successful poll, in Unix milliseconds.
 }
 
 /** The latest response of /api/v1/cluster, shared by all pages. */
 export const clusterStatus = store<ClusterStatus>({ node: '', at: 0 });
 
-/** Updates clusterStatus at the given interval, in milliseconds, while the tab is visible. */
+/** Fetches clusterStatus now. */
+export async function refreshClusterStatus(signal?: AbortSignal) {
+  try {
+    const { data, node } = await call<Cluster>('/cluster', {}, { signal, timeout: 8000, retryFor: 0 });
+    clusterStatus.set({ data, node, at: serverNow() });
+  } catch (error) {
+    if (!isAbort(error)) clusterStatus.set({ ...clusterStatus.get(), error });
+  }
+}
+
+/** Keeps clusterStatus up to date. interval is in milliseconds. */
 export function useClusterPolling(interval: number) {
-  useEffect(() => {
-    const ctl = new AbortController();
-    let timer = 0;
-    let busy = false;
-    const poll = async () => {
-      if (busy) return;
-      clearTimeout(timer);
-      if (!document.hidden) {
-        busy = true;
-        try {
-          const { data, node } = await call<Cluster>('/cluster', {}, { signal: ctl.signal, timeout: 8000, retryFor: 0 });
-          clusterStatus.set({ data, node, at: Date.now() });
-        } catch (error) {
-          if (isAbort(error)) return;
-          clusterStatus.set({ ...clusterStatus.get(), error });
-        }
-        busy = false;
-      }
-      timer = setTimeout(poll, interval);
-    };
-    void poll();
-    const onVisibilityChange = () => void poll();
-    document.addEventListener('visibilitychange', onVisibilityChange);
-    return () => {
-      ctl.abort();
-      clearTimeout(timer);
-      document.removeEventListener('visibilitychange', onVisibilityChange);
-    };
-  }, [interval]);
+  useEffect(() => poll(refreshClusterStatus, interval), [interval]);
 }
 
 /** Returns the URL of the current page on each other reachable node. */

@@ -26,9 +26,9 @@ function periods(nodes: ClusterNode[], now: number): Period[] {
   }));
 }
 
-/** Shows the leadership history as a bar, and the latest changes as a list. */
-export function Timeline({ nodes }: { nodes: ClusterNode[] }) {
-  const now = useNow();
+/** Shows the leadership history as a bar, and the latest changes as a list. until is the time of stale data. */
+export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: number }) {
+  const now = Math.min(useNow(), until ?? Infinity);
   const all = periods(nodes, now);
   if (!all.length) return null;
   const start = all[0].from;

@@ -7,6 +7,8 @@ import { ConfirmDialog, type Action } from '../cluster/actions';
 import { Badge, Empty, ExportCSV, Notice, RequestStatus, SegmentedControl, ServedBy, Table } from '../components';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
+import { outcomeOf } from '../outcome';
+import { AdminRequirement, useAdmin } from '../role';
 import { setQuery, useRoute } from '../router';
 
 interface Query {
@@ -70,15 +72,12 @@ const cancel = (q: Active): Action => ({
   button: 'Cancel query',
   dismiss: 'Keep running',
   danger: true,
-  run: async () => {
-    await call('/admin/queries/cancel', { id: q.id }, { method: 'POST' });
-    return 'The query was canceled.';
-  },
+  run: () => outcomeOf(call('/admin/queries/cancel', { id: q.id }, { method: 'POST' }), () => 'The query was canceled.'),
 });
 
 function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
   const [action, setAction] = useState<Action>();
-  const disabled = useData<{ api?: { admin?: boolean } }>('/features').data?.api?.admin === false;
+  const disabled = !useAdmin().enabled || !!response.error;
   const rows = response.data ?? [];
   const csv = () => [
     ['id', 'state', 'age_seconds', 'memory_bytes', 'kind', 'caller', 'query'],
@@ -95,7 +94,8 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
       <section class="card">
         <header>
           <h2>Active queries</h2>
-          <span class="dim">Running or waiting on any node.{disabled && ' Canceling requires --web.enable-admin-api.'}</span>
+          <span class="dim">Running or waiting on any node.</span>
+          <AdminRequirement subject="Canceling" />
           <span class="end">{rows.length > 0 && <ExportCSV file="active-queries.csv" rows={csv} />}</span>
         </header>
         {response.data && !rows.length && <Empty title="No active queries" />}

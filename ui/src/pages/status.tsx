@@ -62,6 +62,7 @@ export default function StatusPage() {
           </Box>
         )}
         <div class="column">
+          {!runtime.error && <RequestStatus of={build.error ? build : features} subject="build information" />}
           {b && (
             <Box title="Build information" source={otherSource(build)}>
               <DescriptionList

@@ -51,7 +51,7 @@ export default function StoragePage() {
             <Figure name="Label pairs" value={f.count(s.headStats.numLabelPairs)} />
             <Figure name="Oldest sample" value={oldest > 0 && isFinite(oldest) ? <Time at={oldest} /> : '–'} />
             <Figure name="Newest sample" value={s.headStats.maxTime > 0 ? <Time at={s.headStats.maxTime} /> : '–'} />
-            <Figure name="Local blocks" value={f.count(blocks.data?.blocks?.length ?? 0)} />
+            <Figure name="Local blocks" value={blocks.data ? f.count(blocks.data.blocks?.length ?? 0) : '–'} />
           </dl>
           {cluster && <Memory nodes={cluster.nodes} />}
           {cluster && <LongTermStorage nodes={cluster.nodes} />}
