@@ -99,6 +99,22 @@ func (o *AccessOptions) decide(caller access.Caller, rule access.Rule, listed bo
 	return http.StatusForbidden
 }
 
+// callerAccess tells the web UI which admin actions to offer.
+type callerAccess struct {
+	AdminAPI  bool `json:"admin_api"`
+	AdminRole bool `json:"admin_role"`
+	CanSignIn bool `json:"can_sign_in"`
+}
+
+func (a *API) callerAccess(r *http.Request) callerAccess {
+	code := a.cfg.Access.decide(access.CallerFrom(r.Context()), access.Rule{Roles: access.Admin}, true)
+	return callerAccess{AdminAPI: a.cfg.Admin.Enable, AdminRole: code == http.StatusOK, CanSignIn: code == http.StatusUnauthorized}
+}
+
+// signIn exists for the challenge that authorize sends in its place. A browser then sends the
+// password with every request to the same directory, which is the whole API.
+func signIn(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
+
 // forbiddenPage replaces the web UI for a caller that may not load it.
 const forbiddenPage = `<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><title>Permission denied</title>

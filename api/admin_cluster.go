@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
@@ -45,9 +46,16 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if id == "" {
 		return adminResult{}, badData(errors.New("no id parameter provided"))
 	}
-	force, err := strconv.ParseBool(cmp.Or(r.FormValue("force"), "false"))
+	force, err := optionalBool(r, "force")
 	if err != nil {
-		return adminResult{}, badData(fmt.Errorf("invalid parameter \"force\": %w", err))
+		return adminResult{}, err
+	}
+	ifUnreachable, err := optionalBool(r, "if_unreachable")
+	if err != nil {
+		return adminResult{}, err
+	}
+	if ifUnreachable && a.isRunning(r.Context(), id) {
+		return adminResult{}, apiError{error: fmt.Errorf("node %s is running, so it was not removed", id), code: http.StatusConflict}
 	}
 	remove := a.cluster.RemovePeer
 	if force {
@@ -61,6 +69,23 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		return adminResult{}, membershipError(err)
 	}
 	return adminResult{index: removal.Index, data: removal}, nil
+}
+
+// isRunning reports whether a member answers a poll now, or is known to be alive.
+func (a admin) isRunning(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
+	defer cancel()
+	return slices.ContainsFunc(a.cluster.Nodes(ctx), func(m peers.Status) bool {
+		return m.ID == id && (m.Role != peers.RoleUnreachable || m.Alive)
+	})
+}
+
+func optionalBool(r *http.Request, name string) (bool, error) {
+	value, err := strconv.ParseBool(cmp.Or(r.FormValue(name), "false"))
+	if err != nil {
+		return false, badData(fmt.Errorf("invalid parameter %q: %w", name, err))
+	}
+	return value, nil
 }
 
 func membershipError(err error) error {

@@ -49,6 +49,7 @@ type Cluster interface {
 	// Ready returns nil if this node is ready to receive requests.
 	Ready() error
 	Stopping() bool
+	Removed() error
 	HasCaughtUp() bool
 	Recovering() error
 	HasQuorum() bool

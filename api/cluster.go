@@ -45,6 +45,8 @@ type ClusterStatus struct {
 	FilesWarnings []string `json:"files_warnings,omitempty"`
 	// StartupWarning says what the responding node waits for, until it first catches up with a leader.
 	StartupWarning string `json:"startup_warning,omitempty"`
+	// Removed is set if the responding node was removed from the cluster, and says what to do.
+	Removed string `json:"removed,omitempty"`
 	// Findings lists all problems, including the warnings above, most severe first.
 	Findings []health.Finding `json:"findings"`
 }
@@ -55,7 +57,8 @@ type ClusterStatus struct {
 // TestClusterSchemaMatchesStruct keeps it in sync with openapi.yaml.
 type clusterResponse struct {
 	ClusterStatus
-	Nodes []nodeStatus `json:"nodes"`
+	Nodes  []nodeStatus `json:"nodes"`
+	Access callerAccess `json:"access"`
 }
 
 // Sender is one replica of an HA pair that sends samples with remote write.
@@ -118,7 +121,11 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			StartupWarning: a.startupWarning(),
 			FilesWarnings:  filesWarnings(members),
 		},
-		Nodes: make([]nodeStatus, 0, len(members)),
+		Nodes:  make([]nodeStatus, 0, len(members)),
+		Access: a.callerAccess(r),
+	}
+	if err := a.cluster.Removed(); err != nil {
+		resp.Removed = err.Error()
 	}
 	if a.cfg.Retention.Hidden != nil {
 		resp.RetentionWarning = a.cfg.Retention.Hidden().Warning()

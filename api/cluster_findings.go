@@ -39,6 +39,10 @@ const (
 // is that of the responding node self, and says more than the node's report.
 func diagnose(s *ClusterStatus, self, islandNotice string) []health.Finding {
 	d := &diagnosis{status: s, findings: []health.Finding{}}
+	if s.Removed != "" { // Its view of the cluster has ended with its membership.
+		d.add(health.Critical, self, s.Removed)
+		return d.findings
+	}
 	if s.StartupWarning != "" { // It is a list of causes, so no semicolon marks its remedy.
 		d.findings = append(d.findings, health.Finding{Severity: health.Critical, Node: self, Text: s.StartupWarning})
 	}
@@ -119,6 +123,9 @@ func (d *diagnosis) checkQuorum() {
 		d.add(health.Critical, "", noLeader+"the cluster has not bootstrapped yet, so all initial nodes must run and list each other in --cluster.peer")
 	case !quorum.Lost():
 		d.add(health.Critical, "", noLeader+"an election takes a few seconds at most, unless the network between the nodes is broken")
+	}
+	if quorum.Voters == 2 && quorum.Reachable == 2 {
+		d.add(health.Warning, "", "the cluster has only two voters and needs both, so one failure stops all writes; add a third node")
 	}
 	// A starting node gives the missing quorum as its own reason.
 	if !strings.Contains(d.status.StartupWarning, quorum.Warning()) {
@@ -228,7 +235,9 @@ func (d *diagnosis) checkConfiguration(n nodeStatus) {
 		switch {
 		case own.ID != n.ID:
 		case own.State == rollout.ReloadFailed:
-			d.addFor(n, health.Warning, "%s; its log has the details", own.Detail)
+			d.findings = append(d.findings, health.Finding{ // The error may contain a semicolon.
+				Severity: health.Warning, Node: n.ID, Text: "node " + n.ID + " " + own.Detail, Remedy: "its log has the details",
+			})
 		case !isDegraded && slices.ContainsFunc(own.Differences, isSection):
 			d.addFor(n, health.Warning, "%s; give all nodes the same files, and reload them", own.Detail)
 		}

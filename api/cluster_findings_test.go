@@ -52,6 +52,8 @@ func TestDiagnose(t *testing.T) {
 		"non-voter down":   {n3: down + `,"voter":false`, want: []string{`warning \[n3\] node n3, which is not a voter, is unreachable`}},
 		"no quorum":        {status: `"leader":""`, n1: down, n3: down, want: []string{`critical \[\] 1 of 3 voters .* no quorum.* \| start the other`}},
 		"election":         {status: `"leader":""`, n3: `"hears":""`, want: []string{`critical \[\] there is no leader.* \| an election`}},
+		"two voters":       {n3: `"voter":false`, want: []string{`warning \[\] the cluster has only two voters and needs both.* \| add a third node`}},
+		"removed":          {status: `"leader":"","removed":"this node was removed; stop it"`, n1: `"err":"removed"`, want: []string{`critical \[n1\] this node was removed \| stop it`}},
 		"not bootstrapped": {status: `"leader":"","nodes":[]`, want: []string{`critical \[\] there is no leader.*--cluster.peer`}},
 
 		"cut off from the leader": {n3: `"hears":""`, want: []string{`warning \[n3\] node n3 is running, but does not follow the leader n1.* \(transient\)$`}},

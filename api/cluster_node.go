@@ -89,6 +89,7 @@ type nodeStatus struct {
 	MinFreeBytes        *reported[int64]                      `json:"min_free_bytes,omitempty"`
 	PushedConfig        *reported[bundle.NodeStatus]          `json:"pushed_config,omitempty"`
 	Receivers           *reported[[]string]                   `json:"receivers,omitempty"`
+	ReloadError         *reported[string]                     `json:"reload_error,omitempty"`
 	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
@@ -265,6 +266,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "min_free_bytes", &node.MinFreeBytes)
 	decodeAttribute(d, "pushed_config", &node.PushedConfig)
 	decodeAttribute(d, "receivers", &node.Receivers)
+	decodeAttribute(d, "reload_error", &node.ReloadError)
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)

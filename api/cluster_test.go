@@ -123,6 +123,8 @@ func (n *node) HasCaughtUp() bool {
 	return n.caughtUp || n.state.ReadyErr == nil
 }
 
+func (n *node) Removed() error { return nil }
+
 func (n *node) Stopping() bool { return errors.Is(n.now().ReadyErr, cluster.ErrStopped) }
 
 func (n *node) Servers() []string { return append([]string{n.ID()}, n.now().Away...) }

@@ -18,7 +18,7 @@
                                 data:
                                   type: object
                                   description: Cluster status.
-                                  required: [leader, cluster_id, level, voters, reachable_voters, failure_tolerance, series, senders, nodes, findings]
+                                  required: [leader, cluster_id, level, voters, reachable_voters, failure_tolerance, series, senders, nodes, access, findings]
                                   properties:
                                     leader: {type: string, description: ID of the leader. Empty if the responding node knows none.}
                                     cluster_id: {type: string, description: Cluster ID. Empty until the cluster has formed.}
@@ -65,6 +65,15 @@
                                           text: {type: string, description: The problem and its impact. The wording may change.}
                                           remedy: {type: string, description: The next step for the operator.}
                                           transient: {type: boolean, description: Set if a change of the leader can cause the finding for a moment.}
+                                    removed: {type: string, description: Set if the responding node was removed from the cluster. It is then the only finding.}
+                                    access:
+                                      type: object
+                                      description: What the caller may do on the responding node.
+                                      required: [admin_api, admin_role, can_sign_in]
+                                      properties:
+                                        admin_api: {type: boolean, description: Whether the admin API is enabled.}
+                                        admin_role: {type: boolean, description: Whether the caller may use it.}
+                                        can_sign_in: {type: boolean, description: Set if the caller lacks the role and has sent no password. See /sign_in.}
                                     startup_warning: {type: string, description: What the responding node waits for until it first catches up with a leader.}
                                     files_warnings: {type: array, items: {type: string}, description: 'Differences between the flags, users, keys and certificates of the nodes, and pending restarts.'}
                                     retention_warning: {type: string, description: Set while a change of the retention hides samples.}
@@ -248,6 +257,7 @@
                                             description: Flags that each node applies on its own, by name. They should be the same on all nodes.
                                             additionalProperties: {type: string}
                                           receivers: {type: array, items: {type: string}, description: "The remote-write message types that the node accepts, and otlp. They should be the same on all nodes."}
+                                          reload_error: {type: string, description: 'Why the most recent reload failed, in at most 1000 bytes and without secrets.'}
                                           reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:
                                             type: array
@@ -667,6 +677,7 @@
             parameters:
                 - {name: id, in: query, required: true, schema: {type: string}, description: ID of the node to remove.}
                 - {name: force, in: query, schema: {type: boolean}, description: 'Removes the node even if it is the last voter that has a setting in effect. The values of the other nodes then take effect, which can delete samples.'}
+                - {name: if_unreachable, in: query, schema: {type: boolean}, description: Refuses with 409 if the node is running.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: The removal is committed. With force, data.released lists the settings that only this node had. The values of the other nodes count from now on.}
@@ -688,6 +699,15 @@
                 "404": {description: No member has this ID.}
                 "409": {description: 'The restart would cost the quorum, another node is restarting, or the node cannot restart on request. Nothing was changed.'}
                 "503": {description: The node does not respond.}
+    /sign_in:
+        get:
+            tags: [status]
+            summary: Make a browser ask for an administrator's password
+            operationId: signIn
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "204": {description: The caller has the role admin.}
+                "401": {description: The caller has sent no valid password.}
     /status/active_queries:
         get:
             tags: [status]

@@ -129,6 +129,7 @@ func (a *API) ownRoutes(mux router) error {
 	})))
 	handle("GET", "/status/retention", a.withCORSAndCompression(a.whenReady(a.retentionStatus)))
 	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
+	handle("GET", "/sign_in", signIn)
 	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
 	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
 	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))

@@ -48,6 +48,9 @@ func (n *Node) HasCaughtUp() bool {
 // Stopping reports whether this node is shutting down or was removed from the cluster.
 func (n *Node) Stopping() bool { return n.life.IsDraining() || n.life.Removal() != nil }
 
+// Removed returns an error that says what to do if this node was removed from the cluster, or nil.
+func (n *Node) Removed() error { return n.life.Removal() }
+
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
 func (n *Node) Recovering() error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/util/notifications"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/server/internal/node"
@@ -58,8 +60,20 @@ type reloader struct {
 
 // reloadStatus is the outcome of the most recent reload.
 type reloadStatus struct {
-	ok bool
-	at time.Time // time of the last successful reload
+	ok     bool
+	at     time.Time // time of the last successful reload
+	reason string    // why the reload has failed, without secrets
+}
+
+// maxReasonBytes limits the reason, which lists every invalid rule and is part of each cluster status.
+const maxReasonBytes = 1000
+
+// quotedValue matches a value that the YAML decoder quotes in an error. It may be a misplaced secret.
+var quotedValue = regexp.MustCompile("(!!\\w+) `(?s:.*?)` into")
+
+// publicReason describes a failed reload to every user who may read the cluster status.
+func publicReason(err error) string {
+	return inflight.Truncate(quotedValue.ReplaceAllString(redact.Error(err).Error(), "$1 into"), maxReasonBytes)
 }
 
 // subscriber is a component that depends on the configuration.
@@ -198,7 +212,7 @@ func (r *reloader) fail(err error) error {
 // failLocked records and logs that a reload has failed, and returns err.
 func (r *reloader) failLocked(err error) error {
 	r.lastSuccessful.Set(0)
-	r.status.Store(&reloadStatus{at: r.status.Load().at})
+	r.status.Store(&reloadStatus{at: r.status.Load().at, reason: publicReason(err)})
 	r.notifications.AddNotification(notifications.ConfigurationUnsuccessful)
 	r.logger.Error("Error reloading config", "err", err)
 	return err

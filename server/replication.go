@@ -26,6 +26,8 @@ var configHashField = attribute.NewField[string]("config_hash")
 // reloadFailedField keeps a rollout from looking complete when every node has rejected the new files.
 var reloadFailedField = attribute.NewField[bool]("reload_failed")
 
+var reloadErrorField = attribute.NewField[string]("reload_error")
+
 // replicationOptions returns the options for joining the cluster.
 func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 	cfg := &s.cfg
@@ -61,6 +63,10 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 			reloadFailedField.PublishOptional(n, func() (bool, bool) {
 				ok, _ := s.reloader.lastReload()
 				return true, !ok
+			})
+			reloadErrorField.PublishOptional(n, func() (string, bool) {
+				status := s.reloader.status.Load()
+				return status.reason, !status.ok
 			})
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,

@@ -26,7 +26,7 @@ type Elections struct {
 	seen []Election
 }
 
-// Record records an election unless it repeats the previous one.
+// Record records an election unless it repeats the previous one. Times never decrease.
 func (e *Elections) Record(at time.Time, term uint64, leader string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -34,6 +34,9 @@ func (e *Elections) Record(at time.Time, term uint64, leader string) {
 		last := e.seen[n-1]
 		if last.Leader == leader && (last.Term == term || leader == "") {
 			return
+		}
+		if at.Before(last.Time) {
+			at = last.Time
 		}
 	} else if leader == "" {
 		return // The node has not seen a leader yet.

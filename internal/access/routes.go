@@ -41,8 +41,9 @@ var (
 	admin        = Rule{Roles: Admin, Audit: true}
 	// Profiles can expose the command line. They are not logged, because profilers poll them.
 	profiling = Rule{Roles: Admin}
-	// The lists of queries expose other users' names, addresses and query texts. The web UI polls them.
-	queryLists = Rule{Roles: Admin}
+	// These calls change nothing, and the web UI polls them. The lists of queries expose other users'
+	// names, addresses and query texts.
+	adminView = Rule{Roles: Admin}
 )
 
 // routes has the rule of every HTTP path, without the route prefix. A * stands for any text.
@@ -119,8 +120,10 @@ var routes = map[string]Rule{
 	"/api/v1/targets/metadata":      read,
 	"/api/v1/targets/relabel_steps": read,
 
-	"/api/v1/status/active_queries": queryLists,
-	"/api/v1/status/top_queries":    queryLists,
+	"/api/v1/status/active_queries": adminView,
+	"/api/v1/status/top_queries":    adminView,
+	"/api/v1/admin/tsdb/snapshots":  adminView,
+	"/api/v1/sign_in":               adminView,
 
 	"/api/v1/otlp/v1/metrics": write,
 	"/api/v1/write":           write,
@@ -166,7 +169,6 @@ var routes = map[string]Rule{
 	"/api/v1/admin/tsdb/import":                admin,
 	"/api/v1/admin/tsdb/restore_metadata":      admin,
 	"/api/v1/admin/tsdb/snapshot":              admin, // Snapshots can fill the disks of all nodes.
-	"/api/v1/admin/tsdb/snapshots":             admin,
 	"/api/v1/admin/tsdb/snapshots/delete":      admin,
 	"/api/v2/admin/tsdb/clean_tombstones":      admin,
 	"/api/v2/admin/tsdb/delete_series":         admin,

@@ -6,7 +6,8 @@ import { useEffect, useState } from 'preact/hooks';
 import icon from './icon.svg';
 import { isDenied, message } from './api';
 import { clockOffset } from './clock';
-import { peerURLs, clusterStatus, useClusterPolling } from './cluster/status';
+import { OtherNodes } from './cluster/other-nodes';
+import { clusterStatus, useClusterPolling } from './cluster/status';
 import { healthSummary, nodeTone } from './cluster/health';
 import * as f from './format';
 import { shortcuts, useData, useShortcut } from './hooks';
@@ -139,12 +140,12 @@ function ClusterIndicator() {
   if (!data && !error) return null;
   const [label, failure] = isDenied(error) ? ['Access denied', message(error)] : ['Disconnected', 'This node is unreachable.'];
   const worst = error ? { tone: 'bad', text: failure } : healthSummary(data!)[0];
-  const text = error ? label : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
+  const text = error ? label : data!.removed ? 'Removed' : data!.leader ? `Leader: ${data!.leader}` : 'No leader';
   return (
     <a class={`cluster-indicator ${worst.tone}`} href={href('cluster')} title={`${text}. ${worst.text}`}>
       <span class="sr">Cluster: </span>
       <span class="dots">
-        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error ? 'dim' : nodeTone(data, n)}`} />)}
+        {data?.nodes.map((n) => <i key={n.id} class={`dot ${error || data.removed ? 'dim' : nodeTone(data, n)}`} />)}
       </span>
       <span class="text">{text}</span>
     </a>
@@ -162,23 +163,9 @@ function ConnectionError() {
       </Notice>
     );
   }
-  const others = peerURLs(p);
   return (
     <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`} stale>
-      {message(p.error)} {p.data && 'The data below is stale. '}Retrying automatically.
-      {others.length > 0 && (
-        <>
-          {' '}
-          Open this page on{' '}
-          {others.map((o, i) => (
-            <span key={o.id}>
-              {i > 0 && ' or '}
-              <a href={o.url}>{o.id}</a>
-            </span>
-          ))}
-          .
-        </>
-      )}
+      {message(p.error)} {p.data && 'The data below is stale. '}Retrying automatically. <OtherNodes />
     </Notice>
   );
 }

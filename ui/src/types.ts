@@ -249,6 +249,8 @@ export type Severity = 'critical' | 'warning' | 'info';
 export interface Cluster {
   /** What the caller may do on the node that has responded. */
   access?: { admin_api: boolean; admin_role: boolean; can_sign_in: boolean };
+  /** Set if that node was removed from the cluster. */
+  removed?: string;
   configuration: Rollout;
   leader: string;
   cluster_id: string;

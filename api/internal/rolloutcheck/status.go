@@ -26,6 +26,7 @@ const maxItems = 10
 var (
 	summaryAttr       = attribute.NewKey[rollout.Summary]("configuration")
 	inEffectField     = attribute.NewField[string]("configuration_in_effect")
+	reloadErrorField  = attribute.NewField[string]("reload_error")
 	reloadFailedField = attribute.NewField[bool]("reload_failed")
 	machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
 )
@@ -70,6 +71,9 @@ func (c comparison) node(m peers.Status) rollout.Node {
 	switch {
 	case reloadFailedField.Get(m).Or(false):
 		n.State, n.Detail = rollout.ReloadFailed, "failed its last reload and keeps its previous configuration"
+		if reason := reloadErrorField.Get(m).Or(""); reason != "" {
+			n.Detail += ": " + reason
+		}
 	case len(n.Differences) > 0:
 		n.State, n.Detail = rollout.Differs, "differs in "+rollout.Format(n.Differences)+explainInheritance(n.Differences)
 	case pending != "":

@@ -44,9 +44,15 @@ func (w *leaderWatch) run(ctx context.Context) {
 	w.raft.Get().RegisterObserver(observer)
 	defer w.raft.Get().DeregisterObserver(observer)
 	var leaderTerm uint64 // The term of the latest known leader.
+	var wasLeader bool
 	for {
 		term, leader := w.raft.TermAndLeader()
-		w.elections.Record(time.Now(), term, leader)
+		at := time.Now()
+		if leader == "" && !wasLeader { // The loss is noticed late, above all by a node that was frozen.
+			at = w.raft.Get().LastContact()
+		}
+		w.elections.Record(at, term, leader)
+		_, wasLeader = w.raft.LeadingTerm()
 		if leader != "" && term != leaderTerm {
 			if leaderTerm != 0 { // The first leader may only be new to this process.
 				w.changes.Inc()

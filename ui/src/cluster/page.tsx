@@ -12,6 +12,7 @@ import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Actio
 import { DegradedConditions } from './degraded';
 import { ConfigurationDifferences, rolloutOf, SettingsDifferences, heldOnlyBy } from './differences';
 import { healthSummary, nodeTone, type Finding } from './health';
+import { OtherNodes } from './other-nodes';
 import { clusterStatus } from './status';
 import { Replicas } from './replicas';
 import { Snapshots, type Snapshot } from './snapshots';
@@ -38,6 +39,7 @@ export default function ClusterPage() {
   const snapshots = useData<Snapshot[]>(admin.permitted ? '/admin/tsdb/snapshots' : null, {}, 10_000);
   const [pending, setPending] = useState<Action | null>(null);
   if (!data) return error ? null : <Loading />; // The ConnectionError banner shows the error.
+  if (data.removed && !error) return <Removed cluster={data} />;
   const commitIndex = Math.max(...data.nodes.map((n) => n.commit_index), 1);
   const button = (action: Action, text: string, size = 'small') =>
     admin.shown && (
@@ -67,6 +69,21 @@ export default function ClusterPage() {
       <Replicas all={data.senders ?? []} />
       <Snapshots list={snapshots} onAction={setPending} />
       {pending && <ConfirmDialog action={pending} onClose={() => setPending(null)} onEnd={snapshots.reload} />}
+    </>
+  );
+}
+
+/** A removed node knows nothing current about the cluster. */
+function Removed({ cluster }: { cluster: Cluster }) {
+  return (
+    <>
+      <h1 class="sr">Cluster</h1>
+      <div class="overview">
+        <HealthSummary findings={healthSummary(cluster)} />
+      </div>
+      <p>
+        <OtherNodes />
+      </p>
     </>
   );
 }

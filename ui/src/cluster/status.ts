@@ -32,10 +32,3 @@ export async function refreshClusterStatus(signal?: AbortSignal) {
 export function useClusterPolling(interval: number) {
   useEffect(() => poll(refreshClusterStatus, interval), [interval]);
 }
-
-/** Returns the URL of the current page on each other reachable node. */
-export function peerURLs(p: ClusterStatus): { id: string; url: string }[] {
-  return (p.data?.nodes ?? [])
-    .filter((n) => n.id !== p.node && n.http_address && n.role !== 'unreachable')
-    .map((n) => ({ id: n.id, url: `${location.protocol}//${n.http_address}${location.pathname}${location.search}` }));
-}

@@ -5,26 +5,7 @@ import * as f from '../format';
 import { useNow } from '../hooks';
 import { Time } from '../components';
 import type { ClusterNode } from '../types';
-
-/** A period with one leader, or without a leader. Times are in Unix milliseconds. */
-interface Period {
-  leader: string; // Empty if there was no leader.
-  term: number;
-  from: number;
-  to: number;
-}
-
-/** Returns the leadership periods as recorded by the node whose history goes back furthest. */
-function periods(nodes: ClusterNode[], now: number): Period[] {
-  const lists = nodes.map((n) => n.elections ?? []).filter((e) => e.length);
-  const longest = lists.sort((a, b) => Date.parse(a[0].time) - Date.parse(b[0].time))[0] ?? [];
-  return longest.map((e, i) => ({
-    leader: e.leader,
-    term: e.term,
-    from: Date.parse(e.time),
-    to: longest[i + 1] ? Date.parse(longest[i + 1].time) : now,
-  }));
-}
+import { periods } from './leadership';
 
 /** Shows the leadership history as a bar, and the latest changes as a list. until is the time of stale data. */
 export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: number }) {
@@ -33,14 +14,14 @@ export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: numbe
   if (!all.length) return null;
   const start = all[0].from;
   const span = Math.max(now - start, 1);
-  const elections = all.filter((r) => r.leader);
+  const terms = new Set(all.filter((r) => r.leader).map((r) => r.term));
   const ids = nodes.map((n) => n.id);
   return (
     <section class="card timeline">
       <header>
         <h2>Leadership history</h2>
         <span class="dim">
-          {f.plural(Math.max(elections.length - 1, 0), 'leader change')} in the last {f.age(span)}
+          {f.plural(Math.max(terms.size - 1, 0), 'leader change')} in the last {f.age(span)}
         </span>
       </header>
       <div class="body">
@@ -60,13 +41,13 @@ export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: numbe
           {all
             .toReversed()
             .slice(0, 8)
-            .map((r) => (
-              <li key={r.from}>
+            .map((r, i) => (
+              <li key={i}>
                 <Time at={r.from} />
                 <span>
                   {r.leader ? (
                     <>
-                      <strong>{r.leader}</strong> elected leader <span class="dim">(term {r.term})</span>
+                      <strong>{r.leader}</strong> {all.find((first) => first.term === r.term) === r ? 'elected leader' : 'leads again'} <span class="dim">(term {r.term})</span>
                     </>
                   ) : (
                     <span class="warn-text">no leader</span>

@@ -5,20 +5,20 @@ import { useEffect, useRef } from 'preact/hooks';
 import { useData } from '../hooks';
 import { Badge, Copy, Notice, RequestStatus, ServedBy } from '../components';
 import { clusterStatus } from '../cluster/status';
+import type { Cluster } from '../types';
 import { Yaml } from './yaml';
 
 export default function ConfigPage() {
   const response = useData<{ yaml: string }>('/status/config');
   const cluster = clusterStatus.use().data;
-  const hashes = new Set(cluster?.nodes.map((n) => n.config_hash).filter(Boolean));
   const version = cluster?.configuration.nodes.find((n) => n.id === response.node)?.version;
-  // The text must not stay behind the version that is shown with it.
-  const shownVersion = useRef(version);
+  // The text must not stay behind the state that is shown with it.
+  const loaded = cluster && JSON.stringify([cluster.nodes.map((n) => n.config_hash), cluster.configuration.nodes.map((n) => n.version)]);
+  const shown = useRef(loaded);
   useEffect(() => {
-    if (version === undefined) return;
-    if (shownVersion.current !== undefined && shownVersion.current !== version) response.reload();
-    shownVersion.current = version;
-  }, [version]);
+    if (shown.current !== undefined && shown.current !== loaded) response.reload();
+    shown.current = loaded;
+  }, [loaded]);
   return (
     <>
       <div class="head">
@@ -30,11 +30,7 @@ export default function ConfigPage() {
         </button>
         <ServedBy of={response} />
       </div>
-      {hashes.size > 1 && (
-        <Notice tone="warn" title="The configuration differs between nodes.">
-          This page shows the configuration of {response.node || 'the node that serves it'}.
-        </Notice>
-      )}
+      {cluster && response.node && <Rollout cluster={cluster} id={response.node} />}
       <RequestStatus of={response} subject="configuration" />
       {response.data && (
         <section class="card">
@@ -42,5 +38,31 @@ export default function ConfigPage() {
         </section>
       )}
     </>
+  );
+}
+
+/** Says whether the text of the given node is in effect, and which other nodes deviate. */
+function Rollout({ cluster, id }: { cluster: Cluster; id: string }) {
+  const own = cluster.configuration.nodes.find((n) => n.id === id);
+  const others = cluster.configuration.nodes.filter((n) => n !== own && n.state !== 'agrees' && n.state !== 'unreachable');
+  const hashes = new Set(cluster.nodes.map((n) => n.config_hash).filter(Boolean));
+  if (!own || (own.state === 'agrees' && !others.length && hashes.size < 2)) return null;
+  const titles = {
+    agrees: `This text of ${id} is in effect.`,
+    differs: `This text of ${id} is not in effect.`,
+    reload_failed: `The last reload of ${id} failed, so this is its previous text.`,
+    pending: `This text of ${id} is not in effect yet.`,
+    unreachable: `It is not known whether this text of ${id} is in effect.`,
+  };
+  const deviating = own.state === 'agrees' ? others : [own, ...others];
+  return (
+    <Notice tone={own.state === 'reload_failed' ? 'bad' : own.state === 'agrees' ? 'info' : 'warn'} title={titles[own.state]}>
+      {!deviating.length && 'The files differ between nodes, but only in parts that each node applies on its own.'}
+      {deviating.map((n) => (
+        <p key={n.id}>
+          Node {n.id} {n.detail}.
+        </p>
+      ))}
+    </Notice>
   );
 }
