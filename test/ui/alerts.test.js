@@ -27,7 +27,7 @@ const metrics = [
 const alert = (name, expr, severity, more) => ({ alert: name, expr, labels: { severity }, ...more });
 const runbook_url = 'https://runbooks.example.com/process';
 const rules = [
-  alert('Chatter', 'vector(1)', 'info'),
+  alert('Chatter', 'vector(1 / 3000)', 'info'),
   alert('DiskFull', 'disk_full', 'warning', { annotations: { description: 'Free some space.', summary: 'Disk {{ $labels.disk }} is full.' } }),
   alert('DiskSlow', 'vector(1) > 2', 'warning', { annotations: { summary: 'The disk is sluggish.' } }),
   alert('Waiting', 'vector(1)', 'critical', { for: '1h' }),
@@ -71,8 +71,10 @@ test('alerts come worst first, in a stable order, and a large rule hides no othe
   const next = await card(page, 'ProcessStuck').boundingBox();
   assert.ok(next.y < 800, `the next rule is ${next.y} pixels down`);
   await accessible(page, 'alerts');
-  await page.setViewportSize({ width: 390, height: 844 });
-  assert.deepEqual(await layoutFaults(page), []);
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ width, height: 800 });
+    assert.deepEqual(await layoutFaults(page), []);
+  }
 
   await disks.getByText('Showing 5 of 200 alerts.').getByRole('button', { name: 'Show all' }).click();
   await disks.getByRole('button', { name: '100 more' }).or(disks.getByText('Disk d200 is full.')).waitFor({ state: 'attached' });
@@ -212,7 +214,7 @@ test('a backfill keeps its file, shows that it runs, and links to its result', a
   await page.getByLabel('End (').fill('4h');
   await page.getByRole('button', { name: 'Start backfill' }).click();
   await progress;
-  await page.getByRole('heading', { name: 'Finished', exact: true }).waitFor();
+  await page.locator('.notice.ok', { hasText: 'Wrote 120 samples.' }).waitFor();
 
   await navigate(page, await page.getByRole('link', { name: 'filled.in' }).getAttribute('href'));
   assert.equal(param(page, 'range_input'), '2h');

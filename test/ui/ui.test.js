@@ -786,7 +786,7 @@ test('the picker fills in the times of the delete and backfill forms, and does n
     await page.keyboard.press('Enter');
     await until('the field is filled in', async () => (await page.getByLabel('End (').inputValue()) === '2024-02-29 01:02:03');
     await page.getByRole('button', { name: submit }).click();
-    await page.getByText(/^The (preview|backfill) failed/).waitFor();
+    await page.getByText(/^The (preview failed|outcome is unknown)/).waitFor();
     assert.deepEqual(calls.splice(0), [sent]);
   }
   await close(page);
@@ -1087,12 +1087,12 @@ test('the backfill page explains bad input, resumes after a failure, and shows n
   assert.deepEqual([group, record, Number(written) + Number(existing)], [name, name, 72]);
 
   await start('vector(2)');
-  await page.getByRole('heading', { name: 'Finished, but existing samples differ' }).waitFor();
+  await page.getByText('Existing samples differ').waitFor();
   const command = await page.getByRole('region', { name: 'Repair' }).locator('pre').textContent();
   assert.match(command, /--dry-run/);
   execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"').replace('--dry-run', '--yes')} --allow-all`, binary]);
   await page.getByRole('button', { name: 'Backfill the deleted range' }).click();
-  await page.getByRole('heading', { name: 'Finished', exact: true }).waitFor();
+  await page.getByText('Wrote 72 samples.').waitFor();
   assert.equal(await page.getByRole('cell').nth(2).textContent(), '72');
 
   await page.getByLabel('Rule group').selectOption({ label: `app (${path.join(dir, 'rules.yml')})` });

@@ -52,7 +52,8 @@ type Shared = Pick<Alert, 'labels' | 'annotations'>;
 
 function Instances({ alerts }: { alerts: Alert[] }) {
   const shared = useMemo<Shared>(() => {
-    const { alertname: _, ...labels } = commonLabels(alerts.map((a) => a.labels));
+    const labels = commonLabels(alerts.map((a) => a.labels));
+    delete labels.alertname; // It is the title of the card.
     return { labels, annotations: commonLabels(alerts.map((a) => a.annotations)) };
   }, [alerts]);
   return (

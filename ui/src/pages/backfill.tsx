@@ -2,14 +2,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { Failure, useRequest } from '../admin/request';
-import { call, isAbort, type Params } from '../api';
+import { call, type APIResponse, type Params } from '../api';
 import { serverNow } from '../clock';
 import { ServedBy, type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { TimeField } from '../query/picker';
+import { OutcomeNotice, outcomeOf, type Outcome } from '../outcome';
 import { queryFor } from '../query/panels';
+import { TimeField } from '../query/picker';
 import { base, href } from '../router';
 import type { RuleGroup } from '../types';
 
@@ -55,28 +55,46 @@ function add(total: Report, slice: Report): Report {
   return { ...slice, start: total.start, rules, warnings: [...new Set([...total.warnings, ...slice.warnings])] };
 }
 
-/** Requests one slice after the other, until the range is complete or the user stops or leaves. */
+/** Requests one slice after the other, until the range is complete. total holds the earlier slices. */
+async function requestSlices(params: Params, total: Report | undefined, signal: AbortSignal, onProgress: (total: Report) => void): Promise<APIResponse<Report>> {
+  const options = { method: 'POST', timeout: 11 * 60_000, retryFor: 60_000, idempotent: true, signal } as const;
+  for (;;) {
+    const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000, state: total.state } : {};
+    const response = await call<Report>('/admin/rules/backfill', { ...params, ...rest }, options);
+    const slice = { ...response.data, warnings: [...response.data.warnings, ...response.warnings] };
+    total = total ? add(total, slice) : slice;
+    onProgress(total);
+    if (isDone(total)) return { ...response, data: total, warnings: total.warnings };
+  }
+}
+
+function describe({ rules, repair }: Report): string | Outcome {
+  const written = rules.reduce((n, r) => n + r.written, 0);
+  const text = `Wrote ${f.plural(written, 'sample')}.`;
+  if (rules.some((r) => r.failed)) return { tone: 'bad', title: 'Failed evaluations have left gaps', text };
+  if (repair) return { tone: 'warn', title: 'Existing samples differ', text };
+  if (rules.every((r) => r.written + r.existing + r.expired > 0)) return text;
+  const remedy = 'Check that the input of each rule exists in the time range, and first backfill the rules that it reads.';
+  return { tone: 'warn', title: 'Some rules returned no samples', text: `${text} ${remedy}` };
+}
+
+/** Runs a backfill until it ends, or until the user stops it or leaves. */
 function useBackfill() {
-  const [job, setJob] = useState<{ params: Params; total?: Report }>();
-  const request = useRequest();
+  const [job, setJob] = useState<{ params: Params; total?: Report; busy?: boolean; outcome?: Outcome }>({ params: {} });
   const running = useRef<AbortController>(undefined);
   const stop = () => running.current?.abort();
   useEffect(() => stop, []);
-  const run = (params: Params, total?: Report) =>
-    request.run(async () => {
-      running.current = new AbortController();
-      const options = { method: 'POST', timeout: 11 * 60_000, retryFor: 60_000, idempotent: true, signal: running.current.signal } as const;
-      setJob({ params, total });
-      while (!total || !isDone(total)) {
-        const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000, state: total.state } : {};
-        const { data } = await call<Report>('/admin/rules/backfill', { ...params, ...rest }, options);
-        total = total ? add(total, data) : data;
-        setJob({ params, total });
-      }
-    });
-  const resume = job?.total && !isDone(job.total) && !request.busy ? () => run(job.params, job.total) : undefined;
-  const repeat = (start: number, end: number) => run({ ...job?.params, start: start / 1000, end: end / 1000 });
-  return { total: job?.total, busy: request.busy, error: isAbort(request.error) ? undefined : request.error, run, stop, resume, repeat };
+  const run = async (params: Params, earlier?: Report) => {
+    running.current = new AbortController();
+    const { signal } = running.current;
+    const show = (total?: Report) => setJob({ params, total, busy: true });
+    show(earlier);
+    const outcome = await outcomeOf(requestSlices(params, earlier, signal, show), describe);
+    setJob(({ total }) => ({ params, total, outcome: signal.aborted ? undefined : outcome }));
+  };
+  const resume = job.total && !isDone(job.total) && !job.busy ? () => run(job.params, job.total) : undefined;
+  const repeat = (start: number, end: number) => run({ ...job.params, start: start / 1000, end: end / 1000 });
+  return { ...job, run, stop, resume, repeat };
 }
 
 const example = `groups:
@@ -150,7 +168,7 @@ export default function BackfillPage() {
           </div>
         </fieldset>
       </form>
-      <Failure title="The backfill failed" error={backfill.error} />
+      <OutcomeNotice of={backfill.outcome} />
       {backfill.busy && !backfill.total && <FirstSlice />}
       {backfill.total && <Progress of={backfill.total} busy={backfill.busy} />}
       {backfill.total && isDone(backfill.total) && <RepairSteps of={backfill.total} repeat={backfill.repeat} />}
@@ -205,24 +223,22 @@ function FirstSlice() {
 }
 
 function Progress({ of, busy }: { of: Report; busy?: boolean }) {
-  const outcome = of.rules.some((r) => r.failed) ? 'Finished with gaps' : of.repair ? 'Finished, but existing samples differ' : 'Finished';
-  const empty = isDone(of) && of.rules.some((r) => r.written + r.existing + r.expired + r.failed === 0);
+  const warnings = isDone(of) ? [] : of.warnings; // The outcome then shows them.
   return (
     <section class="card" aria-label="Progress">
       <header>
-        <h2 aria-live="polite">{isDone(of) ? outcome : busy ? 'Running' : 'Stopped'}</h2>
+        <h2 aria-live="polite">{isDone(of) ? 'Finished' : busy ? 'Running' : 'Stopped'}</h2>
         <span class="dim">
           Evaluated from <Time at={of.start} /> to <Time at={of.next} />
         </span>
       </header>
       <div class="body column">
         <progress aria-label="Evaluated part of the time range" value={(of.next - of.start) / (of.end + 1 - of.start)} />
-        {of.warnings.map((text) => (
+        {warnings.map((text) => (
           <Notice key={text} tone="warn">
             {text}
           </Notice>
         ))}
-        {empty && <Notice tone="warn">Some rules returned no samples. Check that their input exists in the time range, and first backfill the rules that they read.</Notice>}
       </div>
       <Table label="Results by rule" columns={columns(of)} rows={of.rules} id={(_, i) => i} />
     </section>
