@@ -10,6 +10,7 @@ import { useData } from '../hooks';
 import { OutcomeNotice, outcomeOf, type Outcome } from '../outcome';
 import { queryFor } from '../query/panels';
 import { TimeField } from '../query/picker';
+import { AdminRequirement, useAdmin } from '../role';
 import { base, href } from '../router';
 import type { RuleGroup } from '../types';
 
@@ -106,13 +107,12 @@ const example = `groups:
 const groupID = (g: RuleGroup) => JSON.stringify({ namespace: g.file, name: g.name });
 
 export default function BackfillPage() {
-  const features = useData<Record<string, Record<string, boolean>>>('/features');
   const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' });
   const groups = loaded.data?.groups ?? [];
   const [ids, setIDs] = useState<string[]>([]);
   const [file, setFile] = useState('');
   const backfill = useBackfill();
-  const enabled = features.data?.api?.admin;
+  const admin = useAdmin();
   const submit = (e: Event) => {
     e.preventDefault();
     const form = new FormData(e.currentTarget as HTMLFormElement);
@@ -125,13 +125,13 @@ export default function BackfillPage() {
         <h1>Backfill</h1>
         <ServedBy of={loaded} />
       </div>
-      <RequestStatus of={features.data ? loaded : features} subject={features.data ? 'rules' : 'the enabled features'} />
+      <RequestStatus of={loaded} subject="rules" />
       <form class="card" onSubmit={submit}>
         <header>
           <h2>Compute the history of recording rules</h2>
-          {features.data && !enabled && <span class="dim">Requires --web.enable-admin-api.</span>}
+          <AdminRequirement />
         </header>
-        <fieldset class="body column" disabled={!enabled}>
+        <fieldset class="body column" hidden={!admin.shown} disabled={!admin.permitted}>
           <label class="labelled">
             Rule groups (hold Ctrl or ⌘ to select several)
             <select multiple size={Math.min(groups.length + 1, 8)} onChange={(e) => setIDs(Array.from(e.currentTarget.selectedOptions, (o) => o.value).filter(Boolean))}>
@@ -156,11 +156,11 @@ export default function BackfillPage() {
             <TimeField label="End (age or UTC time)" local={false} ages name="end" placeholder="now" />
           </div>
           <div class="row">
-            <button type="submit" class="btn" disabled={backfill.busy}>
+            <button type="submit" class="btn" disabled={backfill.busy || !admin.enabled}>
               Start backfill
             </button>
             {(backfill.busy || backfill.resume) && (
-              <button type="button" class="btn" onClick={backfill.resume ?? backfill.stop}>
+              <button type="button" class="btn" disabled={!backfill.busy && !admin.enabled} onClick={backfill.resume ?? backfill.stop}>
                 {backfill.resume ? 'Resume' : 'Stop'}
               </button>
             )}
@@ -246,6 +246,7 @@ function Progress({ of, busy }: { of: Report; busy?: boolean }) {
 }
 
 function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (start: number, end: number) => void }) {
+  const { enabled } = useAdmin();
   if (!repair) return null;
   return (
     <section class="card" aria-label="Repair">
@@ -258,7 +259,7 @@ function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (sta
           <Commands key={i} of={previews}>{`The ${text} Preview the samples. If you decide to delete them, remove --dry-run.`}</Commands>
         ))}
         <div class="row">
-          <button type="button" class="btn" onClick={() => repeat(repair.start, end)}>
+          <button type="button" class="btn" disabled={!enabled} onClick={() => repeat(repair.start, end)}>
             Backfill the deleted range
           </button>
           <span class="dim">
