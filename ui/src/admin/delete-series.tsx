@@ -8,6 +8,7 @@ import * as f from '../format';
 import { outcomeOf, OutcomeNotice, type Outcome } from '../outcome';
 import { TimeField } from '../query/picker';
 import { localTime } from '../settings';
+import { Truncated } from '../truncated';
 import type { Labels } from '../types';
 import { Failure, post, useRequest } from './request';
 
@@ -153,7 +154,6 @@ function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () 
 }
 
 function Summary({ of }: { of: Preview }) {
-  const more = of.series - of.examples.length;
   return (
     <>
       <DescriptionList
@@ -170,8 +170,8 @@ function Summary({ of }: { of: Preview }) {
             <Series metric={labels} />
           </li>
         ))}
-        {more > 0 && <li class="dim">and {f.count(more)} more series</li>}
       </ul>
+      <Truncated shown={of.examples.length} total={of.series} noun="series" />
       <p>The delete applies to all nodes and to long-term storage. Only a backup can undo it.</p>
     </>
   );

@@ -4,6 +4,7 @@
 import * as f from '../format';
 import { useNow } from '../hooks';
 import { Time } from '../components';
+import { Expandable } from '../truncated';
 import type { ClusterNode } from '../types';
 import { periods } from './leadership';
 
@@ -37,26 +38,27 @@ export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: numbe
             </span>
           ))}
         </div>
-        <ol class="elections">
-          {all
-            .toReversed()
-            .slice(0, 8)
-            .map((r, i) => (
-              <li key={i}>
-                <Time at={r.from} />
-                <span>
-                  {r.leader ? (
-                    <>
-                      <strong>{r.leader}</strong> {all.find((first) => first.term === r.term) === r ? 'elected leader' : 'leads again'} <span class="dim">(term {r.term})</span>
-                    </>
-                  ) : (
-                    <span class="warn-text">no leader</span>
-                  )}
-                </span>
-                <span class="dim num">for {r.to - r.from < 60_000 ? f.took((r.to - r.from) / 1000) : f.age(r.to - r.from)}</span>
-              </li>
-            ))}
-        </ol>
+        <Expandable items={all.toReversed()} limit={8} noun="changes">
+          {(shown) => (
+            <ol class="elections">
+              {shown.map((r, i) => (
+                <li key={i}>
+                  <Time at={r.from} />
+                  <span>
+                    {r.leader ? (
+                      <>
+                        <strong>{r.leader}</strong> {all.find((first) => first.term === r.term) === r ? 'elected leader' : 'leads again'} <span class="dim">(term {r.term})</span>
+                      </>
+                    ) : (
+                      <span class="warn-text">no leader</span>
+                    )}
+                  </span>
+                  <span class="dim num">for {r.to - r.from < 60_000 ? f.took((r.to - r.from) / 1000) : f.age(r.to - r.from)}</span>
+                </li>
+              ))}
+            </ol>
+          )}
+        </Expandable>
       </div>
     </section>
   );

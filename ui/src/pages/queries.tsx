@@ -10,6 +10,7 @@ import { useData, type Loaded } from '../hooks';
 import { outcomeOf } from '../outcome';
 import { AdminRequirement, useAdmin } from '../role';
 import { setQuery, useRoute } from '../router';
+import { Truncated } from '../truncated';
 
 interface Query {
   kind: string;
@@ -122,11 +123,13 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
   );
 }
 
+const topN = 100;
+
 function TopQueries() {
   const { query } = useRoute();
   const ranking = rankings.find((r) => r.value === query.get('by')) ?? rankings[0];
   const since = query.get('since') ?? '10m';
-  const response = useData<Record<string, Total[]>>('/status/top_queries', { topN: 100, maxLifetime: since }, 10_000);
+  const response = useData<Record<string, Total[]>>('/status/top_queries', { topN, maxLifetime: since }, 10_000);
   const rows = response.data?.[ranking.field] ?? [];
   const csv = () => [
     ['total_cpu_seconds', 'peak_memory_bytes', 'count', 'total_duration_seconds', 'range_seconds', 'kind', 'last_caller', 'query'],
@@ -141,6 +144,7 @@ function TopQueries() {
           <h2>Top queries and rules</h2>
           <SegmentedControl label="Rank by" options={rankings} value={ranking.value} onChange={(by) => setQuery({ by })} />
           <SegmentedControl label="Period" options={periods} value={since} onChange={(since) => setQuery({ since })} />
+          {rows.length >= topN && <Truncated shown={rows.length} noun="queries" />}
           <span class="end">{rows.length > 0 && <ExportCSV file="top-queries.csv" rows={csv} />}</span>
         </header>
         {response.data && !rows.length && <Empty title="No queries have finished in this period" />}
