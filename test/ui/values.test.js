@@ -199,10 +199,6 @@ test("the legend's filter and selection never hide a new result", async () => {
   const entry = (name) => page.locator('button.entry', { hasText: `n="${name}"` });
   await retype(page, page.getByLabel('Filter series'), 'n=c');
   await shows(1);
-  await page.getByRole('button', { name: 'Show all' }).click();
-  await shows(9);
-  await retype(page, page.getByLabel('Filter series'), 'n=c');
-  await shows(1);
   await page.locator('.cm-content').fill(series({ a: 1, b: 2, x: 3 }));
   await page.getByRole('button', { name: 'Execute' }).click();
   await shows(3);
@@ -214,6 +210,10 @@ test("the legend's filter and selection never hide a new result", async () => {
   await Promise.all([page.waitForResponse('**/query_range'), page.getByLabel('End time: earlier').click()]);
   await page.getByText('Showing 1 of 3 series').waitFor();
   await page.getByLabel('End time: earlier').click();
+  await shows(2);
+  await entry('a').click();
+  await shows(1);
+  await page.getByRole('button', { name: 'Show all' }).click();
   await shows(2);
   await close(page);
 });

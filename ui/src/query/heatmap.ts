@@ -58,7 +58,8 @@ export const isClassic = (series: RangeSeries[]) => series.length > 1 && series.
 export function classicGroups(series: RangeSeries[]): { metric: Labels; buckets: RangeSeries[] }[] {
   const groups = new Map<string, { metric: Labels; buckets: RangeSeries[] }>();
   for (const s of series) {
-    const { le: _, ...metric } = s.metric;
+    const metric = { ...s.metric };
+    delete metric.le;
     const key = JSON.stringify(Object.entries(metric).sort());
     const g = groups.get(key) ?? { metric, buckets: [] };
     g.buckets.push(s);
