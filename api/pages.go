@@ -57,9 +57,11 @@ func (a pages) routes(mux router, prefix string) {
 	handle("/{$}", "/", func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, a.cfg.Site.ExternalURL.Path+"/query", http.StatusFound)
 	})
-	handle("/graph", "/graph", func(w http.ResponseWriter, r *http.Request) {
+	toQueryPage := func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, a.cfg.Site.ExternalURL.Path+"/query?"+r.URL.RawQuery, http.StatusFound)
-	})
+	}
+	handle("/graph", "/graph", toQueryPage)
+	handle("/graph/{$}", "/graph", toQueryPage)
 	if dir := a.cfg.Pages.UserAssets; dir != "" {
 		handle("/user/", "/user/*filepath", http.StripPrefix(prefix+"/user", http.FileServer(http.Dir(dir))).ServeHTTP)
 	}

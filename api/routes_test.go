@@ -81,6 +81,7 @@ var routeMap = map[string]struct{ statuses, shape string }{
 	"/explore":                {"GET 200", html},
 	"/assets/none.js":         {"GET 404", anything},
 	"/graph?g0.expr=up":       {"GET 302", "/query?g0.expr=up"},
+	"/graph/?g0.expr=up":      {"GET 302", "/query?g0.expr=up"},
 	"/query":                  {"GET 200", html},
 	"/backfill":               {"GET 200", html},
 	"/alerts":                 {"GET 200", html},

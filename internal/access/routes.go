@@ -71,6 +71,7 @@ var routes = map[string]Rule{
 	"/explore":                read,
 	"/flags":                  read,
 	"/graph":                  read,
+	"/graph/":                 read,
 	"/queries":                read,
 	"/metric-usage":           read,
 	"/query":                  read,
