@@ -221,7 +221,7 @@ function Settings({ onHelp }: { onHelp: () => void }) {
           <h3>Theme</h3>
           {(['auto', 'light', 'dark'] as const).map((t) => (
             <label class="check" key={t}>
-              <input type="radio" name="theme" checked={theme === t} onChange={() => settings.setTheme(t)} />
+              <input type="radio" name="theme" checked={theme === t} onChange={() => settings.theme.set(t)} />
               {{ auto: 'System', light: 'Light', dark: 'Dark' }[t]}
             </label>
           ))}

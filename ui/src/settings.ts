@@ -18,11 +18,7 @@ function applyTheme() {
   else document.documentElement.dataset.theme = t;
 }
 applyTheme();
-
-export function setTheme(t: 'auto' | 'light' | 'dark') {
-  theme.set(t);
-  applyTheme();
-}
+theme.subscribe(applyTheme);
 
 /** Moves an expression to the front of the query history, which keeps the last 100. */
 export function addToHistory(expr: string) {
