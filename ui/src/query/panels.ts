@@ -36,14 +36,15 @@ export const emptyPanel: Panel = {
   exemplars: false,
 };
 
-const tabs: Record<string, Tab> = { 0: 'graph', 1: 'table', graph: 'graph', table: 'table', explain: 'explain' };
+// Prometheus 2 numbers the tabs.
+const tabs = new Map<string, Tab>([['0', 'graph'], ['1', 'table'], ['graph', 'graph'], ['table', 'table'], ['explain', 'explain']]);
 
 export function decode(query: URLSearchParams): Panel[] {
   const panels: Panel[] = [];
   for (let i = 0; query.has(`g${i}.expr`); i++) {
     const get = (name: string) => query.get(`g${i}.${name}`) ?? '';
     const p = { ...emptyPanel, expr: get('expr') };
-    p.tab = tabs[get('tab')] ?? p.tab;
+    p.tab = tabs.get(get('tab')) ?? p.tab;
     p.tree = get('show_tree') === '1';
     p.range = parseDuration(get('range_input')) ?? p.range;
     p.end = parseTime(get('moment_input') || get('end_input'), false).ms ?? null;
@@ -52,8 +53,9 @@ export function decode(query: URLSearchParams): Panel[] {
     if (display === 'lines' || display === 'stacked' || display === 'heatmap') p.display = display;
     const density = get('res_density');
     if (density === 'low' || density === 'medium' || density === 'high') p.density = density;
-    const step = Number(get('res_type') ? get('res_type') !== 'auto' && get('res_step') : get('step_input'));
-    if (step > 0) p.step = step * 1000;
+    // Prometheus 2 writes step_input in seconds, and Grafana as a duration. res_type overrides it.
+    const step = get('res_type') ? get('res_step') : get('step_input');
+    if (get('res_type') !== 'auto') p.step = parseDuration(step) ?? null;
     const yMin = parseFloat(get('y_axis_min'));
     if (!isNaN(yMin)) p.yMin = yMin;
     p.exemplars = get('show_exemplars') === '1';
