@@ -3,107 +3,43 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { call, isAbort, message } from '../api';
+import { message } from '../api';
 import { serverNow } from '../clock';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Empty, LocalAnswer, Notice, Series, Loading, ServedBy } from '../components';
-import type { InstantSeries, Metadata, QueryData } from '../types';
-import { children, head, preview, valueType, serialize, type Binary, type Node, type Selector } from './ast';
+import { Empty, LocalAnswer, Notice, Loading, ServedBy } from '../components';
+import type { InstantSeries, Metadata } from '../types';
+import { head, preview, valueType, serialize, type Node, type Selector } from './ast';
+import { AboutBinary } from './binary';
+import { causeOfFailure, countQuery, flatten, useCosts, type Cost } from './costs';
 import type { Signature } from './functions';
-import { match, type Group } from './match';
 import { QueryStatus, useRun } from './run';
 import { maxSeries, type TabProps } from './table';
 
-interface Row {
-  node: Node;
-  depth: number;
-  expr: string;
-}
-
-/** Lists the subexpressions in pre-order. Parentheses do not get a row of their own. */
-function flatten(node: Node, depth = 0): Row[] {
-  if (node.type === 'parenExpr') return flatten(node.expr, depth);
-  return [{ node, depth, expr: serialize(node) }, ...children(node).flatMap((c) => flatten(c, depth + 1))];
-}
-
-interface Cost {
-  series?: number;
-  value?: string;
-  seconds?: number;
-  error?: string;
-  node?: string;
-  local?: boolean;
-}
-
-/**
- * Returns a query that counts the series of a subexpression without fetching them. A scalar is
- * queried as it is. Returns null for literals, which need no query.
- */
-function countQuery({ node, expr }: Row): string | null {
-  switch (valueType(node)) {
-    case 'vector':
-      return `count(${expr})`;
-    case 'matrix':
-      return `count(count_over_time(${expr}))`;
-    case 'scalar':
-      return node.type === 'numberLiteral' ? null : expr;
-    default:
-      return null;
-  }
-}
-
-/** Measures the series count and evaluation time of each row, with three queries at a time. */
-function useCosts(rows: Row[] | undefined, time: number): Cost[] {
-  const [costs, setCosts] = useState<Cost[]>([]);
-  useEffect(() => {
-    setCosts([]);
-    if (!rows) return;
-    const ctl = new AbortController();
-    let next = 0;
-    const work = async () => {
-      while (next < rows.length) {
-        const i = next++;
-        const query = countQuery(rows[i]);
-        if (query === null) continue;
-        const cost: Cost = {};
-        try {
-          const { data, node, local } = await call<QueryData>('/query', { query, time: time / 1000, stats: 'true' }, { method: 'POST', signal: ctl.signal });
-          cost.node = node;
-          cost.local = local;
-          cost.seconds = data.stats?.timings.evalTotalTime;
-          if (data.resultType === 'vector') cost.series = Number((data.result as InstantSeries[])[0]?.value?.[1] ?? 0);
-          else cost.value = String(data.result[1]);
-        } catch (e) {
-          if (isAbort(e)) return;
-          cost.error = message(e);
-        }
-        setCosts((all) => Object.assign([...all], { [i]: cost }));
-      }
-    };
-    for (let i = 0; i < 3; i++) void work();
-    return () => ctl.abort();
-  }, [rows, time]);
-  return costs;
-}
-
 export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (change: { expr: string; tab?: 'table' }) => void }) {
-  const tree = useRun<Node>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr]);
+  const tree = useRun<Node>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr, panel.end, runCount]);
   const rows = useMemo(() => tree.response && flatten(tree.response.data), [tree.response]);
   // The first response may correct the server's time.
-  const time = useMemo(() => panel.end ?? serverNow(), [panel.end, tree.response, runCount]);
-  const costs = useCosts(rows, time);
-  const [chosen, setChosen] = useState(0);
-  useEffect(() => setChosen(0), [panel.expr]);
+  const time = useMemo(() => panel.end ?? serverNow(), [tree.response]);
+  const costs = useCosts(tree.loading ? undefined : rows, time);
+  const [chosen, setChosen] = useState<number>();
   if (!panel.expr) return <Empty title="Enter an expression to explain" />;
   if (tree.error) return <QueryStatus run={tree} />;
   if (!rows) return <Loading />;
   const slowest = Math.max(...costs.map((c) => c?.seconds ?? 0));
   const nodes = [...new Set(costs.flatMap((c) => c?.node || []))];
-  const row = rows[Math.min(chosen, rows.length - 1)];
+  const cause = causeOfFailure(rows, costs);
+  const selected = chosen ?? Math.max(cause, 0);
+  const row = rows[selected];
+  const error = costs[selected]?.error ?? costs[cause]?.error;
   return (
     <div class="explain">
       <div class="column source">
+        {error && (
+          <Notice tone="bad" title="Error executing query">
+            {error}
+          </Notice>
+        )}
         <LocalAnswer of={costs.find((c) => c?.local)} />
         <ServedBy of={{ node: nodes.join(' and ') || tree.response?.node }} />
       </div>
@@ -117,10 +53,9 @@ export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (chang
           </li>
         ))}
       </ul>
-      <div class="about">
+      <div class="about" key={selected}>
         <pre class="code wrap">{row.expr}</pre>
-        <About node={row.node} time={time} />
-        {(valueType(row.node) === 'vector' || valueType(row.node) === 'matrix') && <LabelsOf expr={serialize(preview(row.node))} time={time} />}
+        <Subexpression node={row.node} time={time} failed={!!costs[selected]?.error} />
         <div class="row">
           <button type="button" class="btn" onClick={() => onCopy({ expr: row.expr, tab: 'table' })}>
             Query this subexpression
@@ -134,7 +69,7 @@ export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (chang
 function Costs({ cost, slowest, known }: { cost?: Cost; slowest: number; known: boolean }) {
   if (!known) return null;
   if (!cost) return <span class="costs dim">…</span>;
-  if (cost.error) return <span class="costs bad-text" title={cost.error}>error</span>;
+  if (cost.error) return <span class="costs bad-text">error</span>;
   return (
     <span class="costs">
       <span class={cost.series === 0 ? 'bad-text' : ''}>{cost.value ?? f.plural(cost.series ?? 0, 'series', 'series')}</span>
@@ -143,16 +78,29 @@ function Costs({ cost, slowest, known }: { cost?: Cost; slowest: number; known: 
   );
 }
 
-/** Lists the label names in the result of a subexpression, with the number of values of each. */
-function LabelsOf({ expr, time }: { expr: string; time: number }) {
-  const run = useRun<QueryData>('/query', () => ({ query: expr, time: time / 1000, limit: maxSeries }), [expr, time]);
+/** Describes a subexpression and its result. failed says that its error is already shown. */
+function Subexpression({ node, time, failed }: { node: Node; time: number; failed: boolean }) {
+  const hasSeries = valueType(node) === 'vector' || valueType(node) === 'matrix';
+  const params = () => (hasSeries ? { query: serialize(preview(node)), time: time / 1000, limit: maxSeries } : null);
+  const run = useRun<{ result: InstantSeries[] }>('/query', params, [node, time]);
+  return (
+    <>
+      {!!run.error && !failed && <Notice tone="bad">{message(run.error)}</Notice>}
+      <About node={node} time={time} failed={failed || !!run.error} />
+      {run.response && !run.loading && <LabelsOf series={run.response.data.result} />}
+    </>
+  );
+}
+
+/** Lists the label names of some series, with the number of values of each. */
+function LabelsOf({ series }: { series: InstantSeries[] }) {
   const names = useMemo(() => {
     const values = new Map<string, Set<string>>();
-    for (const s of (run.response?.data.result as InstantSeries[] | undefined) ?? []) {
-      for (const [k, v] of Object.entries(s.metric ?? {})) values.set(k, (values.get(k) ?? new Set()).add(v));
+    for (const s of series) {
+      for (const [k, v] of Object.entries(s.metric)) values.set(k, (values.get(k) ?? new Set()).add(v));
     }
     return [...values].sort((a, b) => b[1].size - a[1].size);
-  }, [run.response]);
+  }, [series]);
   if (!names.length) return null;
   return (
     <div class="scroll" tabIndex={0} role="region" aria-label="Labels of the result">
@@ -174,11 +122,12 @@ function LabelsOf({ expr, time }: { expr: string; time: number }) {
           ))}
         </tbody>
       </table>
+      {series.length >= maxSeries && <p class="dim">Only the first {f.count(maxSeries)} series are counted.</p>}
     </div>
   );
 }
 
-function About({ node, time }: { node: Node; time: number }): ComponentChildren {
+function About({ node, time, failed }: { node: Node; time: number; failed: boolean }): ComponentChildren {
   switch (node.type) {
     case 'aggregation': {
       const keep = node.without
@@ -199,7 +148,7 @@ function About({ node, time }: { node: Node; time: number }): ComponentChildren 
     case 'matrixSelector':
       return <AboutSelector node={node} />;
     case 'binaryExpr':
-      return <AboutBinary node={node} time={time} />;
+      return <AboutBinary node={node} time={time} failed={failed} />;
     case 'subquery':
       return <p>Evaluates the expression at each step of the range and returns the results as a range vector.</p>;
     case 'unaryExpr':
@@ -248,93 +197,5 @@ function AboutSelector({ node }: { node: Selector }) {
         ))}
       </ul>
     </>
-  );
-}
-
-const setOperators: Record<string, string> = {
-  and: 'Returns the left-hand series that have a match on the right.',
-  or: 'Returns all left-hand series, and the right-hand series that have no match on the left.',
-  unless: 'Returns the left-hand series that have no match on the right.',
-};
-const comparisonOperators = ['==', '!=', '>', '<', '>=', '<='];
-
-const cardinalities: Record<string, string> = {
-  'one-to-one': ' (one-to-one)',
-  'many-to-one': ' (many-to-one: several left-hand series may match one right-hand series)',
-  'one-to-many': ' (one-to-many: several right-hand series may match one left-hand series)',
-};
-
-function AboutBinary({ node, time }: { node: Binary; time: number }) {
-  const m = node.matching;
-  const comparison = node.bool
-    ? 'Returns 1 where the comparison is true, and 0 otherwise.'
-    : 'Keeps the series for which the comparison is true.';
-  const description =
-    setOperators[node.op] ?? (comparisonOperators.includes(node.op) ? comparison : 'Applies the operator to each value.');
-  return (
-    <>
-      <p>{description}</p>
-      {m && valueType(node.lhs) === 'vector' && valueType(node.rhs) === 'vector' && (
-        <>
-          <p>
-            Series are matched on{' '}
-            {m.on
-              ? m.labels.join(', ') || 'no labels, so all series match'
-              : `all labels${m.labels.length ? ` except ${m.labels.join(', ')}` : ''}`}
-            {cardinalities[m.card]}.
-          </p>
-          <VectorMatching node={node} time={time} />
-        </>
-      )}
-    </>
-  );
-}
-
-/** Queries both sides of a binary operator and shows which series match. */
-function VectorMatching({ node, time }: { node: Binary; time: number }) {
-  const useOperand = (n: Node) => useRun<QueryData>('/query', () => ({ query: serialize(preview(n)), time: time / 1000, limit: maxSeries }), [serialize(n), time]);
-  const [left, right] = [useOperand(node.lhs), useOperand(node.rhs)];
-  const found = useMemo(
-    () => left.response && right.response && match(node.matching!, left.response.data.result as InstantSeries[], right.response.data.result as InstantSeries[]),
-    [left.response, right.response],
-  );
-  if (!found) return null;
-  return (
-    <>
-      {found.conflicts.length > 0 && (
-        <Notice tone="bad" title={`The query fails: duplicate series in ${f.plural(found.conflicts.length, 'match group')}.`}>
-          Aggregate the side that has duplicates, or match on more labels.
-        </Notice>
-      )}
-      {!found.pairs.length && !found.conflicts.length && <Notice tone="warn">No series match between the two sides.</Notice>}
-      <Groups name="matched" groups={found.pairs} />
-      <Groups name="with duplicate series" groups={found.conflicts} />
-      <Groups name="only on the left" groups={found.onlyLeft} />
-      <Groups name="only on the right" groups={found.onlyRight} />
-    </>
-  );
-}
-
-function Groups({ name, groups }: { name: string; groups: Group[] }) {
-  if (!groups.length) return null;
-  return (
-    <details>
-      <summary>
-        {f.count(groups.length)} {name}
-      </summary>
-      <ul class="groups">
-        {groups.slice(0, 20).map((g) => (
-          <li key={g.key}>
-            <code>{g.key}</code>
-            {[...g.left, ...g.right].slice(0, 4).map((metric, i) => (
-              <div key={i}>
-                <span class="dim">{i < g.left.length ? 'left' : 'right'}</span> <Series metric={metric} />
-              </div>
-            ))}
-          </li>
-        ))}
-        {groups.length > 20 && <li class="dim">{f.count(groups.length - 20)} more</li>}
-      </ul>
-    </details>
   );
 }
