@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from './cluster.js';
-import { close, cluster, follower, navigate, open, param, setUp, type } from './suite.js';
+import { accessible, close, cluster, follower, navigate, open, openIsolated, param, prefix, query, setUp, type } from './suite.js';
 
 const metrics = String.raw`temp{room="hall"} 20
 temp{room="attic"} 30
@@ -106,6 +106,138 @@ test('a completed name is quoted where PromQL requires it', async () => {
     await complete(page, label);
     assert.equal(await text(page), expected);
     assert.ok(await cluster.api(follower, `/format_query?query=${encodeURIComponent(expected)}`), expected);
+  }
+  await close(page);
+});
+
+test('Explain shows the error of a failing join, and the series that cause it', async () => {
+  const page = await open('query');
+  // A series is given by its name and its values of code, inst and ver.
+  const brief = (s) => [/^\w+/.exec(s)[0], ...[...s.matchAll(/(?:code|inst|ver)="(\w+)"/g)].map((m) => m[1])].join(' ');
+  const builds = ['build a 1', 'build a 2'];
+  const requests = (...codes) => codes.map((code) => `req ${code} a`);
+  for (const [expr, expected] of [
+    ['req * on(inst) group_left(ver) build', { 'on the right': builds }],
+    ['sum(build * on(inst) group_right(ver) req) + 1', { 'on the left': builds }],
+    ['req{inst="b"} * on(inst) group_left build', { 'on the right': builds }],
+    ['build * on(inst) owner', { 'on the left': builds }],
+    ['req{code=~"5.."} / on(inst) build', { 'on the left': requests(500, 503), 'on the right': builds }],
+    ['req * on(inst) group_left(code) owner', { 'in the result': requests(200, 404, 500, 503) }],
+    ['owner > on(inst) group_right(code) req{code=~"5.."}', { 'in the result': requests(500, 503) }],
+    ['{__name__=~"req|owner",inst="b"} + on(__name__) {__name__=~"req|owner",inst="b"}', { 'in the result': ['owner y b', 'req 200 b'] }],
+  ]) {
+    const { error } = await (await fetch(`${follower.url}/api/v1/query?query=${encodeURIComponent(expr)}`)).json();
+    await navigate(page, query({ expr, tab: 'explain' }));
+    await page.getByRole('alert').filter({ hasText: 'Error executing query' }).getByText(error).waitFor();
+    for (const [where, series] of Object.entries(expected)) {
+      const shown = page.getByRole('region', { name: `Duplicate series ${where}` }).locator('.series');
+      await shown.first().waitFor();
+      assert.deepEqual((await shown.allInnerTexts()).map(brief).sort(), series, expr);
+    }
+    assert.equal(await page.getByRole('region', { name: 'Duplicate series' }).count(), Object.keys(expected).length, expr);
+    assert.equal(await page.getByText(/\d matched/).count(), 0, expr);
+  }
+  await accessible(page, 'a failing join');
+  await close(page);
+});
+
+test('Explain finds no error in a valid join or range selector', async () => {
+  const page = await open(query({ expr: 'req * on(inst) group_left owner', tab: 'explain' }));
+  await page.getByText('2 matched').waitFor();
+  assert.equal(await page.getByRole('alert').count(), 0);
+  await navigate(page, query({ expr: '{job="app"}[5m]', tab: 'explain' }));
+  await page.locator('.costs').getByText(/^\d+ series$/).waitFor();
+  assert.equal(await page.getByRole('alert').count(), 0);
+  await close(page);
+});
+
+test('the result or error of an earlier run does not pass for the current one', async () => {
+  const page = await open(query({ expr: 'temp', tab: 'table' }));
+  const execute = () => page.getByRole('button', { name: 'Execute' }).click();
+  await result(page).waitFor();
+  const held = [];
+  await page.route('**/api/v1/query', (route) => held.push(route));
+  const nextRequest = () => until('a query is sent', () => held.shift());
+
+  await execute();
+  await page.getByText('Running… The previous result is shown.').waitFor();
+  await (await nextRequest()).abort();
+  await page.getByText('Connection failed').waitFor();
+  assert.equal(await result(page).count(), 0);
+  await execute();
+  await page.getByText('Running…', { exact: true }).waitFor();
+  assert.equal(await page.getByText('Connection failed').count(), 0);
+  await (await nextRequest()).continue();
+  await result(page).waitFor();
+  await page.unrouteAll();
+
+  await page.route('**/parse_query', (route) => route.abort());
+  await page.getByRole('tab', { name: 'Explain' }).click();
+  await page.getByText('Connection failed').waitFor();
+  await page.unrouteAll();
+  await execute();
+  await page.getByRole('button', { name: /temp.*2 series/ }).waitFor();
+  await close(page);
+});
+
+test('a formatting error goes when the expression is corrected', async () => {
+  const page = await open('query');
+  await emptyEditor(page);
+  await type(page, 'sum()');
+  await page.getByRole('button', { name: 'Format' }).click();
+  await page.getByText('Error formatting query').waitFor();
+  await page.locator('.cm-content').click();
+  await page.keyboard.press('ArrowLeft');
+  await type(page, 'up');
+  assert.equal(await page.getByText('Error formatting query').count(), 0);
+  await close(page);
+});
+
+test('a new query takes the keys that follow', async () => {
+  const page = await open(query({ expr: 'up' }));
+  await page.getByRole('button', { name: 'Add query' }).click();
+  // Outside of an editor, "n" and "g a" are shortcuts.
+  await type(page, 'nogauge');
+  await page.keyboard.press('Enter');
+  await page.getByRole('region', { name: 'Query 2' }).getByText('Empty query result').waitFor();
+  const params = new URL(page.url()).searchParams;
+  assert.deepEqual([0, 1, 2].map((i) => params.get(`g${i}.expr`)), ['up', 'nogauge', null]);
+  await close(page);
+});
+
+test('tabs share the query history and the settings', async () => {
+  const first = await openIsolated('query');
+  const second = await first.context().newPage();
+  await second.goto(first.url());
+  for (const [page, expr] of [[second, 'temp'], [first, 'owner'], [second, 'build']]) {
+    await emptyEditor(page);
+    await type(page, expr);
+    await page.keyboard.press('Enter');
+    await result(page).waitFor();
+  }
+  await first.getByTitle('Query history').click();
+  await first.locator('.history').getByText('build').waitFor();
+  assert.deepEqual(await first.locator('.history li').allInnerTexts(), ['build', 'owner', 'temp']);
+
+  await second.getByTitle('Settings').click();
+  await second.getByLabel('Dark').check();
+  await first.locator('html[data-theme=dark]').waitFor();
+  await close(first);
+});
+
+test('links from Prometheus and Grafana keep their range and step', async () => {
+  const page = await open('about:blank');
+  const end = Date.UTC(2026, 0, 31, 14, 0) / 1000;
+  const graph = 'g0.expr=time()&g0.range_input=7200s&g0.end_input=2026-01-31%2014%3A00';
+  for (const [link, step] of [
+    [`graph?${graph}&g0.tab=0&g0.step_input=2m`, 120],
+    [`graph/?${graph}&g0.tab=0&g0.stacked=0&g0.step_input=60`, 60],
+    [`query?${graph}&g0.tab=graph&g0.step_input=60&g0.res_type=fixed&g0.res_step=300`, 300],
+  ]) {
+    const [request] = await Promise.all([page.waitForRequest('**/query_range'), page.goto(`${follower.url}/${link}`)]);
+    const sent = request.postDataJSON();
+    assert.deepEqual([sent.start, sent.end, sent.step].map(Number), [end - 7200, end, step], link);
+    assert.equal(new URL(page.url()).pathname, `${prefix}/query`);
   }
   await close(page);
 });

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useEffect, useRef } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { completion, highlighting, linting } from '../settings';
 import type { Handle } from './codemirror';
 
@@ -9,7 +9,7 @@ interface Props {
   content: { text: string }; // Passing a new object replaces the editor's text.
   onChange: (text: string) => void;
   onRun: () => void;
-  first: boolean; // Whether to take the focus when the page opens.
+  autofocus: boolean; // Whether to take the focus when the editor appears.
   label: string;
 }
 
@@ -51,12 +51,14 @@ export function Editor(p: Props) {
       if (field.current) field.current.hidden = false;
     };
   }, options);
-  useEffect(() => {
+  // These effects must run before the next key arrives, which would otherwise be overwritten or
+  // taken for a shortcut.
+  useLayoutEffect(() => {
     if (field.current) field.current.value = p.content.text;
     handle.current?.set(p.content.text);
   }, [p.content]);
-  useEffect(() => {
-    if (p.first && !p.content.text) field.current?.focus();
+  useLayoutEffect(() => {
+    if (p.autofocus) field.current?.focus();
   }, []);
 
   return (

@@ -17,7 +17,12 @@ export default function QueryPage() {
   ids.current.length = panels.length;
 
   const show = (all: Panel[]) => go(href('query', encode(all)));
-  const add = (p: Panel) => show([...panels, p]);
+  // An editor takes the focus if the user has added its panel, or if the page opens without a query.
+  const focused = useRef(panels[0].expr ? null : ids.current[0]);
+  const add = (p: Panel) => {
+    focused.current = next.current;
+    show([...panels, p]);
+  };
   useShortcut('n', 'Add query', () => add(emptyPanel));
   return (
     <>
@@ -27,6 +32,7 @@ export default function QueryPage() {
           key={ids.current[i]}
           panel={p}
           number={i + 1}
+          autofocus={ids.current[i] === focused.current}
           onChange={(change) => show(panels.with(i, { ...p, ...change }))}
           onCopy={(change) => add({ ...p, ...change })}
           onRemove={

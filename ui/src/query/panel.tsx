@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useEffect, useRef, useState } from 'preact/hooks';
-import { call, isAbort, message } from '../api';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { call, message } from '../api';
 import { Menu, Notice } from '../components';
 import { keepHistory, queryHistory, addToHistory } from '../settings';
 import { Editor } from './editor';
@@ -14,6 +14,7 @@ import { TableTab } from './table';
 interface Props {
   panel: Panel;
   number: number;
+  autofocus: boolean;
   onChange: (change: Partial<Panel>) => void;
   onCopy: (change: Partial<Panel>) => void;
   onRemove?: () => void;
@@ -21,18 +22,22 @@ interface Props {
 
 const tabNames: [Tab, string][] = [['table', 'Table'], ['graph', 'Graph'], ['explain', 'Explain']];
 
-export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props) {
+export function QueryPanel({ panel, number, autofocus, onChange, onCopy, onRemove }: Props) {
   // The editor is uncontrolled: it reports edits through onChange, and replaceText overwrites its
   // contents.
   const text = useRef(panel.expr);
   const [content, setContent] = useState({ text: panel.expr });
-  const replaceText = (expr: string) => {
+  const [formatError, setFormatError] = useState('');
+  const edited = (expr: string) => {
     text.current = expr;
+    setFormatError('');
+  };
+  const replaceText = (expr: string) => {
+    edited(expr);
     setContent({ text: expr });
   };
   const [runCount, setRunCount] = useState(0); // Incremented to rerun an unchanged query.
-  const [formatError, setFormatError] = useState('');
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (panel.expr !== text.current.trim()) replaceText(panel.expr);
   }, [panel.expr]);
 
@@ -44,16 +49,19 @@ export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props)
     onChange({ expr, ...change });
   };
   const format = async () => {
-    if (!text.current.trim()) return;
+    const query = text.current;
+    if (!query.trim()) return;
+    // The response is obsolete if the user has typed on in the meantime.
     try {
-      const { data } = await call<string>('/format_query', { query: text.current }, { method: 'POST' });
-      replaceText(data);
-      setFormatError('');
+      const { data } = await call<string>('/format_query', { query }, { method: 'POST' });
+      if (text.current === query) replaceText(data);
     } catch (e) {
-      if (!isAbort(e)) setFormatError(message(e));
+      if (text.current === query) setFormatError(message(e));
     }
   };
   const props = { panel, runCount, onChange: run };
+  // The key discards the tree of the previous expression.
+  const explain = <Explain key={panel.expr} {...props} onCopy={onCopy} />;
   return (
     <section class="card query" aria-label={`Query ${number}`}>
       <form
@@ -63,7 +71,7 @@ export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props)
           run();
         }}
       >
-        <Editor content={content} onChange={(t) => (text.current = t)} onRun={run} first={number === 1} label={`Expression ${number}`} />
+        <Editor content={content} onChange={edited} onRun={run} autofocus={autofocus} label={`Expression ${number}`} />
         <div class="row">
           <button class="btn main">Execute</button>
           <button type="button" class="btn" onClick={format}>
@@ -99,7 +107,7 @@ export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props)
           {formatError}
         </Notice>
       )}
-      {panel.tree && panel.tab !== 'explain' && panel.expr && <Explain {...props} onCopy={onCopy} />}
+      {panel.tree && panel.tab !== 'explain' && panel.expr && explain}
       <div class="tabs" role="tablist" aria-label="Result">
         {tabNames.map(([tab, name]) => (
           <button
@@ -124,7 +132,7 @@ export function QueryPanel({ panel, number, onChange, onCopy, onRemove }: Props)
       <div role="tabpanel" aria-label={tabNames.find(([t]) => t === panel.tab)![1]}>
         {panel.tab === 'table' && <TableTab {...props} />}
         {panel.tab === 'graph' && <GraphTab {...props} />}
-        {panel.tab === 'explain' && <Explain {...props} onCopy={onCopy} />}
+        {panel.tab === 'explain' && explain}
       </div>
     </section>
   );

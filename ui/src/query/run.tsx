@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { call, isAbort, message, type APIResponse, type Params } from '../api';
 import * as f from '../format';
 import { LocalAnswer, Notice, ServedBy } from '../components';
@@ -26,7 +26,8 @@ export function useRun<T>(path: string, params: () => Params | null, inputs: unk
 /** Is like useRun, for a response that send may assemble from several requests. */
 export function useResponse<T>(send: (signal: AbortSignal) => Promise<APIResponse<T>> | null, inputs: unknown[]): Run<T> {
   const [state, setState] = useState<Run<T>>({ loading: false, took: 0 });
-  useEffect(() => {
+  // A layout effect, so that the previous result is never painted as the result of new inputs.
+  useLayoutEffect(() => {
     const ctl = new AbortController();
     const start = performance.now();
     const pending = send(ctl.signal);
@@ -34,7 +35,7 @@ export function useResponse<T>(send: (signal: AbortSignal) => Promise<APIRespons
       setState({ loading: false, took: 0 });
       return;
     }
-    setState((s) => ({ ...s, loading: true }));
+    setState((s) => ({ response: s.response, loading: true, took: 0 }));
     pending.then(
       (response) => setState({ response, loading: false, took: performance.now() - start }),
       (error) => !isAbort(error) && setState({ error, loading: false, took: performance.now() - start }),
@@ -63,7 +64,7 @@ export function QueryStatus({ run, series, read }: { run: Run<unknown>; series?:
       {notices && response?.infos.map((w) => <Notice key={w} tone="info">{w}</Notice>)}
       <p class="cost" aria-live="polite">
         {run.loading ? (
-          <span class="running">Running…</span>
+          <span class="running">Running…{response && ' The previous result is shown.'}</span>
         ) : (
           response && (
             <>
