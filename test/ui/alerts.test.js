@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from './cluster.js';
 import { layoutFaults } from './layout.js';
-import { accessible, close, cluster, follower, navigate, open, param, query, setUp, type } from './suite.js';
+import { accessible, close, cluster, editResponses, follower, navigate, open, param, query, setUp, type } from './suite.js';
 
 const lines = (n, line) => Array.from({ length: n }, (_, i) => line(i + 1));
 
@@ -115,6 +115,15 @@ test('a failing alerting rule is neither shown nor counted as inactive', async (
   await close(page);
 });
 
+test('a paused rule is not inactive either', async () => {
+  const page = await open('about:blank');
+  await editResponses(page, '/rules*', ({ groups }) => (groups.flatMap((g) => g.rules).find((r) => r.name === 'DiskSlow').held = 'full'));
+  await page.goto(`${follower.url}/alerts?state=all`);
+  await shows(card(page, 'DiskSlow').locator('.badge'), ['unknown', 'paused']);
+  await shows(stateButton(page, /Unknown|Inactive/), ['Unknown1', 'Inactive1']);
+  await close(page);
+});
+
 test('the filter of the Alerts page finds labels and summaries, within the selected state', async () => {
   const page = await open('alerts');
   await page.getByRole('button', { name: 'command="java -jar app.jar"' }).click();
@@ -145,6 +154,8 @@ test('every page has the same filter syntax', async () => {
     ['explore', '"requests served" app_ -rate', '.metrics .name', ['app_requests_total']],
     ['metric-usage', 'latency_ -sum -_seconds', '.metric-name', ['latency_count']],
     ['targets', 'zone="north" -"status 500"', '.target summary > .badge', ['up']],
+    ['service-discovery?show=dropped', '__meta_zone=south', '.found .label:has-text("__address__")', ['__address__="dropped:1"']],
+    [query({ expr: 'process_stuck or disk_full', tab: 'graph' }), '"java -jar"', 'button.entry > :nth-child(2)', ['1']],
   ]) {
     await navigate(page, where);
     await filter(page, text);
