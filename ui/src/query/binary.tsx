@@ -6,6 +6,7 @@ import { useMemo } from 'preact/hooks';
 import { message } from '../api';
 import { Notice, Series } from '../components';
 import * as f from '../format';
+import { Expandable, isTruncated, Truncated } from '../truncated';
 import type { InstantSeries, Labels } from '../types';
 import { preview, serialize, valueType, type Binary, type Node } from './ast';
 import { match, type Conflict, type Group, type Matches } from './match';
@@ -61,7 +62,7 @@ function useOperand(node: Node, time: number) {
   const params = () => ({ query: serialize(preview(node)), time: time / 1000, limit: maxSeries });
   const { response, error, loading } = useRun<{ result: InstantSeries[] }>('/query', params, [node, time]);
   const series = useMemo(() => response?.data.result.map((s) => s.metric), [response]);
-  return { series: loading ? undefined : series, error };
+  return { series: loading ? undefined : series, error, truncated: isTruncated(response) };
 }
 
 /** Queries both sides of a binary operator and shows which series match. */
@@ -72,10 +73,9 @@ function VectorMatching({ node, time, failed }: Props) {
   const error = left.error ?? right.error;
   if (error && !failed) return <Notice tone="bad">{message(error)}</Notice>;
   if (!found) return null;
-  const isCut = [left, right].some((side) => side.series!.length >= maxSeries);
   return (
     <>
-      {isCut && <Notice tone="warn">Only the first {f.count(maxSeries)} series of each side are compared.</Notice>}
+      {(left.truncated || right.truncated) && <Truncated shown={maxSeries} noun="series of each side" unexpected>The others are not compared.</Truncated>}
       {failed || found.conflicts.length ? <Conflicts conflicts={found.conflicts} /> : <Matched found={found} />}
     </>
   );
@@ -130,28 +130,32 @@ const maxPerSide = 4;
 
 function GroupList({ groups }: { groups: Group[] }) {
   return (
-    <ul class="groups">
-      {groups.slice(0, maxGroups).map((g) => (
-        <li key={g.key}>
-          <code>{g.key}</code>
-          <Side name="left" series={g.left} />
-          <Side name="right" series={g.right} />
-        </li>
-      ))}
-      {groups.length > maxGroups && <li class="dim">{f.count(groups.length - maxGroups)} more</li>}
-    </ul>
+    <Expandable items={groups} limit={maxGroups} noun="match groups">
+      {(shown) => (
+        <ul class="groups">
+          {shown.map((g) => (
+            <li key={g.key}>
+              <code>{g.key}</code>
+              <Side name="left" series={g.left} />
+              <Side name="right" series={g.right} />
+            </li>
+          ))}
+        </ul>
+      )}
+    </Expandable>
   );
 }
 
 function Side({ name, series }: { name: string; series: Labels[] }) {
   return (
-    <>
-      {series.slice(0, maxPerSide).map((metric, i) => (
-        <div key={i}>
-          <span class="dim">{name}</span> <Series metric={metric} />
-        </div>
-      ))}
-      {series.length > maxPerSide && <div class="dim">{f.count(series.length - maxPerSide)} more on the {name}</div>}
-    </>
+    <Expandable items={series} limit={maxPerSide} noun={`series on the ${name}`}>
+      {(shown) =>
+        shown.map((metric, i) => (
+          <div key={i}>
+            <span class="dim">{name}</span> <Series metric={metric} />
+          </div>
+        ))
+      }
+    </Expandable>
   );
 }

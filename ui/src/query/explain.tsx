@@ -8,6 +8,7 @@ import { serverNow } from '../clock';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Empty, LocalAnswer, Notice, Loading, ServedBy } from '../components';
+import { isTruncated, Truncated } from '../truncated';
 import type { InstantSeries, Metadata } from '../types';
 import { head, preview, valueType, serialize, type Node, type Selector } from './ast';
 import { AboutBinary } from './binary';
@@ -88,6 +89,7 @@ function Subexpression({ node, time, failed }: { node: Node; time: number; faile
       {!!run.error && !failed && <Notice tone="bad">{message(run.error)}</Notice>}
       <About node={node} time={time} failed={failed || !!run.error} />
       {run.response && !run.loading && <LabelsOf series={run.response.data.result} />}
+      {!run.loading && isTruncated(run.response) && <Truncated shown={maxSeries} noun="series">The labels of the others are not counted.</Truncated>}
     </>
   );
 }
@@ -122,7 +124,6 @@ function LabelsOf({ series }: { series: InstantSeries[] }) {
           ))}
         </tbody>
       </table>
-      {series.length >= maxSeries && <p class="dim">Only the first {f.count(maxSeries)} series are counted.</p>}
     </div>
   );
 }
