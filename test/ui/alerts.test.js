@@ -221,8 +221,9 @@ test('a backfill keeps its file, shows that it runs, and links to its result', a
   // The first slice is held back until the page shows progress.
   const progress = page.getByRole('heading', { name: 'Running' }).waitFor().then(() => page.getByRole('progressbar').waitFor());
   await page.route('**/admin/rules/backfill', (route) => progress.then(() => route.continue()));
-  await page.getByLabel('Start (').fill('6h');
-  await page.getByLabel('End (').fill('4h');
+  const start = Math.floor(Date.now() / 3_600_000 - 6) * 3600;
+  await page.getByLabel('Start (').fill(String(start));
+  await page.getByLabel('End (').fill(String(start + 2 * 3600 - 1));
   await page.getByRole('button', { name: 'Start backfill' }).click();
   await progress;
   await page.locator('.notice.ok', { hasText: 'Wrote 120 samples.' }).waitFor();
