@@ -78,6 +78,17 @@ test('Enter inserts a chosen completion, and Escape closes the list before it le
   await close(page);
 });
 
+test('a label can be completed before its bracket is closed', async () => {
+  const page = await open('query');
+  await emptyEditor(page);
+  await type(page, 'sum(temp) by (');
+  await page.keyboard.press('Delete');
+  await page.keyboard.press('Control+Space');
+  await list(page).getByRole('option', { name: 'room' }).click();
+  assert.equal(await text(page), 'sum(temp) by (room');
+  await close(page);
+});
+
 test('a completed name is quoted where PromQL requires it', async () => {
   const page = await open('query');
   const metric = 'my.dotted.metric';
@@ -100,7 +111,7 @@ test('a completed name is quoted where PromQL requires it', async () => {
     await emptyEditor(page);
     if (after) {
       await page.keyboard.insertText(before.slice(0, -2) + after);
-      for (const _ of after) await page.keyboard.press('ArrowLeft');
+      for (let i = 0; i < after.length; i++) await page.keyboard.press('ArrowLeft');
     }
     await type(page, after ? before.slice(-2) : before);
     await complete(page, label);

@@ -21,8 +21,8 @@ export function completionSource(): CompleteStrategy {
   const library = new HybridComplete(new CachedPrometheusClient(client));
   return {
     async promQL(context) {
-      // A closing bracket ends a term. A list of operators would only cover the buttons.
-      if (!context.explicit && context.matchBefore(/[)\]}]/) && !context.tokenBefore(['StringLiteral'])) return null;
+      // A closing bracket ends a term, but the library would go on completing what it encloses.
+      if (context.matchBefore(/[)\]}]/) && !context.tokenBefore(['StringLiteral'])) return null;
       return withHistory(context, await completeWithQuoting(library, context));
     },
     destroy: () => library.destroy(),

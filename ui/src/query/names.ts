@@ -35,8 +35,8 @@ export async function completeWithQuoting(library: HybridComplete, typed: Comple
     ? (await namesInList(library, state, node, found.options)).map((o) => ({ ...o, apply: applyLabel }))
     : found.options.map(quoted);
   if (name) return { from: name.from, to: name.to, options };
-  // The library ends the range before a closing bracket, even if the cursor is behind the bracket
-  // or the bracket is missing. CodeMirror throws on a range that ends before it begins.
+  // The library ends the range before a closing bracket, even if the bracket is missing.
+  // CodeMirror throws on a range that ends before it begins.
   return { ...found, to: Math.max(found.to ?? pos, pos), options };
 }
 
