@@ -208,6 +208,22 @@ func TestAdminRoleDoesNotEnableAdminAPI(t *testing.T) {
 	require.Contains(t, i.do("POST", "/-/quit", "").text, "Lifecycle API is not enabled")
 }
 
+func TestClusterStatusReportsAccess(t *testing.T) {
+	i := newInstance(t, withRoles(t, testRoles+"anonymous: [read]\n"))
+	for _, tc := range []struct {
+		caller access.Caller
+		want   string
+		signIn int
+	}{
+		{user("admin"), `"admin_role":true,"can_sign_in":false`, 204},
+		{user("reader"), `"admin_role":false,"can_sign_in":false`, 403},
+		{access.Caller{Password: access.PasswordMissing}, `"admin_role":false,"can_sign_in":true`, 401},
+	} {
+		require.Contains(t, i.as(tc.caller).get("/api/v1/cluster").text, `"access":{"admin_api":true,`+tc.want)
+		require.Equal(t, tc.signIn, i.as(tc.caller).get("/api/v1/sign_in").code)
+	}
+}
+
 func TestAdminCallsAreLoggedWithoutRoles(t *testing.T) {
 	var log bytes.Buffer
 	i := newInstance(t, func(c *api.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

@@ -39,6 +39,7 @@ func TestDiagnose(t *testing.T) {
 		island     = `"island":{"since":"2027-01-01T00:00:00Z"}`
 		quarantine = `"held_back":[{"kind":"read","name":"a; b","nodes":["n1","n2"],"until":"2027-01-01T01:00:00+01:00"}]`
 		setting    = `"settings_differences":[{"setting":"retention","value":"1d","in_effect":"2d"}]`
+		twoVoters  = `warning \[\] the cluster has only two voters and needs both.* \| add a third node`
 		oneMissing = `warning \[\] 2 of 3 voters are available \(unavailable: n\d\): one more failure stops all writes`
 	)
 	// Each element of want matches "severity [node] text | remedy".
@@ -49,10 +50,10 @@ func TestDiagnose(t *testing.T) {
 		"healthy":          {},
 		"starting":         {status: `"startup_warning":"node n1: not ready; n2 is silent"`, want: []string{`critical \[n1\] node n1: not ready; n2 is silent \| $`}},
 		"voter down":       {n3: down + `,"err":"no response"`, want: []string{oneMissing + ` \| .*remove-peer --id=n3`}},
-		"non-voter down":   {n3: down + `,"voter":false`, want: []string{`warning \[n3\] node n3, which is not a voter, is unreachable`}},
+		"non-voter down":   {n3: down + `,"voter":false`, want: []string{twoVoters, `warning \[n3\] node n3, which is not a voter, is unreachable`}},
 		"no quorum":        {status: `"leader":""`, n1: down, n3: down, want: []string{`critical \[\] 1 of 3 voters .* no quorum.* \| start the other`}},
 		"election":         {status: `"leader":""`, n3: `"hears":""`, want: []string{`critical \[\] there is no leader.* \| an election`}},
-		"two voters":       {n3: `"voter":false`, want: []string{`warning \[\] the cluster has only two voters and needs both.* \| add a third node`}},
+		"two voters":       {n3: `"voter":false`, want: []string{twoVoters}},
 		"removed":          {status: `"leader":"","removed":"this node was removed; stop it"`, n1: `"err":"removed"`, want: []string{`critical \[n1\] this node was removed \| stop it`}},
 		"not bootstrapped": {status: `"leader":"","nodes":[]`, want: []string{`critical \[\] there is no leader.*--cluster.peer`}},
 

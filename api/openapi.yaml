@@ -538,6 +538,7 @@
                               data:
                                 leader: n1
                                 cluster_id: 5f0c2a9d41b7e836
+                                access: {admin_api: true, admin_role: true, can_sign_in: false}
                                 level: 9
                                 voters: 3
                                 reachable_voters: 2

@@ -51,6 +51,15 @@ func TestReloadWithoutLeader(t *testing.T) {
 	require.True(t, ok)
 }
 
+func TestReasonOfFailedReloadHasNoSecrets(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "c.yml")
+	r := newTestReloader(t, FileConfig{Path: path, Optional: true})
+	require.NoError(t, os.WriteFile(path, []byte("scrape_configs:\n- job_name: a\n  basic_auth: hunter2\n"), 0o600))
+	require.Error(t, r.reload())
+	require.Contains(t, r.status.Load().reason, "line 3: cannot unmarshal !!str into")
+	require.NotContains(t, r.status.Load().reason, "hunter2")
+}
+
 func TestReloadWithoutQuorumSucceeds(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
 	waits := 0

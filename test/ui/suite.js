@@ -119,3 +119,10 @@ export async function expose(t, ...lines) {
   const name = /\w+/.exec(lines[0])[0];
   await until(`${name} is stored`, async () => (await cluster.api(follower, `/status/metric_names_stats?match_pattern=${name}`)).records.length);
 }
+
+/** Returns the HTML of the elements whose text or background has the light theme's green. */
+export const greenElements = (page) =>
+  page.evaluate(() => {
+    const isGreen = (style) => [style.color, style.backgroundColor].includes('rgb(22, 112, 61)');
+    return [...document.querySelectorAll('body *')].filter((e) => isGreen(getComputedStyle(e))).map((e) => e.outerHTML);
+  });

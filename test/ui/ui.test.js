@@ -297,25 +297,6 @@ test("links to other nodes use their advertised names, and the status page has t
   await close(page);
 });
 
-test('the cluster page lists user snapshots, if the user may see them', async () => {
-  const page = await open('cluster');
-  await page.getByText('No snapshots').waitFor();
-  await page.getByRole('button', { name: 'Create snapshot' }).click();
-  await page.getByRole('button', { name: 'Create', exact: true }).click();
-  const [, name] = /snapshot (\S+)\./.exec(await page.getByText('Created snapshot').innerText());
-  await page.getByRole('button', { name: 'Close' }).click();
-  await page.getByRole('row', { name: `${name} kept n1, n2, n3` }).waitFor();
-  assert.ok((await fetch(`${follower.url}/api/v1/admin/tsdb/snapshots/delete?name=${name}`, { method: 'POST' })).ok);
-  await page.getByRole('button', { name: 'Refresh' }).click();
-  await page.getByText('No snapshots').waitFor();
-
-  await page.route('**/admin/tsdb/snapshots', (route) => route.fulfill({ status: 403, body: 'permission denied' }));
-  await page.reload();
-  await page.getByText('Requires the role admin.').waitFor();
-  assert.equal(await page.getByRole('alert').count(), 0);
-  await close(page);
-});
-
 /** Edits the data of an API path so that it has states that are hard to bring about. */
 function addRareStates(path, data) {
   if (path === '/rules') data.groups[0].rules.forEach((r) => (r.held = 'full'));
@@ -758,7 +739,7 @@ test('the admin forms explain bad input, a missing role and a disabled API', asy
   await preview('up');
   await form.getByText('Access denied').waitFor();
   assert.ok(!calls.includes('delete_series'));
-  await page.route('**/api/v1/features', (route) => route.fulfill({ json: { status: 'success', data: { api: { admin: false } } } }));
+  await editResponses(page, '/cluster', ({ access }) => (access.admin_api = false));
   await page.reload();
   await form.getByText('Requires --web.enable-admin-api').waitFor();
   for (const name of ['Preview', 'Clean tombstones']) assert.ok(await page.getByRole('button', { name }).isDisabled());
@@ -797,23 +778,26 @@ test('the clean form warns before it ends the undo window', async () => {
   const end = Date.UTC(2030, 5, 15);
   const hidden = { until: end, rules: [{ match: '', samples: 480, series: 2, local_bytes: 900, bucket_bytes: 0, removed_from: end }] };
   const data = { ...(await cluster.api(follower, '/status/retention')), hidden };
-  for (const [response, warning] of [
-    [{ json: { status: 'success', data } }, /hides about 480 samples.*2030-06-15/],
-    [{ status: 500, body: 'broken' }, 'This may end an undo window'],
-  ]) {
-    await page.route('**/status/retention', (route) => route.fulfill(response));
-    await form.getByRole('button').click();
-    await dialog.getByText(warning).waitFor();
-    await accessible(page, 'clean');
-    assert.ok(await dialog.getByRole('button', { name: 'Clean' }).isDisabled());
-    await dialog.getByLabel('Destroy the hidden samples').check();
-    await dialog.getByRole('button', { name: 'Clean' }).click({ trial: true });
-    await dialog.getByRole('button', { name: 'Cancel' }).click();
-  }
+  const clean = dialog.getByRole('button', { name: 'Clean' });
+  await page.route('**/status/retention', (route) => route.fulfill({ status: 500, body: 'broken' }));
+  await form.getByRole('button').click();
+  await dialog.getByText('Error fetching the retention policy').waitFor();
+  assert.ok(await clean.isDisabled());
+  await page.unroute('**/status/retention');
+  await clean.click({ trial: true });
+  // The window opens after the dialog has last asked.
+  await page.route('**/status/retention', (route) => route.fulfill({ json: { status: 'success', data } }));
+  await clean.dispatchEvent('click');
+  await dialog.getByText(/hides about 480 samples.*2030-06-15/).waitFor();
+  await accessible(page, 'clean');
+  assert.ok(await clean.isDisabled());
+  await dialog.getByLabel('Destroy the hidden samples').check();
+  await clean.click({ trial: true });
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
   await page.unroute('**/status/retention');
   await form.getByRole('button').click();
   await dialog.getByRole('button', { name: 'Clean' }).click();
-  await form.getByText('The tombstones were cleaned').waitFor();
+  await form.getByText('The blocks of all live nodes were cleaned').waitFor();
   assert.deepEqual(calls, ['clean_tombstones']);
   await close(page);
 });

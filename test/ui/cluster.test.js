@@ -1,0 +1,220 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Tests that the pages claim only what the server has said, and offer only what the user may do.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { freePorts, Node, until } from './cluster.js';
+import { accessible, close, cluster, dir, editResponses, follower, greenElements, navigate, open, openIsolated, pages, pollNow, setUp } from './suite.js';
+
+setUp();
+
+const healthy = (page) => page.getByText('All 3 nodes are healthy').waitFor();
+const button = (scope, name) => scope.getByRole('button', { name, exact: true });
+
+/** Confirms an action of the Cluster page, and returns the color and the text of its outcome. */
+async function act(page, name, confirmation) {
+  await button(page, name).click();
+  const dialog = page.getByRole('dialog');
+  await button(dialog, confirmation).click();
+  const notice = dialog.locator('.notice');
+  const outcome = `${await notice.getAttribute('class')}: ${await notice.innerText()}`;
+  await button(dialog, 'Close').click();
+  return outcome;
+}
+
+/** Returns a node that neither leads nor serves the pages. */
+async function bystander() {
+  const leader = await cluster.leader(follower);
+  return cluster.nodes.find((n) => n !== follower && n !== leader);
+}
+
+test('every page loads in a hidden tab, and polls only while it is shown', async () => {
+  const page = await openIsolated('about:blank');
+  await page.addInitScript(() => Object.defineProperty(document, 'hidden', { get: () => !window.shown }));
+  await page.clock.install();
+  await page.goto(`${follower.url}/query`);
+  for (const where of Object.keys(pages).filter((name) => name !== 'query')) {
+    await navigate(page, where);
+    await page.getByText(/^Served by/).first().waitFor();
+    await until(`${where} has loaded`, async () => (await page.getByText('Loading…').count()) === 0);
+  }
+  await navigate(page, 'cluster');
+  await page.getByText('No snapshots').waitFor();
+  assert.ok(await button(page, 'Create snapshot').isEnabled());
+
+  await navigate(page, 'alerts');
+  await page.getByText('AppRunning').first().waitFor();
+  const requests = [];
+  page.on('request', (r) => requests.push(r.url()));
+  await page.clock.fastForward(60_000);
+  await page.clock.pauseAt(await page.evaluate(() => Date.now() + 10_000));
+  assert.deepEqual(requests, []);
+  await page.evaluate(() => (window.shown = true));
+  await Promise.all([page.waitForRequest('**/api/v1/rules?*'), pollNow(page)]);
+  await close(page);
+});
+
+test('the label of a button is readable under the pointer', async () => {
+  const page = await open('query');
+  await button(page, 'Execute').hover();
+  await accessible(page, 'hover', ['color-contrast']);
+  const colors = await button(page, 'Execute').evaluate((e) => [getComputedStyle(e).color, getComputedStyle(e).backgroundColor]);
+  assert.deepEqual(colors, ['rgb(255, 255, 255)', 'rgb(10, 96, 116)']);
+  await close(page);
+});
+
+test('snapshots can be created and deleted, and their list follows the cluster', async () => {
+  const page = await open('cluster');
+  await page.getByText('No snapshots').waitFor();
+  const [, name] = /^notice ok: Created snapshot (\S+)\./.exec(await act(page, 'Create snapshot', 'Create'));
+  await page.getByRole('row', { name: `${name} kept n1, n2, n3` }).waitFor();
+  assert.equal(await act(page, 'Delete', 'Delete'), `notice ok: Deleted snapshot ${name}.`);
+  await page.getByText('No snapshots').waitFor();
+  const { data } = await (await fetch(`${follower.url}/api/v1/admin/tsdb/snapshot`, { method: 'POST' })).json();
+  await page.getByRole('row', { name: data.name }).waitFor();
+  await close(page);
+});
+
+test('differing data is a failure, and a lost response is no result', async () => {
+  const page = await open('cluster');
+  assert.match(await act(page, 'Check consistency', 'Run check'), /^notice ok: All nodes have identical data/);
+  await editResponses(page, '/admin/cluster/digest', (data) => Object.assign(data, { result: 'mismatch', differing: ['n2'] }));
+  assert.match(await act(page, 'Check consistency', 'Run check'), /^notice bad: Data differs on n2/);
+  await page.route('**/admin/tsdb/snapshot', (route) => route.abort());
+  assert.match(await act(page, 'Create snapshot', 'Create'), /^notice bad: The outcome is unknown/);
+  await close(page);
+});
+
+test('the configuration page follows reloads, and says whether its text is in effect', async () => {
+  const file = path.join(dir, 'prometheus.yml');
+  const original = readFileSync(file, 'utf8');
+  const reload = (text, nodes) => (writeFileSync(file, text), nodes.forEach((n) => n.process.kill('SIGHUP')));
+  const changed = original.replace('cluster: test', 'cluster: harbor');
+  const page = await open('config');
+  await page.getByText('scrape_configs').waitFor();
+  reload(changed, [follower]);
+  await page.getByText(`This text of ${follower.name} is not in effect.`).waitFor();
+  await page.getByText('harbor', { exact: true }).waitFor();
+
+  const other = cluster.nodes.find((n) => n !== follower);
+  await page.goto(`${other.url}/config`);
+  await page.getByText(`This text of ${other.name} is in effect.`).waitFor();
+  await page.getByText(`Node ${follower.name} differs in`).waitFor();
+  reload(`${changed}  scrape_intervall: 1s\n`, [other]);
+  await page.getByRole('alert').getByText(/field scrape_intervall not found/).waitFor();
+  reload(changed, cluster.nodes);
+  await page.getByText('harbor', { exact: true }).waitFor();
+  await page.locator('main .notice').waitFor({ state: 'detached' });
+  await close(page);
+});
+
+test('a role sees only the actions that it may take', async (t) => {
+  const [web, nodes] = await freePorts(2);
+  const file = (name, text) => (writeFileSync(path.join(dir, name), text), path.join(dir, name));
+  const hash = '$2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlgWj81Ay'; // Of the password "test".
+  const node = new Node('roles', dir, [
+    `--storage.tsdb.path=${path.join(dir, 'roles')}`, `--web.listen-address=127.0.0.1:${web}`, `--cluster.listen-address=127.0.0.1:${nodes}`,
+    `--web.config.file=${file('web.yml', `basic_auth_users: {ann: ${hash}}\n`)}`, '--web.enable-admin-api',
+    `--web.roles.file=${file('roles.yml', 'users: {ann: [admin]}\nanonymous: [read]\n')}`,
+  ]);
+  node.start();
+  t.after(() => node.kill());
+  await until('the node is ready', async () => (await fetch(`http://127.0.0.1:${web}/-/ready`)).ok);
+  // The browser sends the password only after a challenge.
+  const page = await openIsolated(`http://127.0.0.1:${web}/query`, { httpCredentials: { username: 'ann', password: 'test' } });
+  for (const where of ['tsdb-status', 'backfill', 'cluster']) {
+    await navigate(page, where);
+    await page.getByText('Requires the role admin.').first().waitFor();
+    assert.deepEqual(await page.getByRole('button', { name: /Preview|Clean|Create|Check|Start|Backfill/ }).allInnerTexts(), [], where);
+  }
+  await button(page, 'Sign in').click();
+  assert.match(await act(page, 'Create snapshot', 'Create'), /^notice ok/);
+  await close(page);
+});
+
+test('with a node down, no action ends in green, and a node that has returned is not removed', async () => {
+  const down = await bystander();
+  await down.kill();
+  const page = await open('cluster');
+  await button(page, 'Remove node').waitFor();
+  assert.match(await act(page, 'Create snapshot', 'Create'), new RegExp(`^notice warn: .*Created snapshot.*${down.name}`, 's'));
+  assert.match(await act(page, 'Check consistency', 'Run check'), new RegExp(`^notice warn: .*Node ${down.name} was not checked`, 's'));
+
+  await navigate(page, 'tsdb-status');
+  await page.getByLabel('Selectors').fill('app_requests_total{code="500"}');
+  await button(page, 'Preview').click();
+  await button(page, 'Delete').click();
+  await page.getByText(/^Deleted \d/).waitFor();
+  await button(page, 'Clean tombstones').click();
+  await button(page, 'Clean').click();
+  await page.getByRole('region', { name: 'Clean tombstones' }).locator('.notice.warn', { hasText: 'still on disk' }).waitFor();
+
+  await navigate(page, 'cluster');
+  await button(page, 'Remove node').click();
+  down.start();
+  await healthy(page);
+  await button(page, `Remove ${down.name}`).click();
+  await page.getByRole('dialog').getByText(`node ${down.name} is running, so it was not removed`).waitFor();
+  assert.equal((await cluster.api(follower, '/cluster')).voters, 3);
+  await close(page);
+});
+
+test('the leadership history shows an outage that frozen nodes have missed', async () => {
+  const first = await cluster.leader(follower);
+  const witness = cluster.nodes.find((n) => n !== first);
+  first.process.kill('SIGSTOP');
+  const second = await until('another node leads', async () => {
+    const leader = await cluster.leader(witness);
+    return leader !== first && leader;
+  });
+  const third = cluster.nodes.find((n) => n !== first && n !== second);
+  await until('the third node follows', async () => (await cluster.leader(third)) === second);
+  second.process.kill('SIGSTOP');
+  await sleep(6000); // The outage.
+  for (const n of [first, second]) n.process.kill('SIGCONT');
+  const page = await open(`${first.url}/cluster`);
+  await healthy(page);
+  const history = await page.locator('.elections').innerText();
+  assert.match(history, new RegExp(`${second.name} elected leader`));
+  const outages = [...history.matchAll(/no leader\s+for ([\d.]+)s/g)].map(([, seconds]) => Number(seconds));
+  assert.ok(Math.max(...outages) >= 6, history);
+  await close(page);
+});
+
+test('when the node of a page dies, nothing stays green, and no action stays enabled', async () => {
+  const page = await open('targets');
+  await until('the page has green', async () => (await greenElements(page)).length);
+  await page.route('**/api/v1/**', (route) => route.abort());
+  await pollNow(page);
+  await page.getByText('is unreachable.').first().waitFor();
+  assert.deepEqual(await greenElements(page), []);
+  await page.unroute('**/api/v1/**');
+
+  await navigate(page, 'cluster');
+  await healthy(page);
+  await button(page, 'Delete').first().waitFor();
+  await follower.kill();
+  await page.getByText('The state of the cluster is unknown.').waitFor();
+  assert.doesNotMatch(await page.locator('main').innerText(), /healthy/);
+  assert.deepEqual(await greenElements(page), []);
+  assert.deepEqual(await page.locator('main button:enabled:not(.link, th *)').allInnerTexts(), []);
+  follower.start();
+  await healthy(page);
+  assert.ok(await button(page, 'Create snapshot').isEnabled());
+  await close(page);
+});
+
+test('after a removal, the cluster warns of its two voters, and the node says only that it was removed', async () => {
+  const removed = await bystander();
+  assert.ok((await fetch(`${follower.url}/api/v1/admin/cluster/remove_peer?id=${removed.name}`, { method: 'POST' })).ok);
+  const page = await open('cluster');
+  await page.locator('.health.warn').getByText('The cluster has only two voters and needs both').waitFor();
+  await page.goto(`${removed.url}/cluster`);
+  await page.getByText('This node was removed from the cluster').waitFor();
+  assert.doesNotMatch(await page.locator('body').innerText(), /leader|paused|quorum/i);
+  await close(page);
+});
