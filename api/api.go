@@ -116,6 +116,7 @@ type Config struct {
 	LookbackDelta time.Duration
 	// Scraping manages the targets that this node scrapes.
 	Scraping *scrape.Manager
+	Scraper  Scraper
 	Ruler    Ruler
 	// PrometheusConfig returns the current configuration.
 	PrometheusConfig func() config.Config

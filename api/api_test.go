@@ -65,6 +65,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Features:         features.NewRegistry(),
 		LookbackDelta:    5 * time.Minute,
 		Scraping:         &scrape.Manager{},
+		Scraper:          &fakeScraper{},
 		Ruler:            &fakeRuler{},
 		Site: api.SiteOptions{
 			ListenAddress: "127.0.0.1:9090", ExternalURL: &url.URL{Scheme: "http", Host: "h:9090"}, CORSOrigin: relabel.MustNewRegexp(".*").Regexp,

@@ -79,6 +79,9 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 		return err
 	}
 	w.Header().Set(headerNode, a.id)
+	if strings.HasSuffix(r.URL.Path, "/alertmanagers") {
+		next = a.withCORSAndCompression(listAlertmanagers)
+	}
 	if strings.HasSuffix(r.URL.Path, "/rules") {
 		if held := evaluation.HeldRules(); len(held) > 0 {
 			next = withHeldRules(held, next)

@@ -33,6 +33,8 @@ type fakeRuler struct {
 	err      error
 	held     map[rulegroups.HeldRule]rulegroups.Hold
 	awaiting int
+	sentAt   time.Time
+	sendErr  error
 	hook     func() // Optional. Runs when the groups are listed.
 }
 
@@ -50,6 +52,10 @@ func (r *fakeRuler) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold        {
 func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                      { return nil }
 func (r *fakeRuler) Alertmanagers() []*url.URL                                 { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
 func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                          { return nil }
+
+func (r *fakeRuler) Deliveries() []rulegroups.Delivery {
+	return []rulegroups.Delivery{{URL: r.Alertmanagers()[0], At: r.sentAt, Err: r.sendErr}}
+}
 
 // follower is a single node that forwards its peer requests to another instance, its leader.
 type follower struct {
@@ -236,4 +242,12 @@ func TestSlowRulesResponse(t *testing.T) {
 		require.Equal(t, 200, a.code)
 		require.Equal(t, "success", a.json(t)["status"])
 	})
+}
+
+func TestAlertmanagersShowTheLatestDelivery(t *testing.T) {
+	ruler := &fakeRuler{}
+	i := newInstance(t, func(c *api.Config) { c.Ruler = ruler })
+	require.Contains(t, i.get("/api/v1/alertmanagers").text, `"activeAlertmanagers":[{"url":"http://am:9093"}]`)
+	ruler.sentAt, ruler.sendErr = time.Unix(0, 0).UTC(), errors.New("proxy http://u:hush@p refused")
+	require.Contains(t, i.get("/api/v1/alertmanagers").text, `"lastSend":"1970-01-01T00:00:00Z","lastError":"proxy http://u:xxxxx@p refused"`)
 }

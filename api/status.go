@@ -70,8 +70,6 @@ type StatusOptions struct {
 	// LastPod reports whether this node is in island mode and serves the clients of a Kubernetes
 	// Service, because no pod has a quorum. It must not block. Optional.
 	LastPod func() bool
-	// TargetWarnings is scraper.Scraper.ListWarnings. Optional.
-	TargetWarnings func(ctx context.Context, nodes []string, start time.Time, job string, metadata bool) []string
 }
 
 // runtimeInfo returns the data for /api/v1/status/runtimeinfo.

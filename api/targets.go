@@ -5,15 +5,28 @@ package api
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
+	"iter"
 	"net/http"
 	"slices"
+	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
+
+// Scraper knows what the scrape manager does not know of the targets. See scraper.Scraper.
+type Scraper interface {
+	RecentTargets() map[string][]*scrape.Target
+	DiscoveredLabels(pool string) iter.Seq[labels.Labels]
+	DiscoveryErrors() map[string][]string
+	ListWarnings(ctx context.Context, nodes []string, start time.Time, pool string, metadata bool) []string
+}
 
 // maxConcurrentCollections limits how many requests of one queue are collected at once.
 const maxConcurrentCollections = 3
@@ -127,20 +140,12 @@ func (a *API) listScrapePools(r *http.Request) (data any, warnings []string, err
 	nodes, warnings, err := collect(a, r, newDecoded[v1.ScrapePoolsDiscovery])
 	pools := []string{}
 	for _, node := range nodes {
-		pools = append(pools, node.Data.ScrapePools...)
+		for _, pool := range node.Data.ScrapePools {
+			pools = append(pools, redact.URLs(pool))
+		}
 	}
 	slices.Sort(pools)
 	return v1.ScrapePoolsDiscovery{ScrapePools: slices.Compact(pools)}, warnings, err
-}
-
-// relabelSteps returns the first node's response, because the steps are the same on all nodes whose
-// configuration files match.
-func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
-	nodes, warnings, err := collect(a, r, newDecoded[json.RawMessage])
-	if err != nil {
-		return nil, nil, err
-	}
-	return nodes[0].Data, warnings, nil
 }
 
 // scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets.

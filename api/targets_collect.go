@@ -17,12 +17,12 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 var errSilentNode = errors.New("timed out waiting for its response")
 
-// collector receives the successful responses of one node, until it wants no more.
+// collector receives the successful responses of one node, until it wants no more. They are not
+// redacted.
 type collector interface {
 	Add(response []byte) (more bool, err error)
 }
@@ -54,14 +54,11 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 
 // movingTargetWarnings describes what a list may lack although all live nodes have responded.
 func (a *API) movingTargetWarnings(r *http.Request, nodes []string, start time.Time) []string {
-	describe := a.cfg.Status.TargetWarnings
-	switch {
-	case describe == nil:
-		return nil
-	case r.URL.Path == "/targets":
-		return describe(r.Context(), nodes, start, r.URL.Query().Get("scrapePool"), false)
-	case r.URL.Path == "/targets/metadata":
-		return describe(r.Context(), nodes, start, "", true)
+	switch r.URL.Path {
+	case "/targets":
+		return a.cfg.Scraper.ListWarnings(r.Context(), nodes, start, r.URL.Query().Get("scrapePool"), false)
+	case "/targets/metadata":
+		return a.cfg.Scraper.ListWarnings(r.Context(), nodes, start, "", true)
 	}
 	return nil // Every node has all scrape pools.
 }
@@ -95,7 +92,8 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 		timeout = stallTimeout
 	}
 	silence := time.AfterFunc(timeout, func() { cancel(errSilentNode) })
-	resp, err := c.api.cfg.Cluster.AskPeer(requestCtx, id, http.MethodGet, c.uri, http.Header{headerTargetFrames: {"1"}}, nil)
+	header := http.Header{headerTargetFrames: {"1"}, headerTargetMoves: {"1"}}
+	resp, err := c.api.cfg.Cluster.AskPeer(requestCtx, id, http.MethodGet, c.uri, header, nil)
 	silence.Stop()
 	if err == nil {
 		defer resp.Body.Close()
@@ -124,8 +122,7 @@ func (c *collection) read(ctx context.Context, resp *http.Response, into collect
 		if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
 			body = bytes.ToValidUTF8(body, []byte("\uFFFD"))
 		}
-		// Target labels can contain service discovery URLs with passwords.
-		more, err := into.Add(redact.TargetList(body))
+		more, err := into.Add(body)
 		if err != nil || !more {
 			return err
 		}

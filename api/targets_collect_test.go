@@ -80,7 +80,7 @@ func newTargets(t *testing.T) *scrape.Manager {
 	return manager
 }
 
-// twinCluster adds the node "twin", which has the same targets.
+// twinCluster adds the node "twin", which has the same targets, as if all of them were moving.
 type twinCluster struct {
 	*node
 	config api.Config
@@ -138,9 +138,8 @@ func TestMergedTargetsEqualThoseOfPrometheus(t *testing.T) {
 			unsplit := httptest.NewRecorder()
 			stock.ServeHTTP(unsplit, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/targets?"+query, nil))
 			want := decodeTargets(t, string(redact.Targets(unsplit.Body.Bytes())))
-			for j, target := range want.ActiveTargets {
+			for j := range want.ActiveTargets {
 				want.ActiveTargets[j].Node = "solo"
-				want.ActiveTargets = append(want.ActiveTargets, listedTarget{target.Target, "twin"})
 			}
 			slices.SortStableFunc(want.ActiveTargets, func(a, b listedTarget) int {
 				return cmp.Or(cmp.Compare(a.ScrapePool, b.ScrapePool), cmp.Compare(a.ScrapeURL, b.ScrapeURL))
@@ -170,12 +169,12 @@ func TestTargetCountsAndHealth(t *testing.T) {
 	simulateTargets(t, func(t *testing.T) {
 		i, _ := newTwinCluster(t)
 		require.JSONEq(t, `{"status":"success","data":{"activeTargets":[],"droppedTargets":[],"droppedTargetCounts":{"a":600,"b&":600},
-			"activeTargetCounts":{"a":{"up":0,"down":2,"unknown":598},"b&":{"up":0,"down":2,"unknown":598}}}}`,
+			"activeTargetCounts":{"a":{"up":0,"down":1,"unknown":299},"b&":{"up":0,"down":1,"unknown":299}}}}`,
 			i.get("/api/v1/targets?countsOnly=true").text)
 		require.JSONEq(t, `{"status":"success","data":{"activeTargets":[],"droppedTargets":[],"droppedTargetCounts":null,
-			"activeTargetCounts":{"a":{"up":0,"down":2,"unknown":0}}}}`,
+			"activeTargetCounts":{"a":{"up":0,"down":1,"unknown":0}}}}`,
 			i.get("/api/v1/targets?countsOnly=true&state=active&scrapePool=a&health=down").text)
-		require.Len(t, decodeTargets(t, i.get("/api/v1/targets?health=down").text).ActiveTargets, 4)
+		require.Len(t, decodeTargets(t, i.get("/api/v1/targets?health=down").text).ActiveTargets, 2)
 		require.Equal(t, http.StatusBadRequest, i.get("/api/v1/targets?health=ill").code)
 		require.Equal(t, http.StatusBadRequest, i.get("/api/v1/targets?countsOnly=maybe").code)
 	})
@@ -200,12 +199,12 @@ func TestTargetsOfSlowAndFailingNodes(t *testing.T) {
 		i, c := newTwinCluster(t)
 		c.delay = 10 * time.Second
 		got := i.get("/api/v1/targets")
-		require.Len(t, decodeTargets(t, got.text).ActiveTargets, 600, "a node waits longer for itself")
+		require.Len(t, decodeTargets(t, got.text).DroppedTargets, 600, "a node waits longer for itself")
 		require.Equal(t, []any{"node twin: timed out waiting for its response"}, got.json(t)["warnings"])
 
 		pause := 2 * time.Second
 		c.delay, c.body = 0, func(ctx context.Context, r io.Reader) io.Reader { return pausingReader{r, ctx, pause} }
-		require.Len(t, decodeTargets(t, i.get("/api/v1/targets").text).ActiveTargets, 1200)
+		require.Len(t, decodeTargets(t, i.get("/api/v1/targets").text).DroppedTargets, 1200)
 
 		pause = time.Minute
 		requireUnavailable(t, i.get("/api/v1/targets"), "node solo: timed out")

@@ -4,6 +4,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -15,6 +16,10 @@ import (
 
 // headerTargetFrames asks a node for a response of targetlist.ContentType. Only 0.8.0 needs it.
 const headerTargetFrames = "X-Deucalion-Target-Frames"
+
+// headerTargetMoves asks a node to add the targets that have just left it. 0.8.0 does not ask, because
+// it would list them twice.
+const headerTargetMoves = "X-Deucalion-Target-Moves"
 
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
 type targetBatchKey struct{}
@@ -30,47 +35,83 @@ func (a *API) ownTargets(stock http.Handler) http.Handler {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(listTimeout)) // Fails only without a connection.
 		_ = control.Flush()
-		var frames targetlist.FrameWriter
-		if a.sendTargetFrames(w, r.Clone(r.Context()), stock, &frames) == nil {
-			_ = frames.Send(w) // The caller reports a stream that lacks this end.
+		stream := &targetStream{w: w, r: r.Clone(r.Context()), stock: stock}
+		stream.r.Header.Del("Accept-Encoding")
+		if a.sendOwnTargets(stream); stream.err == nil {
+			_ = stream.frames.Send(w) // The caller reports a stream that lacks this end.
 		}
 	})))
 }
 
-// sendTargetFrames sends one frame for each batch of this node's targets. It modifies r.
-func (a *API) sendTargetFrames(w http.ResponseWriter, r *http.Request, stock http.Handler, frames *targetlist.FrameWriter) error {
-	r.Header.Del("Accept-Encoding")
-	send := func(targets v1.TargetRetriever) error {
-		if err := r.Context().Err(); err != nil {
-			return err
-		}
-		stock.ServeHTTP(frames, r.WithContext(context.WithValue(r.Context(), targetBatchKey{}, targets)))
-		return frames.Send(w)
-	}
-	var batches []*targetlist.Batch
-	switch r.URL.Path {
-	case "/targets":
-		filter, err := targetlist.ParseFilter(r.URL.Query())
-		if err != nil {
-			return err
-		}
-		if filter.CountsOnly {
-			respond(frames, targetlist.Count(a.cfg.Scraping, filter))
-			return frames.Send(w)
-		}
-		batches = targetlist.Split(a.cfg.Scraping, filter)
-	case "/targets/metadata":
-		batches = a.splitTargetMetadata(r)
-	}
-	if batches == nil {
-		return send(a.cfg.Scraping)
-	}
+// targetStream sends the frames of one response. After an error, it sends nothing.
+type targetStream struct {
+	w      http.ResponseWriter
+	r      *http.Request
+	stock  http.Handler
+	frames targetlist.FrameWriter
+	err    error
+}
+
+// sendBatches sends the response of Prometheus's handler for each batch.
+func (s *targetStream) sendBatches(batches []*targetlist.Batch) {
 	for _, batch := range batches {
-		if err := send(batch); err != nil {
-			return err
+		s.sendStock(batch)
+	}
+}
+
+func (s *targetStream) sendStock(targets v1.TargetRetriever) {
+	if s.err = cmp.Or(s.err, s.r.Context().Err()); s.err == nil {
+		s.stock.ServeHTTP(&s.frames, s.r.WithContext(context.WithValue(s.r.Context(), targetBatchKey{}, targets)))
+		s.err = s.frames.Send(s.w)
+	}
+}
+
+func (s *targetStream) sendData(data any) {
+	if s.err == nil {
+		respond(&s.frames, data)
+		s.err = s.frames.Send(s.w)
+	}
+}
+
+func (a *API) sendOwnTargets(s *targetStream) {
+	switch s.r.URL.Path {
+	case "/targets":
+		a.sendTargetList(s)
+		return
+	case "/targets/metadata":
+		if batches := a.splitTargetMetadata(s.r); batches != nil {
+			s.sendBatches(batches)
+			return
 		}
 	}
-	return nil
+	s.sendStock(a.cfg.Scraping)
+}
+
+func (a *API) sendTargetList(s *targetStream) {
+	filter, err := targetlist.ParseFilter(s.r.URL.Query())
+	if err != nil {
+		s.err = err
+		return
+	}
+	send := func(targets *targetlist.Batch) {
+		if filter.CountsOnly {
+			s.sendData(targetlist.States(targets, filter))
+		} else {
+			s.sendBatches(targetlist.Split(targets, filter))
+		}
+	}
+	// The recent targets are read second, so that they include any that has left in between.
+	current := targetlist.Snapshot(a.cfg.Scraping)
+	former := targetlist.Former(current, a.cfg.Scraper.RecentTargets())
+	if filter.CountsOnly {
+		s.sendData(targetlist.Count(current, filter))
+		s.sendData(targetlist.DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
+	}
+	send(current)
+	if s.r.Header.Get(headerTargetMoves) != "" {
+		s.sendData(targetlist.FormerMarker)
+		send(former)
+	}
 }
 
 // splitTargetMetadata applies the selector and removes it from r, so that it is not parsed for each

@@ -62,7 +62,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	}
 	c := cfg.Web.API
 	c.FSM, c.Cluster = repl.FSM, repl.Cluster
-	c.Scraping, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.ruler
+	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
 	c.PrometheusConfig = func() config.Config { return *s.reloader.config().file }
 	c.Features = s.features
 	c.Logger, c.Registerer = env.ComponentLogger("web"), env.Registerer
@@ -94,7 +94,6 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.BuildInfo = apiBuildInfo()
 	c.Status.Retention = func() string { return s.localLimits(repl).String() }
 	c.Retention = s.retentionOptions(repl)
-	c.Status.TargetWarnings = s.monitoring.scraper.ListWarnings
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.NoConfiguration = s.pushed.missing
 	c.Status.ObserveCheck = s.readyChecks.Observe

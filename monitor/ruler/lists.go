@@ -40,6 +40,18 @@ func (l termLists) Alertmanagers() []*url.URL {
 	return withoutRelayScheme(l.t.notifier.manager.Alertmanagers())
 }
 
+func (l termLists) Deliveries() (deliveries []rulegroups.Delivery) {
+	queues := l.t.notifier.manager.Alertmanagers()
+	for _, queue := range queues {
+		last := l.t.notifier.relay.lastRoute(queue.String())
+		deliveries = append(deliveries, rulegroups.Delivery{At: last.at, Err: last.err})
+	}
+	for i, u := range withoutRelayScheme(queues) {
+		deliveries[i].URL = u
+	}
+	return deliveries
+}
+
 func (l termLists) DroppedAlertmanagers() []*url.URL {
 	return l.t.notifier.manager.DroppedAlertmanagers()
 }

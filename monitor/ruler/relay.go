@@ -65,11 +65,12 @@ type alertRelay struct {
 	routes map[string]route // By the URL of the notifier's queue.
 }
 
-// route records how the latest batch reached an Alertmanager.
+// route records how the latest batch reached an Alertmanager, or why it did not.
 type route struct {
 	via           string
 	latency       time.Duration
 	at            time.Time
+	err           error
 	triedDirectAt time.Time // When this node was last tried.
 	relayedSince  time.Time // Since when via has been a peer.
 	atStartup     bool      // Whether this node was last tried within startupTime.
@@ -118,9 +119,7 @@ func (a attempt) failure() error {
 // deliver tries one node after another until the Alertmanager has accepted or rejected b. It
 // cancels and awaits the remaining requests before it returns.
 func (r *alertRelay) deliver(ctx context.Context, b batch) error {
-	r.mu.Lock()
-	last := r.routes[b.queue]
-	r.mu.Unlock()
+	last := r.lastRoute(b.queue)
 	pending := r.candidates(b, last)
 	if len(pending) == 0 {
 		return errors.New("no node has discovered this Alertmanager")
@@ -159,8 +158,9 @@ func (r *alertRelay) deliver(ctx context.Context, b batch) error {
 			}
 		}
 	}
-	r.setRoute(b.queue, route{latency: last.latency})
-	return errors.Join(errs...)
+	err := errors.Join(errs...)
+	r.setRoute(b.queue, route{latency: last.latency, at: time.Now(), err: err})
+	return err
 }
 
 // candidates returns the nodes that have discovered the Alertmanager of b, in the order in which to
@@ -267,6 +267,12 @@ func (r *alertRelay) setQueues(queues []string) {
 		routes[queue] = last
 	}
 	r.routes = routes
+}
+
+func (r *alertRelay) lastRoute(queue string) route {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.routes[queue]
 }
 
 // setRoute records a route, unless its queue was removed while the batch was in flight.

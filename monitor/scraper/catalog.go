@@ -31,7 +31,7 @@ type target struct {
 	key     uint64 // Determines the owner. See targetKey.
 	hash    uint64 // See targetHash. 0 if the target is dropped or invalid.
 	local   bool   // Whether the target is machine-local. See local.go.
-	invalid bool
+	invalid error
 
 	labelsHash uint64        // Includes the internal labels, as the scrape manager's deduplication does.
 	socket     bool          // Whether the target is scraped through a Unix socket.
@@ -99,12 +99,12 @@ func (c *catalog) relabelJob(cfg *config.ScrapeConfig, groups []*targetgroup.Gro
 	builder := labels.NewBuilder(labels.EmptyLabels())
 	for _, g := range groups {
 		targets, found := cached[g]
-		if !found || slices.ContainsFunc(targets, func(t target) bool { return t.invalid }) {
+		if !found || slices.ContainsFunc(targets, func(t target) bool { return t.invalid != nil }) {
 			targets = c.relabelGroup(builder, cfg, g)
 		}
 		next.byGroup = append(next.byGroup, targets)
 		for i := range targets {
-			next.hasInvalid = next.hasInvalid || targets[i].invalid
+			next.hasInvalid = next.hasInvalid || targets[i].invalid != nil
 			if targets[i].hash != 0 {
 				next.active = append(next.active, &targets[i])
 			}
@@ -142,7 +142,7 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 	defer func() { panicked = recover() }() // The same panic would crash the scrape manager.
 	ls, err := scrape.PopulateLabels(b, cfg, own, group)
 	if err != nil || ls.IsEmpty() {
-		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group)), invalid: err != nil}, nil
+		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group)), invalid: err}, nil
 	}
 	t := scrape.NewTarget(ls, cfg, own, group)
 	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated both.

@@ -112,11 +112,9 @@ func (inv *inventory) add(t assignedTarget, previous *inventory) {
 
 // droppedOwnedUnder returns the dropped and invalid targets that this node owns under a.
 func (job *jobTargets) droppedOwnedUnder(a *assignment) (owned []*target) {
-	for _, targets := range job.byGroup {
-		for i := range targets {
-			if targets[i].hash == 0 && a.owns(&targets[i]) {
-				owned = append(owned, &targets[i])
-			}
+	for t := range job.all {
+		if t.hash == 0 && a.owns(t) {
+			owned = append(owned, t)
 		}
 	}
 	return owned

@@ -18,7 +18,12 @@ import (
 )
 
 // The list of all targets is put together from the nodes' shares, which change at different times.
-// The replicated state knows every target that has been scraped, so it shows what such a list lacks.
+// A node therefore keeps listing a target for a while after it has moved. If a node is gone, the
+// replicated state shows what the list lacks, because it knows every target that has been scraped.
+
+// listOverlap is how long a node lists a target that has left it. It covers the time that the new
+// owner needs to learn of the move, and ends before that node's first result makes the entry stale.
+const listOverlap = minMoveInterval
 
 // sharePath is the peer endpoint that takes a shareQuery and returns a shareReport.
 const sharePath = "/scrape/share"
@@ -36,6 +41,7 @@ type shareQuery struct {
 type shareReport struct {
 	Listed     []uint64 `json:"listed,omitempty"`      // The node has had them throughout the period.
 	Moving     []uint64 `json:"moving,omitempty"`      // They have come or gone in the period.
+	Former     []uint64 `json:"former,omitempty"`      // They have gone, but RecentTargets still had them.
 	Removed    []uint64 `json:"removed,omitempty"`     // The node's discovery has recently dropped them.
 	Unknown    []uint64 `json:"unknown,omitempty"`     // The listed ones that have lacked a health in the period.
 	NoMetadata []uint64 `json:"no_metadata,omitempty"` // The listed ones that it had not scraped before.
@@ -44,6 +50,24 @@ type shareReport struct {
 
 // key returns the same value on all nodes.
 func (id targetID) key() uint64 { return id.hash ^ jobKey(id.job) }
+
+// RecentTargets returns, by job, the discovered targets that this node has or had within listOverlap.
+func (s *Scraper) RecentTargets() map[string][]*scrape.Target {
+	recent, inv := map[string][]*scrape.Target{}, s.inventory.Load()
+	s.schedule.mu.Lock()
+	defer s.schedule.mu.Unlock()
+	for key, t := range s.schedule.byKey {
+		_, discovered := inv.targets[t.id]
+		switch {
+		case !discovered:
+		case t.loop != nil:
+			recent[t.id.job] = append(recent[t.id.job], t.loop.Target)
+		case key == t.id.key() && time.Since(t.until) < listOverlap:
+			recent[t.id.job] = append(recent[t.id.job], t.former)
+		}
+	}
+	return recent
+}
 
 // share serves sharePath.
 func (s *schedule) share(q shareQuery) (report shareReport) {
@@ -55,8 +79,13 @@ func (s *schedule) share(q shareQuery) (report shareReport) {
 		if t.isWaiting() && (q.Job == "" || q.Job == t.id.job) {
 			report.Waiting++
 		}
+		if q.Job != "" && q.Job != t.id.job || key != t.id.key() {
+			continue
+		}
+		if t.until.After(start) || time.Since(t.until) < listOverlap {
+			report.Former = append(report.Former, key)
+		}
 		switch {
-		case q.Job != "" && q.Job != t.id.job, key != t.id.key():
 		case !discovered:
 			report.Removed = append(report.Removed, key)
 		case t.since.After(start), t.loop == nil && t.until.After(start):
@@ -82,14 +111,14 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 	if err != nil {
 		return []string{"targets may be missing: " + err.Error()}
 	}
-	faults := findListFaults(s.expectedTargets(job, start), reports)
+	faults := findListFaults(s.expectedTargets(job, start), reports, metadata)
 	if faults.waiting > 0 {
 		warnings = append(warnings, "the first scrape of "+english.Plural(faults.waiting, "target", "")+" is waiting for its turn, because the nodes are busy with new series")
 	}
 	if faults.missing > 0 {
 		warnings = append(warnings, english.Plural(faults.missing, "target", "")+" may be missing until another node has taken over")
 	}
-	if faults.repeated > 0 {
+	if metadata && faults.repeated > 0 {
 		warnings = append(warnings, english.Plural(faults.repeated, "target", "")+" may be listed twice while moving between nodes")
 	}
 	if !metadata && faults.unknown > 0 {
@@ -139,30 +168,34 @@ func (s *Scraper) expectedTargets(job string, start time.Time) map[uint64]bool {
 // listFaults holds numbers of targets.
 type listFaults struct{ missing, repeated, unknown, noMetadata, waiting int }
 
-func findListFaults(expected map[uint64]bool, reports []shareReport) (faults listFaults) {
-	type holders struct{ listed, moving, removed int }
-	byKey := make(map[uint64]holders, len(expected))
-	add := func(keys []uint64, h holders) {
+// findListFaults ignores the former owners for a list of metadata, which has only the current ones.
+func findListFaults(expected map[uint64]bool, reports []shareReport, metadata bool) (faults listFaults) {
+	listed, moving, former, removed, unknown := map[uint64]int{}, map[uint64]int{}, map[uint64]int{}, map[uint64]int{}, map[uint64]int{}
+	add := func(nodes map[uint64]int, keys []uint64) {
 		for _, key := range keys {
-			sum := byKey[key]
-			byKey[key] = holders{sum.listed + h.listed, sum.moving + h.moving, sum.removed + h.removed}
+			nodes[key]++
 		}
 	}
-	isNew := func(key uint64) bool { return !expected[key] }
 	for _, r := range reports {
-		add(r.Listed, holders{listed: 1})
-		add(r.Moving, holders{moving: 1})
-		add(r.Removed, holders{removed: 1})
+		add(listed, r.Listed)
+		add(moving, r.Moving)
+		add(removed, r.Removed)
+		add(unknown, r.Unknown)
+		if !metadata {
+			add(former, r.Former)
+		}
 		faults.waiting += r.Waiting
-		faults.unknown += len(slices.DeleteFunc(r.Unknown, isNew))
-		faults.noMetadata += len(slices.DeleteFunc(r.NoMetadata, isNew))
+		faults.noMetadata += len(slices.DeleteFunc(r.NoMetadata, func(key uint64) bool { return !expected[key] }))
 	}
 	for key := range expected {
-		switch h := byKey[key]; {
-		case h.listed == 0 && h.removed == 0:
+		holders := listed[key] + former[key]
+		if holders == 0 && removed[key] == 0 {
 			faults.missing++
-		case h.listed+h.moving > 1:
+		} else if listed[key]+moving[key] > 1 {
 			faults.repeated++
+		}
+		if holders > 0 && holders == unknown[key] {
+			faults.unknown++
 		}
 	}
 	return faults

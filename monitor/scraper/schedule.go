@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/scrape"
+
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/internal/workers"
@@ -46,7 +48,8 @@ type scheduledTarget struct {
 	loop     *loop          // Nil if the target has left this node.
 	assigned assignedTarget // As of the last inventory that had the target.
 	since    time.Time      // When the target came to this node.
-	until    time.Time      // When it left. Only valid if loop is nil.
+	until    time.Time      // When it last left.
+	former   *scrape.Target // What it was until then. Only set if loop is nil.
 	forgetAt time.Time      // Only set if loop is nil.
 
 	// These describe what the API lists of the target since it came to this node.
@@ -125,10 +128,10 @@ func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
 	case l == t.loop:
 		return
 	case l == nil:
-		t.epoch, t.missed, t.forgetAt = 0, nil, now.Add(2*t.loop.Interval)
-		t.until = now
+		t.epoch, t.missed, t.forgetAt = 0, nil, now.Add(max(2*t.loop.Interval, listOverlap))
+		t.until, t.former = now, t.loop.Target
 	case t.loop == nil:
-		t.since, t.nextAsk, t.yielded = now, now, true
+		t.since, t.nextAsk, t.yielded, t.former = now, now, true, nil
 		t.shownAt, t.scrapedAt, t.recalled = time.Time{}, time.Time{}, false
 	case l.Interval != t.loop.Interval || l.Offset != t.loop.Offset:
 		t.done = l.due(now) // As in Prometheus, a new schedule begins with its next interval.

@@ -36,6 +36,11 @@ func newBatch(source v1.TargetRetriever) *Batch {
 	return &Batch{TargetRetriever: source, active: map[string][]*scrape.Target{}, dropped: map[string][]*scrape.Target{}}
 }
 
+// Snapshot returns the targets that source has now.
+func Snapshot(source v1.TargetRetriever) *Batch {
+	return &Batch{TargetRetriever: source, active: source.TargetsActive(), dropped: source.TargetsDropped(), droppedCounts: source.TargetsDroppedCounts()}
+}
+
 // batches is a list that is never empty.
 type batches []*Batch
 

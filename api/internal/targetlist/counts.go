@@ -8,10 +8,11 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// Counts holds the number of targets in each scrape pool.
+// Counts holds the number of targets in each scrape pool, and the reasons why some are missing.
 type Counts struct {
 	Active  map[string]map[scrape.TargetHealth]int `json:"activeTargetCounts,omitzero"`
 	Dropped map[string]int                         `json:"droppedTargetCounts"`
+	Errors  []DiscoveryError                       `json:"discoveryErrors,omitempty"`
 }
 
 // Count counts the targets of one node. As in Prometheus, the dropped targets of all pools are
@@ -47,7 +48,21 @@ func (c *Counts) activeIn(pool string) map[scrape.TargetHealth]int {
 	return c.Active[pool]
 }
 
+// recount replaces the counts of a pool's active targets.
+func (c *Counts) recount(pool string, targets []*activeTarget, f Filter) {
+	delete(c.Active, pool)
+	byHealth := c.activeIn(pool)
+	for _, t := range targets {
+		if f.hasHealth(t.Health) {
+			byHealth[t.Health]++
+		}
+	}
+}
+
 func (c *Counts) add(other Counts) {
+	for _, e := range other.Errors {
+		c.addError(e)
+	}
 	for pool, byHealth := range other.Active {
 		for health, n := range byHealth {
 			c.activeIn(pool)[health] += n

@@ -52,5 +52,6 @@ func (m *Metadata) WriteJSON(w *bufio.Writer) {
 			list.add(entry)
 		}
 	}
+	list.flush()
 	_ = w.WriteByte(']')
 }

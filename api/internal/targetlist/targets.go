@@ -12,6 +12,8 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // Targets collects one node's responses to /api/v1/targets.
@@ -20,6 +22,8 @@ type Targets struct {
 	nodeField []byte // The end of each active target, which names the node.
 	pools     map[string]*pool
 	counts    Counts
+	former    bool // Whether the FormerMarker has been added.
+	hasStates bool // False for a node of 0.8.0.
 }
 
 // pool holds the targets of a scrape pool, each as a JSON object without its braces.
@@ -29,8 +33,9 @@ type pool struct {
 }
 
 type activeTarget struct {
-	fields, url []byte
-	from        *Targets
+	state
+	fields, url []byte // Nil if only the counts are requested.
+	from        origin
 	position    int // Keeps the order of targets with the same URL.
 }
 
@@ -43,6 +48,7 @@ func NewTargets(node string, f Filter) *Targets {
 // Add adds the targets in a response, which it keeps referring to. It always wants more responses.
 func (t *Targets) Add(response []byte) (more bool, err error) {
 	var counts Counts
+	var states map[string][]state
 	err = scanData(response, func(s *scanner) {
 		s.object(func(key []byte) {
 			switch string(key) {
@@ -54,24 +60,41 @@ func (t *Targets) Add(response []byte) (more bool, err error) {
 				s.decode(&counts.Active)
 			case "droppedTargetCounts":
 				s.decode(&counts.Dropped)
+			case "discoveryErrors":
+				s.decode(&counts.Errors)
+			case "states":
+				s.decode(&states)
+				t.hasStates = true
+			case "former":
+				s.decode(&t.former)
 			default:
 				s.skip()
 			}
 		})
 	})
 	t.counts.add(counts)
+	for name, states := range states {
+		p := t.pool([]byte(name))
+		for _, s := range states {
+			p.active = append(p.active, &activeTarget{state: s, from: origin{t, t.former}})
+		}
+	}
 	return true, err
 }
 
 // addTarget filters by health again, because it can change after Split has selected a target.
 func (t *Targets) addTarget(s *scanner, active bool) {
-	var name, url, health []byte
+	var name, url, labels, lastScrape, health []byte
 	fields := s.object(func(key []byte) {
 		switch string(key) {
 		case "scrapePool":
 			name = s.unquote()
 		case "scrapeUrl":
 			url = s.unquote()
+		case "labels":
+			labels = s.skip()
+		case "lastScrape":
+			lastScrape = s.unquote()
 		case "health":
 			health = s.unquote()
 		default:
@@ -83,7 +106,7 @@ func (t *Targets) addTarget(s *scanner, active bool) {
 	}
 	p := t.pool(name)
 	if active {
-		p.active = append(p.active, &activeTarget{fields: fields, url: url, from: t})
+		p.active = append(p.active, &activeTarget{state: listedState(url, labels, lastScrape, health), fields: fields, url: url, from: origin{t, t.former}})
 	} else {
 		p.dropped = append(p.dropped, fields)
 	}
@@ -98,8 +121,7 @@ func (t *Targets) pool(name []byte) *pool {
 	return p
 }
 
-// MergeTargets merges the targets of at least one node, sorted by scrape pool and URL. A target that
-// is moving between nodes may appear twice or not at all.
+// MergeTargets merges the targets of at least one node, sorted by scrape pool and URL.
 //
 // keepDropped returns a pool's keep_dropped_targets, which each node has applied only to its own
 // share. As in Prometheus, the counts still include all dropped targets.
@@ -116,7 +138,15 @@ func MergeTargets(nodes []*Targets, keepDropped func(pool string) uint) *Targets
 			p.dropped = append(p.dropped, share.dropped...)
 		}
 	}
+	allHaveStates := !slices.ContainsFunc(nodes, func(node *Targets) bool { return !node.hasStates })
 	for name, p := range all.pools {
+		p.active = withoutRepeats(p.active)
+		if filter := nodes[0].filter; filter.CountsOnly {
+			if allHaveStates && len(p.active) > 0 {
+				all.counts.recount(name, p.active, filter)
+			}
+			p.active = nil
+		}
 		for i, target := range p.active {
 			target.position = i
 		}
@@ -136,24 +166,31 @@ func (t *Targets) WriteJSON(w *bufio.Writer) {
 	list := beginList(w, `{"activeTargets":[`)
 	for _, name := range names {
 		for _, target := range t.pools[name].active {
-			list.add(opening, target.fields, target.from.nodeField)
+			list.add(opening, target.fields, target.from.node.nodeField)
 		}
 	}
+	list.flush()
 	list = beginList(w, `],"droppedTargets":[`)
 	for _, name := range names {
 		for _, fields := range t.pools[name].dropped {
 			list.add(opening, fields, closing)
 		}
 	}
+	list.flush()
 	counts, _ := json.Marshal(t.counts) // Encoding strings and integers never fails.
 	_, _ = w.WriteString("],")
-	_, _ = w.Write(bytes.TrimPrefix(counts, opening))
+	_, _ = w.Write(bytes.TrimPrefix(redact.TargetList(counts), opening))
 }
 
-// listWriter writes the elements of a JSON array.
+// redactBytes is how much text is redacted at once.
+const redactBytes = 64 << 10
+
+// listWriter writes the elements of a JSON array without secrets, such as the passwords in URLs.
+// Redaction comes last, because targets that differ only in a secret must not be merged.
 type listWriter struct {
 	w         *bufio.Writer
 	separator string
+	pending   []byte // Whole elements.
 }
 
 func beginList(w *bufio.Writer, prefix string) *listWriter {
@@ -161,11 +198,20 @@ func beginList(w *bufio.Writer, prefix string) *listWriter {
 	return &listWriter{w: w}
 }
 
-// add writes one element, which consists of parts.
+// add adds one element, which consists of parts.
 func (l *listWriter) add(parts ...[]byte) {
-	_, _ = l.w.WriteString(l.separator)
+	l.pending = append(l.pending, l.separator...)
 	l.separator = ","
 	for _, part := range parts {
-		_, _ = l.w.Write(part)
+		l.pending = append(l.pending, part...)
 	}
+	if len(l.pending) >= redactBytes {
+		l.flush()
+	}
+}
+
+// flush must be called after the last element.
+func (l *listWriter) flush() {
+	_, _ = l.w.Write(redact.TargetList(l.pending))
+	l.pending = l.pending[:0]
 }

@@ -5,6 +5,7 @@ package rulegroups
 
 import (
 	"net/url"
+	"time"
 
 	"github.com/prometheus/prometheus/rules"
 )
@@ -16,6 +17,8 @@ type Evaluation interface {
 	AlertingRules() []*rules.AlertingRule
 	Alertmanagers() []*url.URL
 	DroppedAlertmanagers() []*url.URL
+	// Deliveries returns the latest delivery to each of Alertmanagers.
+	Deliveries() []Delivery
 	// StoredGroups returns the stored groups, including those that cannot be loaded.
 	StoredGroups() []Status
 	// AwaitingEvaluation returns the number of groups that were evaluated before the term, but not in
@@ -23,4 +26,11 @@ type Evaluation interface {
 	AwaitingEvaluation() int
 	// HeldRules returns the rules that were paused in their latest evaluation.
 	HeldRules() map[HeldRule]Hold
+}
+
+// Delivery is the result of the latest attempt to send alerts to an Alertmanager, through any node.
+type Delivery struct {
+	URL *url.URL
+	At  time.Time // Zero if no alerts have been sent in this term.
+	Err error
 }

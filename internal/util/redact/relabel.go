@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/relabel"
 )
 
 // literalText matches a part of a regular expression that may spell out a value.
@@ -31,4 +32,17 @@ func IsSecretReplacement(targetLabel, replacement string) bool {
 func IsSecretRegex[Name ~string](sourceLabels []Name, regex string) bool {
 	readsSecret := slices.ContainsFunc(sourceLabels, func(name Name) bool { return isSecretLabel(string(name)) })
 	return readsSecret && literalText.MatchString(regex)
+}
+
+// Rule returns a copy of a relabeling rule without secrets.
+func Rule(rule *relabel.Config) *relabel.Config {
+	shown := *rule
+	shown.Replacement = URLs(rule.Replacement)
+	if IsSecretReplacement(rule.TargetLabel, rule.Replacement) {
+		shown.Replacement = Secret
+	}
+	if regex := rule.Regex.String(); IsSecretRegex(rule.SourceLabels, regex) || URLs(regex) != regex {
+		shown.Regex = relabel.MustNewRegexp(Secret)
+	}
+	return &shown
 }

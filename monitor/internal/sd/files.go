@@ -83,6 +83,7 @@ func (r *fileReader) run(ctx context.Context) {
 func (r *fileReader) scan(ctx context.Context) {
 	start, next, anyValid := time.Now(), map[string]fileState{}, false
 	var update []*targetgroup.Group
+	var failed failure
 	for _, path := range r.paths() {
 		if ctx.Err() != nil {
 			return
@@ -92,6 +93,7 @@ func (r *fileReader) scan(ctx context.Context) {
 		if err != nil {
 			r.metrics.readErrors.Inc()
 			r.logger.Error("Error reading file", "path", path, "err", err)
+			failed = failure{text: path + ": " + err.Error()}
 		}
 		next[path], update, anyValid = state, append(update, groups...), anyValid || err == nil
 	}
@@ -106,6 +108,7 @@ func (r *fileReader) scan(ctx context.Context) {
 	if anyValid || len(update) > 0 { // A file that has never been read is not an empty result.
 		r.mechanism.Record(update)
 	}
+	r.mechanism.setFailure(failed)
 }
 
 func (r *fileReader) paths() (paths []string) {

@@ -5,6 +5,7 @@ package sd
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"net/http/httptrace"
 	"slices"
@@ -44,6 +45,7 @@ type Mechanism struct {
 	bySource    map[string]*targetgroup.Group
 	list        []*targetgroup.Group // Keeps the order of the groups until one changes. Nil if outdated.
 	firstResult time.Time
+	failure     failure
 }
 
 func newMechanism(manager *Manager, cfg discovery.Config) *Mechanism {
@@ -60,6 +62,7 @@ func (m *Mechanism) Record(groups []*targetgroup.Group) {
 	defer m.manager.Notify()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.failure = m.failure.afterUpdate()
 	failed := m.Name() == "dns" && len(groups) == 0 // The other mechanisms send nothing if they fail.
 	if m.firstResult.IsZero() && !failed {
 		m.firstResult = time.Now()
@@ -117,8 +120,10 @@ func (m *Mechanism) NewDiscoverer(o discovery.DiscovererOptions) (discovery.Disc
 	case *file.SDConfig:
 		return runFunc(newFileReader(m, cfg, o.Logger).run), nil
 	}
+	o.Logger = slog.New(failureRecorder{o.Logger.Handler(), m})
 	d, err := m.Config.NewDiscoverer(o)
 	if err != nil {
+		m.setFailure(failure{text: err.Error()})
 		m.manager.metrics.FailedConfigs.Inc()
 		return nil, err
 	}

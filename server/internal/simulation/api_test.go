@@ -87,7 +87,7 @@ func (p *process) newAPI() http.Handler {
 	}
 	c.Reads.Timeout = time.Minute
 	if p.scrapes != nil {
-		c.Scraping, c.Status.TargetWarnings = p.scrapes.Manager(), p.scrapes.ListWarnings
+		c.Scraping, c.Scraper = p.scrapes.Manager(), p.scrapes
 	}
 	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
 	if p.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.

@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/redact"
+)
+
+// listedAlertmanager adds the result of the latest request to what Prometheus lists.
+type listedAlertmanager struct {
+	URL       string    `json:"url"`
+	LastSend  time.Time `json:"lastSend,omitzero"`
+	LastError string    `json:"lastError,omitempty"`
+}
+
+// listAlertmanagers serves /api/v1/alertmanagers on the node that evaluates the rules.
+func listAlertmanagers(w http.ResponseWriter, r *http.Request) {
+	evaluation := rulesFor(r.Context())
+	active, dropped := []listedAlertmanager{}, []listedAlertmanager{}
+	for _, d := range evaluation.Deliveries() {
+		listed := listedAlertmanager{URL: redact.URLs(d.URL.String()), LastSend: d.At}
+		if d.Err != nil {
+			listed.LastError = redact.Error(d.Err).Error()
+		}
+		active = append(active, listed)
+	}
+	for _, u := range evaluation.DroppedAlertmanagers() {
+		dropped = append(dropped, listedAlertmanager{URL: redact.URLs(u.String())})
+	}
+	respond(w, map[string][]listedAlertmanager{"activeAlertmanagers": active, "droppedAlertmanagers": dropped})
+}

@@ -1,0 +1,83 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/util/redact"
+)
+
+const unknownSecretsWarning = "some labels are redacted and this node has not discovered the target, so rules on these labels may show a wrong result"
+
+// relabelSteps applies the rules of the first node that has the scrape pool. A client knows only the
+// redacted labels of a target, so the rules run on those of the discovered target that looks the same.
+func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
+	nodes, warnings, err := collect(a, r, newDecoded[v1.RelabelStepsResponse])
+	if err != nil {
+		return nil, nil, err
+	}
+	var given labels.Labels
+	if err := json.Unmarshal([]byte(r.FormValue("labels")), &given); err != nil {
+		return nil, nil, badData(err)
+	}
+	pool, scheme := r.FormValue("scrapePool"), model.UTF8Validation
+	if cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool); err == nil {
+		scheme = cfg.MetricNameValidationScheme
+	}
+	var rules []*relabel.Config
+	for _, step := range nodes[0].Data.Steps {
+		step.Rule.NameValidationScheme = scheme // JSON omits it.
+		rules = append(rules, step.Rule)
+	}
+
+	actual := given
+	if redact.HasMask(given) {
+		candidates := a.targetsRedactedAs(pool, given)
+		if len(candidates) == 0 {
+			warnings = append(warnings, unknownSecretsWarning)
+		} else {
+			actual = preferResult(candidates, rules, r.FormValue("state") != "dropped")
+		}
+	}
+	return v1.RelabelStepsResponse{Steps: redactedSteps(actual, rules)}, warnings, nil
+}
+
+// targetsRedactedAs returns the discovered labels of the targets for which the API lists shown.
+func (a *API) targetsRedactedAs(pool string, shown labels.Labels) (found []labels.Labels) {
+	for actual := range a.cfg.Scraper.DiscoveredLabels(pool) {
+		if redact.IsRedactionOf(shown, actual) {
+			found = append(found, actual)
+		}
+	}
+	return found
+}
+
+// preferResult chooses among targets that differ only in secrets: the first that the rules keep, or
+// the first that they drop.
+func preferResult(targets []labels.Labels, rules []*relabel.Config, keep bool) labels.Labels {
+	i := slices.IndexFunc(targets, func(t labels.Labels) bool { return relabel.ProcessBuilder(labels.NewBuilder(t), rules...) == keep })
+	return targets[max(i, 0)]
+}
+
+// redactedSteps returns the result of each rule, as Prometheus does, but without secrets.
+func redactedSteps(actual labels.Labels, rules []*relabel.Config) []v1.RelabelStep {
+	steps := make([]v1.RelabelStep, len(rules))
+	target, keep := redact.NewTarget(actual), true
+	for i, rule := range rules {
+		keep = keep && target.Relabel(rule)
+		steps[i] = v1.RelabelStep{Rule: redact.Rule(rule), Output: labels.EmptyLabels(), Keep: keep}
+		if keep {
+			steps[i].Output = target.Shown()
+		}
+	}
+	return steps
+}
