@@ -499,8 +499,7 @@ test('with many targets, the target and service discovery pages load one pool at
   await page.getByText('3 of 3 up', { exact: true }).waitFor();
   await page.goBack();
   await page.getByRole('group', { name: 'Health' }).getByRole('button', { name: 'Down' }).click();
-  // A failing target is retried on other nodes, and can be listed twice while it moves.
-  await page.getByText(/HTTP status 500/).first().waitFor();
+  await page.getByText(/HTTP status 500/).waitFor();
 
   await page.goto(`${follower.url}/service-discovery`);
   await pools.waitFor();

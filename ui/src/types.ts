@@ -105,6 +105,12 @@ export interface Targets {
   droppedTargets: { discoveredLabels: Labels; scrapePool: string }[];
   activeTargetCounts?: Record<string, Record<Target['health'], number>>; // Only with countsOnly.
   droppedTargetCounts: Record<string, number> | null;
+  discoveryErrors?: DiscoveryError[]; // Only with countsOnly.
+}
+export interface DiscoveryError {
+  scrapePool: string;
+  error: string;
+  nodes: string[];
 }
 export interface RelabelStep {
   rule: Record<string, unknown>;

@@ -2,10 +2,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Badge, Empty, RequestStatus, ServedBy } from '../components';
+import { Badge, Empty, RequestStatus, ServedBy, Time } from '../components';
 
+interface Alertmanager {
+  url: string;
+  lastSend?: string;
+  lastError?: string;
+}
 interface Alertmanagers {
-  activeAlertmanagers: { url: string }[];
+  activeAlertmanagers: Alertmanager[];
   droppedAlertmanagers: { url: string }[];
 }
 
@@ -28,9 +33,7 @@ export default function AlertmanagersPage() {
       {active.length + dropped.length > 0 && (
         <ul class="card lines">
           {active.map((a) => (
-            <li key={a.url}>
-              <Badge tone="ok">active</Badge> <span class="mono">{a.url}</span>
-            </li>
+            <Active key={a.url} alertmanager={a} />
           ))}
           {dropped.map((a) => (
             <li key={a.url}>
@@ -40,5 +43,25 @@ export default function AlertmanagersPage() {
         </ul>
       )}
     </>
+  );
+}
+
+/** A discovered Alertmanager is green only once it has accepted alerts. */
+function Active({ alertmanager: { url, lastSend, lastError } }: { alertmanager: Alertmanager }) {
+  if (!lastSend) {
+    return (
+      <li>
+        <Badge>unknown</Badge> <span class="mono">{url}</span> <span class="dim">The current leader has not reported sending any alerts.</span>
+      </li>
+    );
+  }
+  return (
+    <li>
+      <Badge tone={lastError ? 'bad' : 'ok'}>{lastError ? 'failing' : 'up'}</Badge> <span class="mono">{url}</span>{' '}
+      <span class="dim">
+        Last {lastError ? 'attempt' : 'delivery'} <Time at={lastSend} ago />
+      </span>
+      {lastError && <p class="bad-text error">{lastError}</p>}
+    </li>
   );
 }

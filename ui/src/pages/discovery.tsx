@@ -4,10 +4,10 @@
 import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, RequestStatus } from '../components';
+import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, Notice, RequestStatus } from '../components';
 import { matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
-import type { Labels, RelabelStep } from '../types';
+import type { Labels, RelabelStep, Targets } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
 
 type Filter = 'all' | 'kept' | 'dropped';
@@ -63,12 +63,26 @@ export default function DiscoveryPage() {
         <ServedBy of={pools.list ?? pools.counts} />
       </div>
       <PoolOverview pools={pools} columns={[['Active', 'active'], ['Dropped', 'dropped']]} />
-      {data && !groups.length && none && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
+      {data && <UnlistedTargets list={data} pool={pools.listedPool} />}
+      {data && !groups.length && none && !pools.errors.length && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
       {data && !groups.length && !none && <Empty title="No matching targets" />}
       <IncrementalList items={groups} step={20}>
         {([name, found]) => <Pool key={name} name={name} found={found} counts={pools.all.find((p) => p.name === name)} />}
       </IncrementalList>
     </>
+  );
+}
+
+/** Says how many dropped targets the server has counted but not kept. */
+function UnlistedTargets({ list, pool }: { list: Targets; pool?: string }) {
+  const counts = Object.entries(list.droppedTargetCounts ?? {});
+  const dropped = counts.reduce((sum, [name, count]) => sum + (!pool || name === pool ? count : 0), 0);
+  const unlisted = dropped - list.droppedTargets.length;
+  if (unlisted <= 0) return null;
+  return (
+    <Notice tone="info">
+      {f.count(unlisted)} of {f.count(dropped)} dropped targets cannot be listed or searched, because keep_dropped_targets limits how many are kept.
+    </Notice>
   );
 }
 
@@ -90,7 +104,7 @@ function Pool({ name, found, counts }: { name: string; found: DiscoveredTarget[]
         <span>Target labels</span>
       </div>
       <IncrementalList items={found} step={60}>
-        {(t) => <Row key={f.selector(t.discovered)} found={t} common={common} />}
+        {(t) => <Row key={`${f.selector(t.discovered)} ${!t.labels}`} found={t} common={common} />}
       </IncrementalList>
     </section>
   );
@@ -114,7 +128,9 @@ function Row({ found: t, common }: { found: DiscoveredTarget; common: Labels }) 
 
 /** Shows how each relabeling rule changes the labels of a target. */
 function Steps({ found, onClose }: { found: DiscoveredTarget; onClose: () => void }) {
-  const response = useData<{ steps: RelabelStep[] }>('/targets/relabel_steps', { scrapePool: found.pool, labels: JSON.stringify(found.discovered) });
+  // The state tells apart targets that differ only in a redacted label.
+  const params = { scrapePool: found.pool, labels: JSON.stringify(found.discovered), state: found.labels ? 'active' : 'dropped' };
+  const response = useData<{ steps: RelabelStep[] }>('/targets/relabel_steps', params);
   const steps = response.data?.steps;
   return (
     <Dialog title="Relabeling steps for target" onClose={onClose}>

@@ -6,13 +6,16 @@ import { useMemo, useRef } from 'preact/hooks';
 import type { Params } from '../api';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
-import { Badge, RequestStatus, Table, type Column } from '../components';
+import { Badge, Notice, RequestStatus, Table, type Column } from '../components';
 import { matcher, useSearch } from '../filter';
 import { href, setQuery, useRoute } from '../router';
-import type { Targets } from '../types';
+import type { DiscoveryError, Targets } from '../types';
 
 /** The targets of several pools are loaded together only if there are at most this many. */
 const maxTargetsOfAllPools = 500;
+
+/** More errors than this would push the targets off the screen. */
+const maxErrors = 5;
 
 export interface PoolCounts {
   name: string;
@@ -29,7 +32,9 @@ export interface Pools {
   counts: Loaded<Targets>;
   list?: Loaded<Targets>; // Undefined while no targets are requested.
   all: PoolCounts[];
+  errors: DiscoveryError[]; // Of the selected pool, or else of all.
   selected: string; // Empty for all pools.
+  listedPool?: string; // The pool of the list, unless that has all pools.
   overview: boolean; // The pools are shown instead of their targets.
   paused: boolean; // The list is not refreshed.
   listed: Count;
@@ -69,7 +74,8 @@ export function usePools(state: 'active' | 'any', listed: Count, filter: Params,
   const overview = large && !scrapePool && !paused;
   const requested = !!selected || (!!counts.data && !overview);
   const list = useData<Targets>(requested ? '/targets' : null, { state, ...filter, scrapePool }, paused ? 0 : every);
-  return { counts, list: requested ? list : undefined, all, selected, overview, paused, listed, total };
+  const errors = (counts.data?.discoveryErrors ?? []).filter((e) => !selected || e.scrapePool === selected);
+  return { counts, list: requested ? list : undefined, all, errors, selected, listedPool: scrapePool, overview, paused, listed, total };
 }
 
 export function PoolSelect({ pools: { all, selected }, describe }: { pools: Pools; describe: (pool: PoolCounts) => string }) {
@@ -89,12 +95,13 @@ export function PoolSelect({ pools: { all, selected }, describe }: { pools: Pool
 
 type CountColumns = [title: string, count: Count][];
 
-/** Shows the state of the requests, and the table of pools if there are too many targets to list. */
+/** Shows the state of the requests, the errors of discovery, and the table of pools if there are too many targets to list. */
 export function PoolOverview({ pools, columns }: { pools: Pools; columns: CountColumns }) {
   const { counts, list } = pools;
   return (
     <>
       <RequestStatus of={list && !counts.error ? list : counts} subject="targets" />
+      <DiscoveryErrors errors={pools.errors} />
       {pools.paused && (
         <p class="dim">
           The list of all pools is not refreshed automatically.{' '}
@@ -104,6 +111,24 @@ export function PoolOverview({ pools, columns }: { pools: Pools; columns: CountC
         </p>
       )}
       {pools.overview && <PoolTable pools={pools} columns={columns} />}
+    </>
+  );
+}
+
+function DiscoveryErrors({ errors }: { errors: DiscoveryError[] }) {
+  const others = new Set(errors.slice(maxErrors).map((e) => e.scrapePool));
+  return (
+    <>
+      {errors.slice(0, maxErrors).map((e) => (
+        <Notice key={`${e.scrapePool} ${e.error}`} tone="bad" title={`Scrape pool ${e.scrapePool} may lack targets on ${e.nodes.join(', ')}`}>
+          {e.error}
+        </Notice>
+      ))}
+      {others.size > 0 && (
+        <Notice tone="bad" title="More discovery errors">
+          Select a pool to see its errors: {[...others].join(', ')}
+        </Notice>
+      )}
     </>
   );
 }

@@ -56,7 +56,7 @@ export default function TargetsPage() {
       </div>
       <WaitingTargets />
       <PoolOverview pools={pools} columns={[['Down', 'down'], ['Unknown', 'unknown'], ['Up', 'up']]} />
-      {all && !groups.length && none && (
+      {all && !groups.length && none && !pools.errors.length && (
         <Empty title="No targets">
           Check scrape_configs in the configuration. The Service discovery page shows targets that relabeling dropped.
         </Empty>

@@ -1,0 +1,145 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Tests the pages for targets, service discovery and Alertmanagers, and the secrets that they hide.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import path from 'node:path';
+import { after, test } from 'node:test';
+import { freePorts, until } from './cluster.js';
+import { accessible, close, cluster, dir, follower, navigate, open, setUp } from './suite.js';
+
+const refusing = 600;
+let closed, original;
+let failing = true;
+
+// An HTTP discovery and an Alertmanager, which both refuse everything while failing is set.
+const server = createServer((_, res) => res.writeHead(failing ? 503 : 200, { 'Content-Type': 'application/json' }).end('[]'));
+after(() => (server.closeAllConnections(), server.close()));
+
+function addJobs(jobs) {
+  const address = `127.0.0.1:${server.address().port}`;
+  const config = original.replace('alertmanagers: [', `alertmanagers: [{static_configs: [{targets: ['${address}']}]}, `);
+  writeFileSync(path.join(dir, 'prometheus.yml'), config + jobs);
+  for (const n of cluster.nodes) n.process.kill('SIGHUP');
+}
+
+const counts = () => cluster.api(follower, '/targets?countsOnly=true');
+
+setUp(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  [closed] = await freePorts(1);
+  original = readFileSync(path.join(dir, 'prometheus.yml'), 'utf8');
+  addJobs(`
+- job_name: keyed
+  scrape_interval: 1h
+  http_headers: {X-Api-Key: {values: [hush-header]}}
+  static_configs:
+  - {targets: ['127.0.0.1:${closed}'], labels: {__param_key: hush-old}}
+  - {targets: ['127.0.0.1:${closed}'], labels: {__param_key: hush-new}}
+  relabel_configs:
+  - {source_labels: [__param_key], target_label: __tmp_copy}
+  - {source_labels: [__param_key], regex: hush-old, action: drop}
+- job_name: addressless
+  static_configs: [{targets: ['lost:1'], labels: {team: db}}]
+  relabel_configs: [{action: labeldrop, regex: __address__}]
+- job_name: limited
+  keep_dropped_targets: 2
+  static_configs: [{targets: ['a:1', 'b:1', 'c:1', 'd:1', 'e:1']}]
+  relabel_configs: [{action: drop}]
+- job_name: remote
+  http_sd_configs: [{url: 'http://127.0.0.1:${server.address().port}/sd?token=hush-sd', refresh_interval: 1s}]
+`);
+  await until('the jobs are loaded', async () => {
+    const { droppedTargetCounts: dropped, activeTargetCounts: active } = await counts();
+    return dropped.limited === 5 && dropped.keyed === 1 && active.keyed.unknown + active.keyed.down === 1;
+  });
+});
+
+test('the configuration hides header values', async () => {
+  const page = await open('config');
+  await page.getByText('X-Api-Key').waitFor();
+  assert.doesNotMatch(await page.locator('main').innerText(), /hush/);
+  await navigate(page, 'targets?pool=keyed');
+  await page.getByRole('button', { name: 'Configuration' }).click();
+  await page.getByRole('dialog').getByText('X-Api-Key').waitFor();
+  assert.doesNotMatch(await page.getByRole('dialog').innerText(), /hush/);
+  await close(page);
+});
+
+test('relabeling shows the true result of a rule on a secret', async () => {
+  const page = await open('service-discovery?pool=keyed');
+  for (const [result, dropped] of [['dropped by relabeling', true], ['instance', false]]) {
+    await page.locator('.found', { hasText: result }).getByRole('button', { name: 'Show relabeling' }).click();
+    const dialog = page.getByRole('dialog');
+    await dialog.getByText('2. drop').waitFor();
+    const text = await dialog.innerText();
+    assert.equal(/target dropped/i.test(text), dropped);
+    assert.match(text, /__tmp_copy="xxxxx"/);
+    assert.doesNotMatch(text, /hush/);
+    await dialog.getByRole('button', { name: 'Close' }).last().click();
+  }
+  await close(page);
+});
+
+test('the pages say why targets are missing', async () => {
+  const page = await open('targets');
+  for (const name of ['targets', 'service-discovery']) {
+    await navigate(page, `${name}?pool=addressless`);
+    await page.getByText(/1 target is invalid and not scraped, such as .*team="db".*: no address/).waitFor();
+    await navigate(page, `${name}?pool=remote`);
+    await page.getByText(/http discovery failed: .*503/).waitFor();
+    assert.doesNotMatch(await page.locator('main').innerText(), /hush|Check scrape_configs|no address/);
+  }
+  await accessible(page, 'discovery errors');
+  await navigate(page, 'service-discovery?pool=limited&search=no-such-label');
+  await page.getByText('No matching targets').waitFor();
+  await page.getByText(/3 of 5 dropped targets.*keep_dropped_targets/).waitFor();
+  await close(page);
+});
+
+test('an Alertmanager that refuses alerts is shown as failing', async () => {
+  // Alerts are resent only once a minute, so a new one makes the next request.
+  const fire = async (name) => {
+    const response = await fetch(`${follower.url}/config/v1/rules/test`, { method: 'POST', body: `name: ${name}\nrules: [{alert: ${name}, expr: vector(1)}]` });
+    assert.equal(response.status, 202);
+  };
+  const row = (page) => page.locator('li', { hasText: `:${server.address().port}/` });
+  const listed = async () => (await cluster.api(follower, '/alertmanagers')).activeAlertmanagers.find((a) => a.url.includes(`:${server.address().port}/`));
+  await fire('Refused');
+  await until('a request has failed', async () => (await listed()).lastError, 30_000);
+  const page = await open('alertmanager-discovery');
+  assert.match(await row(page).innerText(), /failing[^]*503 Service Unavailable/i);
+  await accessible(page, 'Alertmanagers');
+
+  failing = false;
+  await fire('Accepted');
+  await until('a request has succeeded', async () => !(await listed()).lastError);
+  await navigate(page, 'alertmanager-discovery');
+  assert.match(await row(page).innerText(), /^up/i);
+  await until('the discovery has recovered', async () => (await counts()).discoveryErrors.every((e) => e.scrapePool !== 'remote'));
+  await close(page);
+});
+
+test('the list of targets is complete while failing targets move between nodes', async () => {
+  const targets = Array.from({ length: refusing }, (_, i) => `{targets: ['127.0.0.1:${closed}'], labels: {n: '${i}', __param_n: '${i}'}}`);
+  addJobs(`- {job_name: refusing, scrape_interval: 5s, static_configs: [${targets}]}\n`);
+  const total = async () => Object.values((await counts()).activeTargetCounts.refusing).reduce((a, b) => a + b);
+  const list = async () => (await fetch(`${follower.url}/api/v1/targets?scrapePool=refusing`)).json();
+  await until('every target has failed', async () => (await counts()).activeTargetCounts.refusing.down >= refusing);
+  const owners = new Map();
+  const moved = new Set();
+  const seen = new Set();
+  await until('a tenth of the targets has moved', async () => {
+    const { data, warnings } = await list();
+    seen.add(`${data.activeTargets.length} listed, ${await total()} counted, warnings: ${warnings ?? 'none'}`);
+    for (const t of data.activeTargets) {
+      if ((owners.get(t.scrapeUrl) ?? t.node) !== t.node) moved.add(t.scrapeUrl);
+      owners.set(t.scrapeUrl, t.node);
+    }
+    return moved.size >= refusing / 10;
+  }, 180_000); // A slow machine may miss the first moves. The next ones come two minutes later.
+  assert.deepEqual([...seen], [`${refusing} listed, ${refusing} counted, warnings: none`]);
+});
