@@ -238,6 +238,10 @@ test('the query page refuses a time that does not exist or is ambiguous', async 
   await accepted('2024-02-29 9:05', '2024-02-29 09:05:00');
   await accepted('2024-03-01T00:30:00.5-05:30', '2024-03-01 06:00:00');
   await accepted('1709168523', '2024-02-29 01:02:03');
+  const bookmark = page.url();
+  await page.goto(bookmark.replaceAll('2024-02-29', '2024-02-31'));
+  await page.getByRole('alert').getByText('"2024-02-31 01:02:03" does not exist.').waitFor();
+  await page.goto(bookmark);
 
   await page.getByTitle('Settings').click();
   await page.getByLabel('Local time (').check();

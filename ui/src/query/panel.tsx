@@ -102,6 +102,11 @@ export function QueryPanel({ panel, number, autofocus, onChange, onCopy, onRemov
           </Menu>
         </div>
       </form>
+      {panel.endError && (
+        <Notice tone="bad" title="The time in the link is invalid">
+          {panel.endError} The result below is for the current time.
+        </Notice>
+      )}
       {formatError && (
         <Notice tone="bad" title="Error formatting query">
           {formatError}

@@ -16,6 +16,7 @@ export interface Panel {
   tree: boolean; // Whether to show the tree view above the tabs.
   range: number; // In milliseconds.
   end: number | null; // In Unix milliseconds. null means now.
+  endError?: string; // Why the URL's end time is invalid. It is not encoded again.
   density: Density;
   step: number | null; // In milliseconds. Overrides density if set.
   display: Display;
@@ -47,7 +48,10 @@ export function decode(query: URLSearchParams): Panel[] {
     p.tab = tabs.get(get('tab')) ?? p.tab;
     p.tree = get('show_tree') === '1';
     p.range = parseDuration(get('range_input')) ?? p.range;
-    p.end = parseTime(get('moment_input') || get('end_input'), false).ms ?? null;
+    const endText = get('moment_input') || get('end_input');
+    const end = parseTime(endText, false);
+    p.end = end.ms ?? null;
+    if (endText && end.error) p.endError = `"${endText}" ${end.error}.`;
     if (get('stacked') === '1') p.display = 'stacked'; // Used by Prometheus 2.
     const display = get('display_mode');
     if (display === 'lines' || display === 'stacked' || display === 'heatmap') p.display = display;
