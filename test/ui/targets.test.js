@@ -113,6 +113,8 @@ test('an Alertmanager that refuses alerts is shown as failing', async () => {
   const page = await open('alertmanager-discovery');
   assert.match(await row(page).innerText(), /failing[^]*503 Service Unavailable/i);
   await accessible(page, 'Alertmanagers');
+  await navigate(page, 'alerts');
+  await page.getByText('1 Alertmanager is failing').waitFor();
 
   failing = false;
   await fire('Accepted');

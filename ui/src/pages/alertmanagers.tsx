@@ -2,7 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Badge, Empty, RequestStatus, ServedBy, Time } from '../components';
+import { Badge, Empty, Notice, RequestStatus, ServedBy, Time } from '../components';
+import * as f from '../format';
+import { href } from '../router';
 
 interface Alertmanager {
   url: string;
@@ -14,8 +16,23 @@ interface Alertmanagers {
   droppedAlertmanagers: { url: string }[];
 }
 
+const useAlertmanagers = () => useData<Alertmanagers>('/alertmanagers', {}, 15_000);
+
+/** Warns of Alertmanagers that have not accepted the latest alerts. */
+export function DeliveryNotice() {
+  const active = useAlertmanagers().data?.activeAlertmanagers ?? [];
+  const failing = active.filter((a) => a.lastError).length;
+  if (!failing) return null;
+  const all = failing === active.length;
+  return (
+    <Notice tone={all ? 'bad' : 'warn'} title={all ? 'Alerts are not being delivered' : `${f.plural(failing, 'Alertmanager is', 'Alertmanagers are')} failing`}>
+      <a href={href('alertmanager-discovery')}>Show the cause</a>
+    </Notice>
+  );
+}
+
 export default function AlertmanagersPage() {
-  const response = useData<Alertmanagers>('/alertmanagers', {}, 15_000);
+  const response = useAlertmanagers();
   const active = response.data?.activeAlertmanagers ?? [];
   const dropped = response.data?.droppedAlertmanagers ?? [];
   return (

@@ -10,6 +10,7 @@ import { href, setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup } from '../types';
 import { AlertCard } from './alert-card';
 import { countByState, entriesOf, filterByState, filterByText, sortEntries, type StateFilter } from './alert-list';
+import { DeliveryNotice } from './alertmanagers';
 import { HeldNotice, isFailing, tones } from './rule';
 
 /** The buttons of the state filter. A rare state has a button only while it occurs. */
@@ -49,6 +50,7 @@ export default function AlertsPage() {
         <ServedBy of={response} />
       </div>
       <RequestStatus of={response} subject="alerts" />
+      <DeliveryNotice />
       <FailingNotice rules={rules} />
       <HeldNotice rules={rules} />
       {response.data && !all.length && <Empty title="No alerting rules found">Add rule files to rule_files in the configuration.</Empty>}
