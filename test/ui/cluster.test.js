@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freePorts, Node, until } from './cluster.js';
 import { accessible, close, cluster, dir, editResponses, follower, greenElements, navigate, open, openIsolated, pages, pollNow, setUp } from './suite.js';
 
@@ -93,21 +92,21 @@ test('the configuration page follows reloads, and says whether its text is in ef
   const file = path.join(dir, 'prometheus.yml');
   const original = readFileSync(file, 'utf8');
   const reload = (text, nodes) => (writeFileSync(file, text), nodes.forEach((n) => n.process.kill('SIGHUP')));
-  const changed = original.replace('cluster: test', 'cluster: harbor');
+  const changed = original.replace('scrape_interval: 4s', 'scrape_interval: 7s');
   const page = await open('config');
   await page.getByText('scrape_configs').waitFor();
   reload(changed, [follower]);
-  await page.getByText(`This text of ${follower.name} is not in effect.`).waitFor();
-  await page.getByText('harbor', { exact: true }).waitFor();
+  await page.getByText(`The files of ${follower.name} are not in effect.`).waitFor();
+  await page.getByText('scrape_interval: 7s').waitFor();
 
   const other = cluster.nodes.find((n) => n !== follower);
   await page.goto(`${other.url}/config`);
   await page.getByText(`This text of ${other.name} is in effect.`).waitFor();
-  await page.getByText(`Node ${follower.name} differs in`).waitFor();
+  await page.getByText(`Node ${follower.name} differs in scrape_configs`).waitFor();
   reload(`${changed}  scrape_intervall: 1s\n`, [other]);
   await page.getByRole('alert').getByText(/field scrape_intervall not found/).waitFor();
   reload(changed, cluster.nodes);
-  await page.getByText('harbor', { exact: true }).waitFor();
+  await page.getByText('scrape_interval: 7s').waitFor();
   await page.locator('main .notice').waitFor({ state: 'detached' });
   await close(page);
 });
@@ -174,14 +173,16 @@ test('the leadership history shows an outage that frozen nodes have missed', asy
   const third = cluster.nodes.find((n) => n !== first && n !== second);
   await until('the third node follows', async () => (await cluster.leader(third)) === second);
   second.process.kill('SIGSTOP');
-  await sleep(6000); // The outage.
+  const frozenAt = Date.now();
+  await until('the third node has noticed', async () => !(await cluster.api(third, '/cluster')).leader);
+  const seconds = Math.floor((Date.now() - frozenAt) / 1000);
   for (const n of [first, second]) n.process.kill('SIGCONT');
   const page = await open(`${first.url}/cluster`);
   await healthy(page);
   const history = await page.locator('.elections').innerText();
-  assert.match(history, new RegExp(`${second.name} elected leader`));
-  const outages = [...history.matchAll(/no leader\s+for ([\d.]+)s/g)].map(([, seconds]) => Number(seconds));
-  assert.ok(Math.max(...outages) >= 6, history);
+  // The newest period comes first, so this is the outage after the second election.
+  const [, outage] = new RegExp(`no leader\\s+for ([\\d.]+)s\\s+[-\\d: ]+\\s+${second.name} elected leader`).exec(history) ?? [];
+  assert.ok(Number(outage) >= seconds, history);
   await close(page);
 });
 

@@ -325,7 +325,7 @@ test('paused rules, waiting targets and a held format level are shown', async ()
   await close(page);
 });
 
-// SCREENSHOTS names a directory for a picture of each view at each width.
+// SCREENSHOTS names a directory for a picture of each view at each width, in both themes.
 test('with long names, no page has clipped text, overlaps or columns that wrap inside words', async () => {
   const metric = lengthen('app_requests_total');
   const views = {
@@ -349,7 +349,10 @@ test('with long names, no page has clipped text, overlaps or columns that wrap i
     for (const width of widths) {
       await page.setViewportSize({ width, height: 800 });
       faults.push(...(await layoutFaults(page)).slice(0, 5).map((fault) => `${name} at ${width}: ${fault}`));
-      if (process.env.SCREENSHOTS) await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${width}.png`), fullPage: true });
+      for (const colorScheme of process.env.SCREENSHOTS ? ['dark', 'light'] : []) {
+        await page.emulateMedia({ colorScheme });
+        await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${width}-${colorScheme}.png`), fullPage: true });
+      }
     }
     widths.reverse(); // Saves a resize.
   }

@@ -49,7 +49,7 @@ function Rollout({ cluster, id }: { cluster: Cluster; id: string }) {
   if (!own || (own.state === 'agrees' && !others.length && hashes.size < 2)) return null;
   const titles = {
     agrees: `This text of ${id} is in effect.`,
-    differs: `This text of ${id} is not in effect.`,
+    differs: `The files of ${id} are not in effect.`, // Its text has the external labels that are.
     reload_failed: `The last reload of ${id} failed, so this is its previous text.`,
     pending: `This text of ${id} is not in effect yet.`,
     unreachable: `It is not known whether this text of ${id} is in effect.`,
