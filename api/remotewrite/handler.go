@@ -93,6 +93,7 @@ const commitTimeout = 10 * time.Second
 type Handler struct {
 	cfg      Config
 	metrics  *metrics
+	log      *rejectionLog
 	limiter  *memoryLimiter
 	commits  *sharedCommits
 	otlp     *otlpHandler
@@ -105,6 +106,7 @@ func New(cfg Config) *Handler {
 	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, 16*int64(cfg.MaxBodyBytes))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
 	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer), limiter: newMemoryLimiter(cfg.FSM.Memory(), cfg.MaxInFlightBytes)}
+	h.log = newRejectionLog(cfg.Logger)
 	h.commits = newSharedCommits(cmp.Or(cfg.MaxWaiting, defaultMaxWaiting), h.limiter)
 	h.requests.New = func() any {
 		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
@@ -133,7 +135,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerNode, h.cfg.NodeID)
 	msg, err := h.negotiate(r)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusUnsupportedMediaType)
+		h.fail(w, r, textResponder(false), http.StatusUnsupportedMediaType, err)
 		return
 	}
 	decode := (*decoder).v1
@@ -154,28 +156,27 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, msg remoteapi.Wr
 	}
 	body, err := h.read(req, r)
 	if err != nil {
-		h.fail(w, respond, http.StatusBadRequest, err)
+		h.fail(w, r, respond, http.StatusBadRequest, err)
 		return
 	}
 	if err := checkMessageType(body, msg); err != nil {
-		h.fail(w, respond, http.StatusUnsupportedMediaType, err)
+		h.fail(w, r, respond, http.StatusUnsupportedMediaType, err)
 		return
 	}
 	d := &req.decoder
 	batch := h.begin(d)
 	defer batch.Release()
 	if err := decode(d, body); err != nil {
-		h.fail(w, respond, http.StatusBadRequest, err)
+		h.fail(w, r, respond, http.StatusBadRequest, err)
 		return
 	}
 	req.finishDecoding()
 	outcome, err := h.commit(w, r, d, batch)
 	switch {
 	case err != nil:
-		h.fail(w, respond, http.StatusServiceUnavailable, err)
+		h.fail(w, r, respond, http.StatusServiceUnavailable, err)
 	case d.rejected.hasSamples(), v2 && d.rejected.counts[reasonExemplar] > 0:
 		text := d.rejected.message(outcome.Floats + outcome.Histograms)
-		h.cfg.Logger.Debug("Rejected remote write samples", "reasons", text)
 		respond(w, http.StatusBadRequest, text, outcome)
 	default:
 		respond(w, http.StatusNoContent, "", outcome)
@@ -204,8 +205,9 @@ func (h *Handler) begin(d *decoder) batch {
 	return batch
 }
 
-// commit commits the decoded batch, for any protocol, and adds the samples that the state machine
-// rejected to d.rejected. After an error, the sender should retry the whole request.
+// commit commits the decoded batch, for any protocol. It adds the samples that the state machine
+// rejected to d.rejected, and logs all of d.rejected. After an error, the sender should retry the
+// whole request.
 func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, batch batch) (fsm.Outcome, error) {
 	if d.clockSkew {
 		return fsm.Outcome{}, errClockSkew
@@ -220,6 +222,7 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	}
 	d.rejected.addOutcome(outcome)
 	h.metrics.observe(outcome, &d.rejected)
+	h.log.samples(r, &d.rejected)
 	if outcome.Index > 0 {
 		w.Header().Set(headerIndex, strconv.FormatUint(outcome.Index, 10))
 	}

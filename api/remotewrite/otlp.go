@@ -81,7 +81,7 @@ func (o *otlpHandler) serve(w http.ResponseWriter, r *http.Request, store func(*
 	w.Header().Set(headerNode, o.cfg.NodeID)
 	enc, err := otlpEncodingOf(r)
 	if err != nil {
-		o.fail(w, textResponder(false), http.StatusBadRequest, err)
+		o.fail(w, r, textResponder(false), http.StatusBadRequest, err)
 		return
 	}
 	if o.refuseWithoutLeader(w, enc.respondError) {
@@ -91,11 +91,11 @@ func (o *otlpHandler) serve(w http.ResponseWriter, r *http.Request, store func(*
 	defer o.release(r.Context(), req)
 	md, err := o.readOTLP(req, r, enc)
 	if err != nil {
-		o.fail(w, enc.respondError, http.StatusBadRequest, err)
+		o.fail(w, r, enc.respondError, http.StatusBadRequest, err)
 		return
 	}
 	if err := store(&export{request: req, enc: enc, metrics: md, points: md.DataPointCount()}); err != nil {
-		o.fail(w, enc.respondError, http.StatusServiceUnavailable, err)
+		o.fail(w, r, enc.respondError, http.StatusServiceUnavailable, err)
 	}
 }
 
@@ -136,7 +136,6 @@ func (o *otlpHandler) respond(w http.ResponseWriter, enc *otlpEncoding, points i
 		return
 	}
 	text := t.d.rejected.message(outcome.Floats + outcome.Histograms)
-	o.cfg.Logger.Debug("Rejected OTLP data points", "rejected", t.rejected, "of", points, "reasons", text)
 	if t.rejected < points {
 		enc.partialSuccess(w, t.rejected, text)
 		return

@@ -10,16 +10,20 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 const (
 	// deltasPath receives forwarded requests on the cluster port.
 	deltasPath = "/api/v1/otlp/deltas"
+	// headerCaller carries the original caller of a forwarded request, encoded as a URL query.
+	headerCaller = "X-Deucalion-Caller"
 	// leaderRetryDelay is the pause between two attempts to reach the leader.
 	leaderRetryDelay = 50 * time.Millisecond
 )
@@ -91,6 +95,7 @@ func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export,
 	defer stopWatching()
 	// Crash-loop protection identifies a request by its body and user agent.
 	header := http.Header{"Content-Type": {e.enc.contentType}, "User-Agent": {r.UserAgent()}}
+	header.Set(headerCaller, encodeCaller(callerOf(r)))
 	// The transport may still read the body after the buffer has returned to the pool.
 	body := bytes.Clone(e.compressed.Bytes())
 	resp, err := o.cfg.Cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
@@ -128,6 +133,22 @@ func (o *otlpHandler) serveForwarded(w http.ResponseWriter, r *http.Request) {
 		}
 		return err
 	})
+}
+
+func encodeCaller(c querystats.Caller) string {
+	return url.Values{"user": {c.User}, "remote_addr": {c.RemoteAddr}, "forwarded_for": {c.ForwardedFor}}.Encode()
+}
+
+// callerOf returns the sender of r. It trusts headerCaller only on deltasPath, where the request
+// comes from another node.
+func callerOf(r *http.Request) querystats.Caller {
+	c := querystats.CallerOf(r)
+	if r.URL.Path == deltasPath {
+		original, _ := url.ParseQuery(r.Header.Get(headerCaller)) // The fields then stay empty.
+		c.User, c.ForwardedFor = original.Get("user"), original.Get("forwarded_for")
+		c.RemoteAddr = original.Get("remote_addr")
+	}
+	return c
 }
 
 func (o *otlpHandler) isLeader(id string) bool {

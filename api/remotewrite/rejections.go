@@ -4,6 +4,7 @@
 package remotewrite
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,26 +32,27 @@ const (
 	maxDetail   = 512 // maximum bytes of a label set in a response
 )
 
-// rejections collects the rejected parts of a request, for the response to the sender.
+// rejections collects the rejected parts of a request, for the response to the sender and the log.
 type rejections struct {
 	examples []string
-	counts   map[string]int // number of rejected samples and exemplars, by reason
-	total    int            // sum of the counts passed to add
+	first    map[string]string // the first error for each reason
+	counts   map[string]int    // number of rejected samples and exemplars, by reason
+	total    int               // sum of the counts passed to add
 }
 
 func (r *rejections) clone() rejections {
-	return rejections{examples: slices.Clone(r.examples), counts: maps.Clone(r.counts), total: r.total}
+	return rejections{examples: slices.Clone(r.examples), first: maps.Clone(r.first), counts: maps.Clone(r.counts), total: r.total}
 }
 
 // add records n samples rejected for reason. It formats the message only for the first maxExamples
-// calls.
+// calls, and for the first call with each reason.
 func (r *rejections) add(reason string, n int, format string, args ...any) {
 	if r.counts == nil {
-		r.counts = make(map[string]int)
+		r.counts, r.first = map[string]int{}, map[string]string{}
 	}
 	r.counts[reason] += n
 	r.total += n
-	if len(r.examples) >= maxExamples {
+	if !r.wantsExample(reason) {
 		return
 	}
 	for i, arg := range args {
@@ -58,18 +60,30 @@ func (r *rejections) add(reason string, n int, format string, args ...any) {
 			args[i] = brief(ls)
 		}
 	}
-	r.examples = append(r.examples, fmt.Sprintf(format, args...))
+	text := fmt.Sprintf(format, args...)
+	r.first[reason] = cmp.Or(r.first[reason], text)
+	if len(r.examples) < maxExamples {
+		r.examples = append(r.examples, text)
+	}
+}
+
+func (r *rejections) wantsExample(reason string) bool {
+	return len(r.examples) < maxExamples || r.first[reason] == ""
 }
 
 // addOutcome records the samples that the state machine rejected, using Prometheus's error
 // messages. Any advice is put first, because senders log only the first line.
 func (r *rejections) addOutcome(o fsm.Outcome) {
 	if o.Advice != "" {
-		r.add(fsm.TooManySeries.String(), 0, "%s", o.Advice)
-		r.examples = append(r.examples[len(r.examples)-1:], r.examples[:len(r.examples)-1]...)
+		r.examples = slices.Insert(r.examples, 0, o.Advice)
 	}
-	for _, s := range o.RefusedSamples[:min(len(o.RefusedSamples), maxExamples)] {
-		r.add(s.Reason.String(), 0, "%v for series %v at %d", s.Reason.Err(), s.Labels, s.T)
+	for _, s := range o.RefusedSamples {
+		if r.wantsExample(s.Reason.String()) {
+			r.add(s.Reason.String(), 0, "%v for series %v at %d", s.Reason.Err(), s.Labels, s.T)
+		}
+	}
+	if o.Advice != "" {
+		r.first[fsm.TooManySeries.String()] += "; " + o.Advice
 	}
 	for reason, n := range o.Refused {
 		r.counts[reason.String()] += n

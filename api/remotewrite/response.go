@@ -45,7 +45,7 @@ func textResponder(v2 bool) responder {
 // fail responds to a request that is not known to be committed. It uses code unless err implies a
 // more specific status. The sender must retry after a 503. This is safe even if the request was
 // committed, because writing the same samples again has no effect.
-func (h *Handler) fail(w http.ResponseWriter, respond responder, code int, err error) {
+func (h *Handler) fail(w http.ResponseWriter, r *http.Request, respond responder, code int, err error) {
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.Is(err, ErrBusy), errors.Is(err, suspects.ErrQuarantined):
@@ -63,6 +63,7 @@ func (h *Handler) fail(w http.ResponseWriter, respond responder, code int, err e
 		w.Header().Set("Retry-After", "1")
 	} else {
 		h.metrics.malformed.Inc()
+		h.log.request(r, code, err)
 	}
 	respond(w, code, err.Error(), fsm.Outcome{})
 }
