@@ -12,6 +12,7 @@
 # By default, the nodes scrape each other and evaluate the alerts in deploy/prometheus.
 # DEUCALION_FLAGS adds flags to all nodes; pass --config.file there to use another configuration.
 # DEUCALION_PORTS replaces the six ports, in the order above and separated by spaces.
+# With DEUCALION_AUTO_RESTART=false, a node that exits stays down, and the script fails once all have.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -21,6 +22,11 @@ pids=()
 read -r -a ports <<<"${DEUCALION_PORTS:-9090 9092 9094 9190 9192 9194}"
 if ! [[ "${ports[*]-} " =~ ^([0-9]+ ){6}$ ]]; then
   echo "DEUCALION_PORTS must be three HTTP ports and three cluster ports, separated by spaces" >&2
+  exit 2
+fi
+auto_restart=${DEUCALION_AUTO_RESTART:-true}
+if [ "$auto_restart" != true ] && [ "$auto_restart" != false ]; then
+  echo "DEUCALION_AUTO_RESTART must be true or false" >&2
   exit 2
 fi
 
@@ -95,15 +101,25 @@ for i in 1 2 3; do
   done
   echo "n$i is ready: http://127.0.0.1:$port (pid ${pids[i]}, log $dir/n$i.log)"
 done
-echo "Ctrl-C stops all three. A node that exits, for example after kill -9, is restarted after 5 s."
-# The redirection hides the command line that the shell prints when a node is killed.
-while { sleep 1; } 2>/dev/null; do
-  for i in 1 2 3; do
+if $auto_restart; then
+  echo "Ctrl-C stops all three. A node that exits, for example after kill -9, is restarted after 5 s."
+else
+  echo "Ctrl-C stops all three. A node that exits, for example after kill -9, stays down."
+fi
+while [ ${#pids[@]} -gt 0 ]; do
+  # The redirection hides the command line that the shell prints when a node is killed.
+  { sleep 1; } 2>/dev/null
+  for i in "${!pids[@]}"; do
     if ! kill -0 "${pids[i]}" 2>/dev/null; then
       echo "n$i exited; see $dir/n$i.log"
-      sleep 5
-      start "$i"
-      echo "n$i restarted (pid ${pids[i]})"
+      unset 'pids[i]'
+      if $auto_restart; then
+        sleep 5
+        start "$i"
+        echo "n$i restarted (pid ${pids[i]})"
+      fi
     fi
   done
 done
+echo "all nodes have exited" >&2
+exit 1
