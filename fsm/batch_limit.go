@@ -17,9 +17,11 @@ import (
 
 // limitRejection describes the first series of a batch that exceeded the series limit.
 type limitRejection struct {
-	labels labels.Labels
-	cause  fairshare.Cause
-	size   seriesSize // Includes the pending series.
+	fairshare.Blame
+	cause fairshare.Cause
+	size  seriesSize // Includes the pending series.
+
+	current fairshare.Blame // For the current series, if Batch.curCause is set.
 }
 
 // seriesLimitError is an ErrTooManySeries with a more specific text.
@@ -55,7 +57,7 @@ func (b *Batch) overLimit() bool {
 		} else if b.reserved {
 			class = fairshare.Report
 		}
-		b.curCause = b.f.admitSeries(b.curLabels, class, b.reserve())
+		b.curCause, b.rejection.current = b.f.admitSeries(b.curLabels, class, b.reserve())
 	}
 	return b.curCause != fairshare.None
 }
@@ -89,10 +91,17 @@ func (b *Batch) releaseCommitted(n int, index uint64) {
 
 // recordRejection records that the current series has lost a sample to the series limit.
 func (b *Batch) recordRejection() {
-	if b.rejection.cause == fairshare.None {
-		b.rejection = limitRejection{b.curLabels, b.curCause, b.f.tableSize().plus(b.f.limiter.pending.size())}
+	r := &b.rejection
+	if r.cause == fairshare.None {
+		r.Blame, r.cause, r.size = r.current, b.curCause, b.f.tableSize().plus(b.f.limiter.pending.size())
 	}
-	if o := offenderOf(b.curLabels, b.curCause); b.curCause != fairshare.Exhausted && (b.offender == nil || *b.offender != o) {
+	// A victim must not keep the offender listed, because the leader frees the series of an offender
+	// only after it has left the list.
+	if b.curCause == fairshare.Exhausted || r.current.Victim {
+		return
+	}
+	o := offenderOf(r.current, b.curCause)
+	if b.offender == nil || *b.offender != o {
 		b.offender = new(o)
 		b.f.limiter.offenders.add(o)
 	}
@@ -104,7 +113,11 @@ func (b *Batch) seriesLimitAdvice() string {
 	var text strings.Builder
 	text.WriteString("too many series, new series are rejected")
 	if cause := b.describeCause(); cause != "" {
-		fmt.Fprintf(&text, ": %s; drop it at the source and delete the series", cause)
+		format := ": %s; drop it at the source and delete the series"
+		if b.rejection.Victim {
+			format = " because others have used up the room: %s; ask its owner to fix that"
+		}
+		fmt.Fprintf(&text, format, cause)
 	}
 	l := b.f.SeriesLimit()
 	switch {
@@ -118,9 +131,9 @@ func (b *Batch) seriesLimitAdvice() string {
 	return text.String()
 }
 
-// describeCause names the job or metric that has caused the first rejection, or returns "".
+// describeCause names the job, target or metric that has caused the first rejection, or returns "".
 func (b *Batch) describeCause() string {
-	ls := b.rejection.labels
+	ls := b.rejection.Series
 	job, metric := ls.Get(model.JobLabel), fairshare.MetricOf(ls)
 	growing := func(metric, label string) string {
 		if label == "" {
@@ -142,25 +155,49 @@ func (b *Batch) describeCause() string {
 		return fmt.Sprintf("label job has too many new values, such as %.200q", job)
 	case cause == fairshare.ManySmallJobs:
 		return fmt.Sprintf("too many metrics without a job label are growing, such as %.200s", metric)
-	case job == "":
-		return growing(metric, b.growingLabel())
-	case cause == fairshare.Job:
-		return fmt.Sprintf("job %.200q exceeds its fair share with many metrics, such as %.200s", job, metric)
+	}
+	offender, label := describeOffender(b.rejection.Blame), b.growingLabel()
+	sample := b.rejection.Sample
+	if label == "" && len(sample) > 1 { // Newer series of others have displaced those of the offender.
+		metric, label = fairshare.MetricOf(sample[0]), table.MostVariedLabel(sample)
+	}
+	switch {
+	case offender == "":
+		return growing(metric, label)
+	case b.rejection.cause == fairshare.Job && job != "" && label == "":
+		return fmt.Sprintf("%s exceeds its fair share with many metrics, such as %.200s", offender, metric)
 	default:
-		return fmt.Sprintf("job %.200q exceeds its fair share: %s", job, growing(metric, b.growingLabel()))
+		return fmt.Sprintf("%s exceeds its fair share: %s", offender, growing(metric, label))
 	}
 }
 
-// growingLabel returns the label with the most values among recent series that have the job and
-// metric of the first rejection. Those of a failing scrape are only in the batch, never in the
-// table.
+// describeOffender names the target or workload and the job of an offender, as far as it has them.
+func describeOffender(blame fairshare.Blame) string {
+	var names []string
+	selector := fairshare.Selector(blame.Series, blame.Scope)
+	switch blame.Scope {
+	case fairshare.Target:
+		names = append(names, fmt.Sprintf("target %.400s", selector))
+	case fairshare.Workload:
+		names = append(names, fmt.Sprintf("workload %.400s", selector))
+	}
+	job := blame.Series.Get(model.JobLabel)
+	if job != "" {
+		names = append(names, fmt.Sprintf("job %.200q", job))
+	}
+	return strings.Join(names, " of ")
+}
+
+// growingLabel returns the label with the most values among the recent series of the first
+// offender's metric. Those of a failing scrape are only in the batch, never in the table.
 func (b *Batch) growingLabel() string {
 	const maxScanned, maxSampled = 2000, 100
-	rejected := b.rejection.labels
+	rejected, scope := b.rejection.Series, b.rejection.Scope
+	selector := fairshare.Selector(rejected, scope)
 	job, metric := rejected.Get(model.JobLabel), fairshare.MetricOf(rejected)
 	sample, scanned := []labels.Labels{rejected}, 0
 	add := func(ls labels.Labels) (more bool) {
-		if fairshare.MetricOf(ls) == metric && ls.Get(model.JobLabel) == job {
+		if fairshare.MetricOf(ls) == metric && ls.Get(model.JobLabel) == job && fairshare.Selector(ls, scope) == selector {
 			sample = append(sample, ls)
 		}
 		scanned++

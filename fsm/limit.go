@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/time/rate"
 
@@ -160,10 +159,10 @@ func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
 // is no limit.
 func (f *FSM) SeriesLevel() float64 { return f.limiter.limit.Load().usage(f.tableSize()) }
 
-// ExceedsFairShare reports whether a job is losing new series to the series limit, or would lose
-// its next ones.
-func (f *FSM) ExceedsFairShare(job string) (exceeds bool) {
-	if f.limiter.offenders.hasJob(job) {
+// ExceedsFairShare reports whether the source of a series is an offender that is losing new series
+// to the series limit, or would lose its next ones.
+func (f *FSM) ExceedsFairShare(ls labels.Labels) (exceeds bool) {
+	if f.limiter.offenders.hasSourceOf(ls) {
 		return true
 	}
 	usage := f.SeriesLevel()
@@ -171,10 +170,8 @@ func (f *FSM) ExceedsFairShare(job string) (exceeds bool) {
 		return false
 	}
 	f.withShares(func(s *shareTracker) {
-		t := f.table.Load()
-		s.update(t, f.limiter.limit.Load(), f.tableSize())
-		jobID := t.TenantOf(labels.FromStrings(model.JobLabel, job))
-		exceeds = s.ledger.Exceeds(uint64(jobID), fairshare.Ordinary.Ceiling()-usage)
+		s.update(f.table.Load(), f.limiter.limit.Load(), f.tableSize())
+		exceeds = s.ledger.Exceeds(s.costOf(ls), fairshare.Ordinary.Ceiling()-usage)
 	})
 	return exceeds
 }
@@ -196,18 +193,18 @@ func (f *FSM) releasePending() {
 }
 
 // admitSeries decides whether a batch may create the series ls. Close to the limit, it adds the
-// cost of an admitted series to r.
-func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservation) (cause fairshare.Cause) {
+// cost of an admitted series to r. The Blame is only set for a rejected series.
+func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservation) (cause fairshare.Cause, blame fairshare.Blame) {
 	f.releasePending()
 	l, applied := f.limiter.limit.Load(), f.tableSize()
 	if l.hasLowMemoryNode() && class == fairshare.Ordinary {
-		return fairshare.Exhausted
+		return fairshare.Exhausted, fairshare.Blame{Series: ls}
 	}
 	withPending := applied.plus(f.limiter.pending.size())
 	withNew := withPending.plus(sizeOf(ls))
 	usage := l.usage(withNew)
 	if usage <= fairshare.AccountingThreshold {
-		return fairshare.None
+		return fairshare.None, fairshare.Blame{}
 	}
 	headroom := l.headroom(class, applied, withPending)
 	f.withShares(func(s *shareTracker) {
@@ -218,7 +215,9 @@ func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservatio
 		}
 		if cause == fairshare.None {
 			s.reserve(r, c)
+		} else {
+			blame = s.ledger.Blame(c, cause)
 		}
 	})
-	return cause
+	return cause, blame
 }

@@ -17,19 +17,25 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
 
-// Offender selects the series of a job or metric that exceeds its fair share of the series limit.
-// An empty field matches any value.
+// Offender selects the series of a job, target or metric that exceeds its fair share of the series
+// limit. An empty field matches any value.
 type Offender struct {
 	Job    string `json:"job,omitempty"`
 	Metric string `json:"metric,omitempty"`
+	// Target is the selector of the target or workload that has grown, if there is one.
+	Target string `json:"target,omitempty"`
 	// Label is set if no single job or metric is the cause. It is the label with too many new
 	// values: job or __name__.
 	Label string `json:"label,omitempty"`
 }
 
-// offenderOf returns the job or metric that has caused the rejection of ls.
-func offenderOf(ls labels.Labels, cause fairshare.Cause) Offender {
-	o := Offender{Job: ls.Get(model.JobLabel), Metric: ls.Get(model.MetricNameLabel)}
+// offenderOf returns the job, target or metric that has caused a rejection.
+func offenderOf(blame fairshare.Blame, cause fairshare.Cause) Offender {
+	ls := blame.Series
+	o := Offender{Job: ls.Get(model.JobLabel), Metric: ls.Get(model.MetricNameLabel), Target: fairshare.Selector(ls, blame.Scope)}
+	if len(o.Job)+len(o.Metric)+len(o.Target) > maxOffenderBytes {
+		o.Target = ""
+	}
 	switch {
 	case cause == fairshare.ManySmallJobs && o.Job != "":
 		return Offender{Label: model.JobLabel}
@@ -43,7 +49,7 @@ func offenderOf(ls labels.Labels, cause fairshare.Cause) Offender {
 	return o
 }
 
-// Overlaps reports whether a series can belong to both offenders.
+// Overlaps reports whether a series can have the job and metric of both offenders.
 func (o Offender) Overlaps(x Offender) bool {
 	compatible := func(a, b string) bool { return a == "" || b == "" || a == b }
 	return compatible(o.Job, x.Job) && compatible(o.Metric, x.Metric)
@@ -78,7 +84,7 @@ func (l *offenderLog) add(o Offender) {
 	if l.last == nil {
 		l.last = map[Offender]time.Time{}
 	}
-	l.last[Offender{strings.Clone(o.Job), strings.Clone(o.Metric), o.Label}] = time.Now()
+	l.last[Offender{strings.Clone(o.Job), strings.Clone(o.Metric), o.Target, o.Label}] = time.Now()
 }
 
 func (l *offenderLog) expire() {
@@ -90,10 +96,13 @@ func (l *offenderLog) list() []Offender {
 	defer l.mu.Unlock()
 	l.expire()
 	return slices.SortedFunc(maps.Keys(l.last), func(a, b Offender) int {
-		return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Metric, b.Metric), cmp.Compare(a.Label, b.Label))
+		return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Metric, b.Metric), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Label, b.Label))
 	})
 }
 
-func (l *offenderLog) hasJob(job string) bool {
-	return job != "" && slices.ContainsFunc(l.list(), func(o Offender) bool { return o.Job == job })
+// hasSourceOf reports whether an offender has the job of ls and, if it names one, its target.
+func (l *offenderLog) hasSourceOf(ls labels.Labels) bool {
+	job := ls.Get(model.JobLabel)
+	targets := []string{"", fairshare.Selector(ls, fairshare.Target), fairshare.Selector(ls, fairshare.Workload)}
+	return job != "" && slices.ContainsFunc(l.list(), func(o Offender) bool { return o.Job == job && slices.Contains(targets, o.Target) })
 }

@@ -119,8 +119,8 @@ func TestSeriesLimitError(t *testing.T) {
 	}
 	require.ErrorIs(t, b.SeriesLimitError(), ErrTooManySeries)
 	require.ErrorContains(t, b.SeriesLimitError(), `job "noisy" exceeds its fair share: metric requests is growing because of label user`)
-	require.True(t, f.ExceedsFairShare("noisy"))
-	require.False(t, f.ExceedsFairShare("shop"))
+	require.True(t, f.ExceedsFairShare(labels.FromStrings("job", "noisy")))
+	require.False(t, f.ExceedsFairShare(labels.FromStrings("job", "shop")))
 	accepted, _ := loadOf("__name__", "m", "job", "new", "pod", "#").send(t, f, l, 50)
 	require.Equal(t, 50, accepted, "the offender's pending series must not block a new job")
 	b.Release()

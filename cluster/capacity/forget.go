@@ -106,7 +106,7 @@ func (fg *forgetter) planReclaims(now int64) {
 		active = append(active, offendersAttr.Get(report).Or(nil)...)
 	}
 	for _, o := range active {
-		o.Label = "" // It does not select series, so it must not earn another reclaim.
+		o.Label, o.Target = "", "" // A reclaim ignores them, so they must not earn another one.
 		if len(fg.offenders) < maxTracked {
 			fg.offenders[o] = true
 		}

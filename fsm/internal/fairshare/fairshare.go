@@ -15,6 +15,9 @@
 // switches share their buffers this way (Choudhury and Hahne, "Dynamic Queue Length Thresholds for
 // Shared-Memory Packet Switches", 1998).
 //
+// Several teams can share a job, so its cost is also kept by target and by workload. If a few of
+// these have made the job exceed its share, the others may still take half of the headroom.
+//
 // The costs follow from the series table alone, so all nodes agree on them, even after a restart.
 package fairshare
 
@@ -82,10 +85,12 @@ const (
 
 // Cost is the size of one series, and the accounts to which it is added.
 type Cost struct {
-	job    uint64
-	metric uint64
-	pool   pool
-	weight float64
+	series        labels.Labels
+	job           uint64
+	metric        uint64
+	target, group part
+	pool          pool
+	weight        float64
 }
 
 var seed = maphash.MakeSeed()
@@ -93,7 +98,8 @@ var seed = maphash.MakeSeed()
 // NewCost returns the cost of a series. A job is established if it has had series since before
 // those that have a cost.
 func NewCost(ls labels.Labels, job uint64, established bool, weight float64) Cost {
-	c := Cost{job: job, metric: maphash.String(seed, MetricOf(ls)), weight: weight}
+	c := Cost{series: ls, job: job, metric: maphash.String(seed, MetricOf(ls)), weight: weight}
+	c.target, c.group = partsOf(ls, job)
 	switch labeled := ls.Has(model.JobLabel); {
 	case labeled && established:
 		c.pool = establishedJobs
@@ -126,17 +132,28 @@ type account struct {
 	spread float64 // The sum over its leaves, each capped at small.
 }
 
-// Ledger sums up costs. Not safe for concurrent use.
+// jobAccount adds the sums over the targets and the groups of a job, each capped at small.
+type jobAccount struct {
+	account
+	targetSpread, groupSpread float64
+}
+
+// Ledger sums up costs. It has at most five accounts for each of them. Not safe for concurrent use.
 type Ledger struct {
-	leaves  map[uint64]float64
-	jobs    map[uint64]account
-	metrics map[uint64]account
-	pools   [numPools]float64 // The sum over the pool's jobs, each capped at small.
+	leaves   map[uint64]float64
+	parts    map[uint64]float64 // Targets and groups.
+	jobs     map[uint64]jobAccount
+	metrics  map[uint64]account
+	pools    [numPools]float64 // The sum over the pool's jobs, each capped at small.
+	suspects []suspect
 }
 
 // NewLedger returns a ledger without costs.
 func NewLedger() *Ledger {
-	return &Ledger{leaves: map[uint64]float64{}, jobs: map[uint64]account{}, metrics: map[uint64]account{}}
+	return &Ledger{
+		leaves: map[uint64]float64{}, parts: map[uint64]float64{},
+		jobs: map[uint64]jobAccount{}, metrics: map[uint64]account{},
+	}
 }
 
 // Add adds a cost.
@@ -148,11 +165,20 @@ func (l *Ledger) Remove(c Cost) { l.add(c, -c.weight) }
 func (l *Ledger) add(c Cost, weight float64) {
 	capped := func(before float64) float64 { return min(before+weight, small) - min(before, small) }
 	leaf, job, metric := l.leaves[c.leaf()], l.jobs[c.job], l.metrics[c.metric]
+	target, group := l.parts[c.target.key], l.parts[c.group.key]
 	l.pools[c.pool] += capped(job.total)
+	l.track(c, part{c.job, WholeJob}, job.total, weight)
+	l.track(c, c.target, target, weight)
+	l.track(c, c.group, group, weight)
 	// Empty accounts are deleted, because batches that are never committed could add any number.
 	empty := func(before float64) bool { return before+weight < c.weight/2 }
 	put(l.leaves, c.leaf(), leaf+weight, empty(leaf))
-	put(l.jobs, c.job, account{job.total + weight, job.spread + capped(leaf)}, empty(job.total))
+	put(l.parts, c.target.key, target+weight, empty(target))
+	put(l.parts, c.group.key, group+weight, empty(group))
+	put(l.jobs, c.job, jobAccount{
+		account:      account{job.total + weight, job.spread + capped(leaf)},
+		targetSpread: job.targetSpread + capped(target), groupSpread: job.groupSpread + capped(group),
+	}, empty(job.total))
 	put(l.metrics, c.metric, account{metric.total + weight, metric.spread + capped(leaf)}, empty(metric.total))
 }
 
@@ -166,13 +192,14 @@ func put[K comparable, V any](m map[K]V, key K, value V, empty bool) {
 
 // MemoryBytes returns the heap memory of the ledger.
 func (l *Ledger) MemoryBytes() int64 {
-	return int64(28*len(l.leaves) + 40*(len(l.jobs)+len(l.metrics)))
+	return int64(28*(len(l.leaves)+len(l.parts)) + 64*len(l.jobs) + 40*len(l.metrics))
 }
 
-// Exceeds reports whether a job has used up its share of the given headroom.
-func (l *Ledger) Exceeds(job uint64, headroom float64) bool {
-	total := l.jobs[job].total
-	return total > 0 && total >= headroom
+// Exceeds reports whether the job of a series has used up its share of the given headroom, and the
+// series is not just a victim of that.
+func (l *Ledger) Exceeds(c Cost, headroom float64) bool {
+	total := l.jobs[c.job].total
+	return total > 0 && total >= headroom && !l.Blame(c, Job).Victim
 }
 
 // Check decides on a new series that exceeds the limit. headroom is what is left below the ceiling
@@ -189,12 +216,13 @@ func (l *Ledger) Check(c Cost, class Class, headroom float64) Cause {
 		return Rule
 	case class != Ordinary:
 		return None
+	case l.spares(c, headroom):
 	case job.spread > headroom:
 		return Job
 	case leaf+c.weight > headroom, job.total > headroom && leaf >= small:
 		return Metric
 	}
-	// The job is within its share, but may be one of very many.
+	// The series is within its share, but its job may be one of very many.
 	crowdedMetric, crowdedPool := metric.spread >= crowded, c.pool != establishedJobs && l.pools[c.pool] >= crowded
 	aboveHalf := job.spread > headroom-Reserve/2
 	switch {

@@ -9,7 +9,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -32,9 +31,9 @@ const (
 )
 
 // NoteRefused records that the series ls has not fit, after its scrape or rule group had already added
-// some. The other jobs must not lose their samples to a job that exceeds its share.
+// some. The others must not lose their samples to a job or target that exceeds its share.
 func (db *DB) NoteRefused(ls labels.Labels, added int) {
-	if db.opts.FSM.ExceedsFairShare(ls.Get(model.JobLabel)) {
+	if db.opts.FSM.ExceedsFairShare(ls) {
 		return
 	}
 	wanted := int64(added + 1)
