@@ -234,7 +234,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. The response to each write, which the sender logs, lists the first few affected series.'
+      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. Search the logs of all nodes for Rejected pushed samples, which names the sender and a series.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
 
 - name: deucalion-memory
@@ -259,7 +259,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
+      description: 'Find the job or target that has grown in the log or in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The offender loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
   - alert: DeucalionWorkHeldBack

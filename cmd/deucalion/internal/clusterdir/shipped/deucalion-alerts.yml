@@ -318,8 +318,9 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. The response to each write, which the sender logs, lists the first few affected series.'
-      #> Query `sum by (reason) (rate(deucalion_remote_write_refused_samples_total[5m]))`.
+      description: 'Act on the reason label of deucalion_remote_write_refused_samples_total. The rejected samples of remote write or OTLP are lost, because senders do not retry them. Search the logs of all nodes for Rejected pushed samples, which names the sender and a series.'
+      #> Query `sum by (reason) (rate(deucalion_remote_write_refused_samples_total[5m]))`, and find
+      #> that `reason` in [the log](senders.md#find-the-sender-of-rejected-samples).
       #>
       #> | `reason` | Remedy |
       #> |---|---|
@@ -356,7 +357,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'Find the job that has grown in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The job loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
+      description: 'Find the job or target that has grown in the log or in series_offenders of /api/v1/cluster, and continue as for DeucalionSeriesNearLimit. The cluster has reached the series limit of its smallest node. The offender loses its new series, and its scrapes fail. If deucalion_series_memory_short is 1, all jobs are affected.'
       #> Avoid `--storage.max-series=0`, which lets a spike crash all nodes.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   # An island copies only scraped series, so the second line skips clusters that hardly scrape.
