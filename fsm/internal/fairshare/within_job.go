@@ -107,7 +107,7 @@ func (l *Ledger) largestJob(job uint64) uint64 {
 	return job
 }
 
-// offenderIn returns the part that explains the cost of a job best. That is its largest group, unless
+// offenderIn returns the part that best explains the cost of a job: its largest group, unless
 // a target has over half as much, or the whole job has over four times as much.
 func (l *Ledger) offenderIn(job uint64) (offender suspect, found bool) {
 	highest := 0.0
