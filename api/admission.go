@@ -20,6 +20,10 @@ import (
 func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query := text(r)
+		if err := a.refuseDenied(r, kind, query); err != nil {
+			respondError(w, err)
+			return
+		}
 		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, query)
 		defer read.End()
 		if rejection := read.Refusal(); rejection != nil {

@@ -160,6 +160,7 @@ type API struct {
 	exports     *promgate.Gate   // limits concurrent block exports, which use disk space
 	ruleParsers *promgate.Gate   // limits concurrent parsing of rule groups, which uses memory
 	dryRuns     *promgate.Gate   // limits concurrent dry runs of deletes, which use CPU
+	denyChanges *promgate.Gate   // admits one change of the deny rules
 	backfills   *promgate.Gate   // admits one slice of a rule backfill, whose results use memory
 	backfilled  *backfill.Memory // accounts for those results
 	catalog     *catalog.Reader  // caches the description of long-term storage for backups
@@ -183,6 +184,7 @@ func newAPI(cfg Config) *API {
 		exports:     promgate.New(maxConcurrentExports),
 		ruleParsers: promgate.New(maxRuleParsers),
 		dryRuns:     promgate.New(maxConcurrentDryRuns),
+		denyChanges: promgate.New(1),
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		catalog:     catalog.NewReader(cfg.FSM),

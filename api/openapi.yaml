@@ -810,6 +810,45 @@
                 "400": {description: Neither or both of id and all were provided.}
                 "404": {description: No quarantined operation has this ID.}
                 "503": {description: 'The nodes named in the error have not confirmed the lift. It is in effect on the others, and an unreachable node follows when it reconnects.'}
+    /status/deny_rules:
+        get:
+            tags: [status]
+            summary: List the deny rules that are in force
+            operationId: denyRules
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role read.}
+                "200": {description: 'data lists the id, selector, pattern, dashboard, reason, added_by, added and expires of each rule, oldest first. added_by is empty unless the caller has the role admin.'}
+    /admin/deny_rules/add:
+        post:
+            tags: [admin]
+            summary: Drop incoming samples or refuse queries on all nodes
+            description: Provide one of selector, pattern and dashboard. The rule replaces one with the same value. A refused query gets status 422 and the errorType denied.
+            operationId: addDenyRule
+            parameters:
+                - {name: selector, in: query, required: false, schema: {type: string}, description: Series selector whose samples are dropped.}
+                - {name: pattern, in: query, required: false, schema: {type: string}, description: Regular expression that matches any part of the text of a query.}
+                - {name: dashboard, in: query, required: false, schema: {type: string}, description: Value of the header X-Dashboard-Uid.}
+                - {name: for, in: query, required: false, schema: {type: string, default: 1h}, description: 'Time until the rule expires, from 1s to 30d.'}
+                - {name: reason, in: query, required: false, schema: {type: string}, description: Explanation that every reader can see.}
+                - {name: allow_all, in: query, required: false, schema: {type: boolean}, description: Confirm a rule that would get status 428.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'data is the rule, which all live nodes enforce. The warnings name the other nodes.'}
+                "400": {description: The rule is invalid or the list is full.}
+                "409": {description: An upgrade from a version without deny rules is not confirmed yet.}
+                "428": {description: 'The rule matches everything, or uses an external or replica label, and allow_all is not true.'}
+                "503": {description: The rule is not known to be committed. It is safe to repeat the call.}
+    /admin/deny_rules/remove:
+        post:
+            tags: [admin]
+            summary: Remove a deny rule from all nodes
+            operationId: removeDenyRule
+            parameters:
+                - {name: id, in: query, required: true, schema: {type: string}, description: ID of the rule.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'data is the rule, which no live node enforces any longer.'}
+                "404": {description: No rule in force has this ID.}
     /admin/cluster/digest:
         post:
             tags: [cluster]

@@ -39,7 +39,7 @@ type PageOptions struct {
 var pagePaths = [...]string{
 	"/query", "/alerts", "/rules", "/backfill", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
-	"/cardinality", "/cluster", "/explore", "/metric-usage", "/queries",
+	"/cardinality", "/cluster", "/deny-rules", "/explore", "/metric-usage", "/queries",
 }
 
 // pages serves the web UI and the console templates.
@@ -134,6 +134,10 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 func (a pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
 	if err := syntax.CheckExpansion(text); err != nil {
 		return nil, err
+	}
+	rule := a.cfg.FSM.DenyRules().MatchQuery("/consoles", text, "")
+	if rule != nil {
+		return nil, rule.Refuse()
 	}
 	return rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)(ctx, text, at)
 }

@@ -128,6 +128,7 @@ func (a *API) ownRoutes(mux router) error {
 		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
 	handle("GET", "/status/retention", a.withCORSAndCompression(a.whenReady(a.retentionStatus)))
+	handle("GET", "/status/deny_rules", a.withCORSAndCompression(a.whenReady(a.listDenyRules)))
 	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
 	handle("GET", "/sign_in", signIn)
 	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))

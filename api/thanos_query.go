@@ -159,6 +159,9 @@ func (s queryServer) serve(
 	if err := s.awaitReadable(ctx, level, minIndex); err != nil {
 		return err
 	}
+	if err := s.refuseDenied(call.request, call.request.URL.Path, r.GetQuery()); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
 	view, err := s.viewFor(r)
 	if err != nil {
 		return err

@@ -42,6 +42,8 @@ type Batch struct {
 	symbols []uint64           // Hashes of the strings added by Symbol.
 	fresh   map[freshKey]int   // Indexes in entry.Series.
 
+	denial denial
+
 	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
 
 	reservation *reservation // Counts entry.Series against the series limit. It may be nil.
@@ -67,11 +69,12 @@ type Batch struct {
 // ones would lower the series limit just when many targets are starting.
 const maxPooledSeries = 2048
 
-// NewBatch returns an empty batch.
+// NewBatch returns an empty batch. It drops the samples that the current deny rules match.
 func (f *FSM) NewBatch() *Batch {
 	b := f.batches.Get().(*Batch)
 	b.f, b.erasuresAtStart = f, f.erasures.Load()
 	b.keepStarts = f.opts.StartTimestamps
+	b.denial.begin(f.DenyRules())
 	return b
 }
 
@@ -103,6 +106,10 @@ func (b *Batch) Add(x storage.Sample) {
 		x.ST = 0
 	}
 	b.verdict = Accepted
+	if b.Denied() {
+		b.dropDenied(x)
+		return
+	}
 	if !b.precheck(x) {
 		s, ref := b.target()
 		s.Add(ref, x)
@@ -127,6 +134,10 @@ func (b *Batch) SetScrapeTime(t int64) { b.entry.Claim.Slot.At = t }
 
 // Exemplar adds an exemplar to the current series.
 func (b *Batch) Exemplar(e exemplar.Exemplar) {
+	if b.Denied() {
+		b.out.Denied.Exemplars++
+		return
+	}
 	if b.curInvalid || b.f.settings.Load().MaxExemplars == 0 || b.overLimit() {
 		b.out.RefusedExemplars++
 		return
@@ -153,9 +164,10 @@ func (b *Batch) Reject(t int64, r Reason) {
 func (b *Batch) Verdict() Reason { return b.verdict }
 
 // NewestTime returns the timestamp of the current series' newest sample on this node, or
-// math.MinInt64 if there is none.
+// math.MinInt64 if there is none. A denied series has none, so that its samples are not
+// rejected as late before they can be dropped.
 func (b *Batch) NewestTime() int64 {
-	if b.cur == nil {
+	if b.cur == nil || b.Denied() {
 		return math.MinInt64
 	}
 	return b.cur.LastT().Load()

@@ -68,6 +68,7 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if b.SlotTaken() {
 		return Outcome{}, nil
 	}
+	b.denial.publish()
 	proposed := b.limitMetadata()
 	defer proposed()
 	b.addStartSamples()
@@ -197,7 +198,7 @@ func (b *Batch) mayAliasSeries() bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped.Load() })
+	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped() })
 }
 
 // collect adds the result of an entry to the outcome, translating the positions of rejected samples

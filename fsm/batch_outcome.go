@@ -28,6 +28,8 @@ type Outcome struct {
 	// RefusedExemplars counts the exemplars that were not stored because they are out of order
 	// beyond the window, the series is unknown, or Settings.MaxExemplars is zero.
 	RefusedExemplars int
+	// Denied counts the items that deny rules have dropped. They are neither accepted nor rejected.
+	Denied Denied
 	// Advice is set if samples were rejected as TooManySeries. It names the offender and suggests a
 	// remedy.
 	Advice string
@@ -40,6 +42,9 @@ func (o *Outcome) Join(x Outcome) {
 	o.Histograms += x.Histograms
 	o.Exemplars += x.Exemplars
 	o.RefusedExemplars += x.RefusedExemplars
+	o.Denied.Floats += x.Denied.Floats
+	o.Denied.Histograms += x.Denied.Histograms
+	o.Denied.Exemplars += x.Denied.Exemplars
 	o.RefusedSamples = append(o.RefusedSamples, x.RefusedSamples...)
 	for r, n := range x.Refused {
 		if o.Refused == nil {
@@ -93,6 +98,10 @@ type tally struct {
 // Extra adds a synthetic float sample, one that the client did not send, to the current series. The
 // Outcome excludes it, whether or not it is accepted.
 func (b *Batch) Extra(t int64, v float64) {
+	if b.Denied() {
+		b.denial.countSample()
+		return
+	}
 	b.Add(storage.Sample{T: t, V: v})
 	b.synthetic = append(b.synthetic, syntheticSample{sample: RejectedSample{Labels: b.Labels(), T: t}, x: storage.Sample{T: t, V: v}})
 }

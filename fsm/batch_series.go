@@ -32,6 +32,9 @@ func (b *Batch) Series(ls labels.Labels) {
 	}
 	b.cur, b.curLabels, b.curInvalid = nil, ls, !storage.Storable(ls)
 	b.curFresh, b.reserved, b.curCause = b.findFresh(b.curHash, ls), false, fairshare.None
+	if b.denial.rules != nil {
+		b.denial.curRule = b.denial.rules.MatchSeries(ls) + 1
+	}
 }
 
 // SeriesByKey selects the series with the given key (see table.AppendKey), and reports whether it
@@ -134,7 +137,7 @@ func (b *Batch) predictNext() *table.Series {
 	if b.cur == nil {
 		return nil
 	}
-	if s := b.cur.After[b.predictor].Load(); s != nil && !s.Dropped.Load() {
+	if s := b.cur.After[b.predictor].Load(); s != nil && !s.Dropped() {
 		return s
 	}
 	return nil
@@ -146,7 +149,12 @@ func (b *Batch) setKnown(s *table.Series) {
 		b.cur.After[b.predictor].Store(s)
 	}
 	b.cur, b.curInvalid = s, false
-	b.known = append(b.known, s)
+	if b.denial.rules != nil {
+		b.denial.selectKnown(s)
+	}
+	if !b.Denied() { // A scrape then lacks the series, which ends it with a stale marker.
+		b.known = append(b.known, s)
+	}
 }
 
 // target returns the section of the entry that holds the current series' samples, and the series'

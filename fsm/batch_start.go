@@ -18,6 +18,9 @@ import (
 // is its value if it is a histogram. The zero sample is skipped if the series has newer samples.
 // The Outcome always excludes it.
 func (b *Batch) Start(began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) {
+	if b.Denied() {
+		return
+	}
 	if began <= 0 || began >= t || began <= b.NewestTime() || began < b.f.lowestValidTime() || b.curInvalid || b.overLimit() {
 		return
 	}

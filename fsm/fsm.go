@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/refusals"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/deny"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
@@ -92,6 +93,7 @@ type FSM struct {
 	metadataLimiter metadataLimiter
 	cardinality     table.Cardinality
 	pushed          pushedSeries
+	denyRules       *deny.List
 	refusals        refusals.Log  // Rejected samples of recent entries, for LogReader.
 	releases        releaseLog    // Held samples that recent entries have stored, for LogReader.
 	takeovers       atomic.Uint64 // Counts the committed entries in which an HA replica took over.
@@ -161,6 +163,10 @@ func Open(o Options, from string) (*FSM, error) {
 		Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime},
 	}, newStreamedTables())
 	f.trackTables()
+	f.denyRules = deny.NewList(f, f.logger)
+	if o.Registerer != nil {
+		o.Registerer.MustRegister(f.denyRules)
+	}
 
 	f.metrics = newMetrics(o.Registerer)
 	f.background = newBackgroundGroup()

@@ -61,6 +61,8 @@ type legacyRules struct {
 	// splitsWrites: an append cannot only define series, and each of its samples raises
 	// minValidTime for the next.
 	splitsWrites bool
+	// ignoresDenyRules: a member may run a release that does not enforce deny rules.
+	ignoresDenyRules bool
 }
 
 func rulesAt(level uint32) legacyRules {
@@ -84,6 +86,7 @@ func rulesAt(level uint32) legacyRules {
 		jobsShareSlots:      level < 20,
 		marksRejected:       level < 20,
 		splitsWrites:        level < 21,
+		ignoresDenyRules:    level < 21,
 	}
 }
 

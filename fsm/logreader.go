@@ -283,7 +283,7 @@ func (r *LogReader) Forget(index uint64) (remaining []record.RefSeries) {
 	}
 	r.dropped, r.droppedAt = nil, 0
 	for id, x := range r.known {
-		if x.s == nil || x.s.Dropped.Load() { // Any later entry that used the ID was rejected.
+		if x.s == nil || x.s.Dropped() { // Any later entry that used the ID was rejected.
 			r.dropped = append(r.dropped, id)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/deny"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
@@ -82,6 +83,7 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, id string, budget *a
 	options := planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
 	if unrecorded == "" {
 		q.stats, options.RecordRule = querystats.New(id), q.recordRule
+		env.Shutdown.Go(func(ctx context.Context) { cancelDeniedQueries(ctx, f, q.stats) })
 	}
 	if cfg.ResultCacheBytes > 0 && !cfg.NoFastPaths {
 		options.Cache = resultcache.New(resultcache.Options{
@@ -111,6 +113,23 @@ func (q *queryPath) recordRule(ctx context.Context, text string, read querystats
 	group, _ := origin["ruleGroup"].(map[string]string)
 	subject := querystats.Subject{Kind: admission.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
 	return q.stats.Begin(ctx, querystats.Request{Subject: subject}, read)
+}
+
+// cancelDeniedQueries cancels the active queries that a new deny rule matches, until ctx is done.
+func cancelDeniedQueries(ctx context.Context, f *fsm.FSM, stats *querystats.Recorder) {
+	for {
+		changed := f.Changed(deny.Stored.Prefix())
+		for _, q := range stats.Active().Queries {
+			if q.Kind != admission.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil {
+				stats.Cancel(q.ID)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
 }
 
 // setQueryLog makes engine log its queries to file. An empty name disables the query log.

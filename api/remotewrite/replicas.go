@@ -20,6 +20,7 @@ import (
 type batch interface {
 	sink
 	NewestTime() int64
+	IgnoreDenyRules()
 	SetWriteOptions(o entry.WriteOptions)
 	Commit(ctx context.Context, p fsm.Proposer) (fsm.Outcome, error)
 	Release()

@@ -27,12 +27,15 @@ type responder func(w http.ResponseWriter, code int, text string, o fsm.Outcome)
 // every response. Without them, a sender cannot distinguish a version 2 receiver that wrote nothing
 // from a version 1 receiver that wrote everything. Version 1 gets them with a 400, because
 // Prometheus would otherwise count all samples of the request as failed.
+//
+// Denied samples count as written, because Prometheus takes a success without any written sample for
+// a receiver that lacks version 2.
 func textResponder(v2 bool) responder {
 	return func(w http.ResponseWriter, code int, text string, o fsm.Outcome) {
 		if v2 || code == http.StatusBadRequest {
-			w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(o.Floats))
-			w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(o.Histograms))
-			w.Header().Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(o.Exemplars))
+			w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(o.Floats+o.Denied.Floats))
+			w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(o.Histograms+o.Denied.Histograms))
+			w.Header().Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(o.Exemplars+o.Denied.Exemplars))
 		}
 		if code == http.StatusNoContent {
 			w.WriteHeader(code)

@@ -19,6 +19,7 @@ var errSamplesInRestore = errors.New("this endpoint accepts only exemplars and m
 // It ignores the options that restrict remote write, and therefore rejects requests with samples.
 func (h *Handler) ServeRestore(w http.ResponseWriter, r *http.Request) {
 	h.serve(w, r, remoteapi.WriteV1MessageType, func(d *decoder, body []byte) error {
+		d.sink.(batch).IgnoreDenyRules()
 		s := &withoutSamples{sink: d.sink}
 		d.sink = s
 		err := d.v1(body)

@@ -41,7 +41,7 @@ func TestCompactionKeepsSeries(t *testing.T) {
 		all, _ := before.List()
 		table.Drop(func(labels.Labels, int64) bool { return rng.IntN(100) < dropPercent })
 		require.True(t, slices.EqualFunc(all, slices.Collect(before.All()), sameRow), "a copy must not change")
-		live = slices.DeleteFunc(live, func(s *Series) bool { return s.Dropped.Load() })
+		live = slices.DeleteFunc(live, func(s *Series) bool { return s.Dropped() })
 
 		var byID []*Series
 		for id := range table.NextID + 1 {
@@ -110,7 +110,7 @@ func TestDroppedSeriesKeepNoMemory(t *testing.T) {
 	table.Drop(func(ls labels.Labels, _ int64) bool { return !labels.Equal(ls, survivor.Labels) })
 	runtime.GC()
 	require.True(t, oldSlab.Value() == nil && oldSeries.Value() == nil)
-	require.True(t, cached.Dropped.Load())
+	require.True(t, cached.Dropped())
 	require.Same(t, survivor, table.ByID(1))
 }
 

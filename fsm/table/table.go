@@ -35,12 +35,12 @@ type Series struct {
 	ID     uint64
 	Labels labels.Labels
 
-	page    atomic.Pointer[Page] // Holds the remaining fields of the series.
-	Dropped atomic.Bool          // Set when the series is removed from the table, which invalidates its ID.
-	keyLen  uint32               // Length of the key. See AppendKey.
-	keySum  uint64               // Hash of the key.
-	sum     atomic.Uint64        // See Sum. 0 until it is needed.
-	next    *Series              // Next series in the hashIndex bucket. Guarded by Table.mu.
+	page   atomic.Pointer[Page] // Holds the remaining fields of the series.
+	flags  atomic.Uint32        // See Dropped and DenyVerdict.
+	keyLen uint32               // Length of the key. See AppendKey.
+	keySum uint64               // Hash of the key.
+	sum    atomic.Uint64        // See Sum. 0 until it is needed.
+	next   *Series              // Next series in the hashIndex bucket. Guarded by Table.mu.
 
 	// After is the series that followed this one in the latest request that contained it. It
 	// predicts the next series, because most clients send series in a stable order. The replicas of
@@ -245,7 +245,7 @@ func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int
 func (t *Table) Drops() uint64 { return t.drops.Load() }
 
 func (t *Table) unlink(s *Series) {
-	s.Dropped.Store(true)
+	s.flags.Or(droppedFlag)
 	t.Bytes.Add(-int64(s.Labels.ByteSize()))
 	t.size.labels.Add(-int64(s.Labels.Len()))
 	s.After[0].Store(nil)

@@ -115,6 +115,9 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 		b.appendable.CountRejected(fsm.OutOfBounds, 1)
 		return 0, storage.ErrOutOfBounds
 	}
+	if !b.fromScrape || IsReportMetric(o.MetricFamilyName) { // Only the report follows the report.
+		b.batch.IgnoreDenyRules()
+	}
 	b.batch.Series(ls)
 	if IsReportMetric(o.MetricFamilyName) {
 		b.batch.UseSeriesReserve()

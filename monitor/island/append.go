@@ -159,7 +159,7 @@ func (a *localAppender) storeAll(r report, samples iter.Seq2[labels.Labels, own.
 	a.task.Yield(a.island.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
-		if _, err := a.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
+		if _, err := a.add(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
 			failed := a.island.localScrape(a.ctx) // First, so that a merge keeps waiting for the scrape.
 			_ = a.Rollback()
 			return failed != nil && failed.storeFailure(r, samples)
@@ -185,7 +185,7 @@ func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, 
 		case x.T != r.at, !a.isKnown(ls):
 			continue
 		}
-		_, _ = a.Append(0, ls, 0, r.at, v, nil, nil, storage.AOptions{}) // It counts and logs a lack of memory.
+		_, _ = a.add(0, ls, 0, r.at, v, nil, nil, storage.AOptions{}) // It counts and logs a lack of memory.
 	}
 	return a.Commit() == nil
 }
@@ -216,6 +216,7 @@ type localAppender struct {
 	fromRule      bool
 	group         writers.Writer // Zero for scrapes.
 	limitReported bool           // Whether Append has returned errStoreFull to a rule.
+	hasDenied     bool           // Whether Append has dropped a sample, which the scrape loop cannot know.
 	isOverfull    bool           // See localdb.DB.IsOverfull.
 
 	// The part of Island.pendingSeries and Island.pendingBytes that this appender has added.
@@ -242,9 +243,25 @@ type labeledSample struct {
 	own.Sample
 }
 
-// Append implements storage.AppenderV2. Like appender.Appendable, it fails a scrape at the first
-// series that does not fit, and reports only the first such series to rules.
+// Append implements storage.AppenderV2. It drops the scraped samples that a deny rule matches.
 func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	if !a.fromRule && !appender.IsReportMetric(o.MetricFamilyName) {
+		rules := a.island.opts.FSM.DenyRules()
+		rule := rules.MatchSeries(ls)
+		if rule >= 0 {
+			rules.ForSamples[rule].Count(1)
+			a.hasDenied = true
+			return appender.RefOf(ref, ls), nil
+		}
+	}
+	return a.add(ref, ls, st, t, v, h, fh, o)
+}
+
+// add is Append without the deny rules. Like appender.Appendable, it fails a scrape at the first
+// series that does not fit, and reports only the first such series to rules.
+func (a *localAppender) add(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if err := appender.CheckSize(ls); err != nil {

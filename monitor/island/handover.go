@@ -132,6 +132,7 @@ func (i *Island) commitScrape(term context.Context, slot entry.ScrapeSlot, sampl
 	}
 	b := i.opts.FSM.NewBatch()
 	defer b.Release()
+	b.IgnoreDenyRules() // The island has applied them.
 	b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Slot: slot})
 	for _, x := range samples {
 		b.Series(x.labels)
@@ -200,6 +201,7 @@ func (i *Island) handOverRuleSeries(term context.Context, s *store, skipPending 
 	outage := r.latestOutages().timestamps()
 	for owner, series := range s.newestOwned() {
 		b := i.opts.FSM.NewBatch()
+		b.IgnoreDenyRules()
 		b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Owner: owner})
 		for _, x := range series {
 			evaluatedAt := x.T + s.db.Writers.Offset(x.labels)

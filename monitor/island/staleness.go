@@ -94,7 +94,7 @@ func (a *localAppender) endMissingSeries() {
 	previous := a.episode.live.advance(scrapedSeries{slot, a.trackedSeries()})
 	isFirst, elapsed := previous.slot.Job == "", slot.At-previous.slot.At
 	loopKnowsPrevious := !isFirst && previous.slot.By == slot.By && elapsed < slot.Every*3/2
-	if loopKnowsPrevious || elapsed <= 0 {
+	if loopKnowsPrevious && !a.hasDenied || elapsed <= 0 {
 		return
 	}
 	written := make(map[uint64]bool, len(a.written))
@@ -106,7 +106,7 @@ func (a *localAppender) endMissingSeries() {
 		if !written[hash] {
 			written[hash] = true
 			// This fails only if another target has written the series since.
-			_, _ = a.Append(0, ls, 0, slot.At, math.Float64frombits(value.StaleNaN), nil, nil, storage.AOptions{})
+			_, _ = a.add(0, ls, 0, slot.At, math.Float64frombits(value.StaleNaN), nil, nil, storage.AOptions{})
 		}
 	}
 	for ls := range previous.series {

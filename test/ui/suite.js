@@ -20,6 +20,7 @@ export const pages = {
   cardinality: 'Cardinality',
   alerts: 'Alerts',
   'metric-usage': 'Metric usage',
+  'deny-rules': 'Deny rules',
   rules: 'Rule health',
   backfill: 'Backfill',
   targets: 'Target health',

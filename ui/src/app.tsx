@@ -9,6 +9,7 @@ import { clockOffset } from './clock';
 import { OtherNodes } from './cluster/other-nodes';
 import { clusterStatus, useClusterPolling } from './cluster/status';
 import { healthSummary, nodeTone } from './cluster/health';
+import { DenyNotice } from './deny';
 import * as f from './format';
 import { shortcuts, useData, useShortcut } from './hooks';
 import { Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
@@ -57,6 +58,7 @@ const groups: { name: string; pages: Page[] }[] = [
       { path: 'status', title: 'Runtime & build information', load: () => import('./pages/status'), key: 's' },
       { path: 'tsdb-status', title: 'TSDB status', load: () => import('./pages/storage') },
       { path: 'queries', title: 'Active & top queries', load: () => import('./pages/queries') },
+      { path: 'deny-rules', title: 'Deny rules', load: () => import('./pages/deny-rules') },
       { path: 'flags', title: 'Command-line flags', load: () => import('./pages/flags') },
       { path: 'config', title: 'Configuration', load: () => import('./pages/config') },
       { path: 'alertmanager-discovery', title: 'Alertmanager discovery', load: () => import('./pages/alertmanagers') },
@@ -104,6 +106,7 @@ export function App() {
       <main id="main" class="page" tabIndex={-1}>
         <ConnectionError />
         <ClockWarning />
+        {path !== 'deny-rules' && <DenyNotice />}
         {group && group.pages.length > 1 && (
           <nav class="tabs" aria-label={group.name}>
             {group.pages.map((p) => (

@@ -26,7 +26,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryLabels, HistoryForgotten, HistoryState, FlagsInEffect} {
 		BindJSON[map[string]int](k).Set(&c, object)
 	}
-	for _, m := range []JSONMap{RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
+	for _, m := range []JSONMap{RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, DenyRules, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	for _, m := range []JSONMap{PendingSnapshots, RemovedSnapshots, DeletedSnapshots} {
@@ -124,6 +124,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"snapshot/pending/id":             asJSON,
 		"snapshot/removed/id":             asJSON,
 		"snapshot/deleted/id":             asJSON,
+		"deny/id":                         asJSON,
 		"stored-rules/id":                 asJSON,
 	}, got)
 	require.Len(t, got, len(registered), "every registered handle must be pinned here")

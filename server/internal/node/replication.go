@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/deny"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -67,6 +68,9 @@ type Replication struct {
 	scraper        interface{ AwaitIslandScrapes(context.Context) error } // Set by StartScraper for StartRuler.
 }
 
+// denySweepInterval is how often the leader deletes the expired deny rules, which have no effect.
+const denySweepInterval = 10 * time.Minute
+
 // StartReplication joins the cluster and starts applying the Raft log to state. It does not wait
 // for the node to catch up. Island mode stays off until EnableIsland is called.
 func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication, error) {
@@ -113,6 +117,10 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	notUploaded := ship.OldestNotUploaded(f)
 	c.SetOldestNotUploaded(notUploaded)
 	retention.Register(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
+	c.AddLeaderTask(cluster.LeaderTask{Name: "deny rules", Every: denySweepInterval, Do: func(ctx context.Context) error {
+		now, _ := c.TrustedTime()
+		return c.PutAsLeader(ctx, deny.Expired(f, now))
+	}})
 	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 

@@ -31,7 +31,7 @@ var tiers = []tier{
 		"internal/query/blockfile",
 		"internal/query/blockread internal/query/fastpath internal/query/rankmerge internal/query/selectopts internal/query/warn",
 		"internal/access internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/lifecycle/expiry internal/config/defaults internal/config/inherit internal/coordination/kv internal/prompatch",
-		"internal/config/bundle internal/config/nodefiles internal/config/rollout internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",
+		"internal/config/bundle internal/config/nodefiles internal/config/rollout internal/deny internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
 		"internal/rules/backfill internal/stats/cardinality internal/query/resultcache",

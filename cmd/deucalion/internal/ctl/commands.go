@@ -32,6 +32,12 @@ func Commands() []cli.Command {
 		}},
 		{Name: "confirm-upgrade", Help: "give up the way back to the previous version, and turn on the new features", Define: confirmUpgradeCommand, Details: confirmUpgradeDetails},
 		{Name: "delete-series", Help: "delete series, after showing the samples that match", Define: deleteSeriesCommand, Details: deleteSeriesDetails},
+		{Name: "deny", Help: "drop incoming samples or refuse queries for a while", Subcommands: []cli.Command{
+			{Name: "samples", Help: "drop the samples that match a selector", Define: denySamplesCommand},
+			{Name: "queries", Help: "refuse the queries that match a pattern or a dashboard", Define: denyQueriesCommand},
+			{Name: "list", Help: "list the deny rules", Define: denyListCommand},
+			{Name: "remove", Help: "remove a deny rule", Define: denyRemoveCommand},
+		}},
 		{Name: "digest", Help: "compare the data of all nodes", Define: digestCommand, Details: digestDetails},
 		{Name: "healthcheck", Help: "check whether a node is ready", Define: healthcheckCommand, Details: healthcheckDetails},
 		{Name: "import", Help: "import Prometheus or Thanos blocks", Define: importCommand, Details: importDetails},

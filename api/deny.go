@@ -1,0 +1,211 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/deny"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
+)
+
+// denyTimeout limits a change of the deny rules, including the wait for all nodes.
+const denyTimeout = 30 * time.Second
+
+// refuseDenied returns the error for a read that a deny rule refuses, or nil. Load balancers retry
+// no 422, and Prometheus's clients show its text.
+func (a *API) refuseDenied(r *http.Request, kind, text string) error {
+	rules := a.cfg.FSM.DenyRules()
+	if len(rules.Rules) == 0 {
+		return nil
+	}
+	rule := rules.MatchQuery(kind, text, querystats.CallerOf(r).Dashboard)
+	if rule == nil {
+		return nil
+	}
+	return apiError{error: rule.Refuse(), code: http.StatusUnprocessableEntity, typ: "denied"}
+}
+
+// listDenyRules serves /status/deny_rules. Every reader may learn why samples are missing, but only
+// administrators see other users' names.
+func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
+	rules, isAdmin := []deny.Rule{}, a.callerAccess(r).AdminRole
+	for _, active := range a.cfg.FSM.DenyRules().Rules {
+		rule := active.Rule
+		if !isAdmin {
+			rule.AddedBy = ""
+		}
+		rules = append(rules, rule)
+	}
+	respond(w, rules)
+}
+
+// addDenyRule adds a rule. It replaces a rule with the same target, so that a retry is harmless.
+func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	rule, err := parseDenyRule(r)
+	if err != nil {
+		return adminResult{}, badData(err)
+	}
+	if err := a.cluster.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
+		return adminResult{}, err
+	}
+	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (kv.Changes, error) {
+		return a.planDenyRule(rule, current, r.FormValue("allow_all") == "true")
+	})
+	if res.index != 0 {
+		a.logger.Info("Added deny rule", "id", rule.ID, "selector", rule.Selector, "pattern", rule.Pattern,
+			"dashboard", rule.Dashboard, "expires", rule.Expires, "reason", rule.Reason, "by", rule.AddedBy)
+	}
+	res.data = rule
+	return res, err
+}
+
+func parseDenyRule(r *http.Request) (deny.Rule, error) {
+	if err := rejectDryRun(r.Form); err != nil {
+		return deny.Rule{}, errors.New("deny rules have no dry run, so nothing was changed")
+	}
+	for name, values := range r.Form {
+		if len(values) > 1 {
+			return deny.Rule{}, fmt.Errorf("parameter %.40q is repeated; add one rule at a time", name)
+		}
+	}
+	lifetime := deny.DefaultDuration
+	if r.Form.Has("for") {
+		lifetime = durationOrZero(r.FormValue("for"))
+	}
+	if lifetime < time.Second || lifetime > deny.MaxDuration {
+		return deny.Rule{}, fmt.Errorf(`invalid parameter "for": %.40q is not a duration between 1s and %s`,
+			r.FormValue("for"), model.Duration(deny.MaxDuration))
+	}
+	caller, now := querystats.CallerOf(r), time.Now().UTC().Truncate(time.Millisecond)
+	rule := deny.Rule{
+		ID:     strings.ToLower(rand.Text()[:8]),
+		Target: deny.Target{Selector: r.FormValue("selector"), Pattern: r.FormValue("pattern"), Dashboard: r.FormValue("dashboard")},
+		Reason: r.FormValue("reason"), AddedBy: cmp.Or(caller.User, caller.ForwardedFor, caller.RemoteAddr),
+		Added: now, Expires: now.Add(lifetime),
+	}
+	return rule, rule.Check()
+}
+
+// planDenyRule returns the changes that add rule to the current rules.
+func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active, confirmed bool) (c kv.Changes, _ error) {
+	if !a.cfg.FSM.EnforcesDenyRules() {
+		return c, apiError{code: http.StatusConflict, typ: "unavailable", error: fmt.Errorf(
+			`nodes of version %s would ignore deny rules; upgrade all nodes, then run "deucalion confirm-upgrade"`, entry.PreviousRelease)}
+	}
+	c = deny.Expired(a.cfg.FSM, rule.Added)
+	targets := []deny.Target{rule.Target}
+	for _, other := range current {
+		if other.Target == rule.Target {
+			deny.Stored.Delete(&c, other.ID)
+		} else {
+			targets = append(targets, other.Target)
+		}
+	}
+	if len(targets) > deny.MaxRules {
+		return c, badData(fmt.Errorf("there are already %d deny rules, which is the limit; remove one first", deny.MaxRules))
+	}
+	var expansion syntax.Expansion
+	for _, t := range targets {
+		expansion.AddQuery(t.Selector)
+		expansion.AddPattern(t.Pattern)
+	}
+	if err := expansion.Check(); err != nil {
+		return c, badData(fmt.Errorf("the deny rules together: %w", err))
+	}
+	compiled, err := rule.Compile()
+	if err != nil {
+		return c, badData(fmt.Errorf("invalid deny rule: %w", err))
+	}
+	deny.Stored.Set(&c, rule.ID, rule)
+	if confirmed {
+		return c, nil
+	}
+	return c, a.doubtDenyRule(rule, compiled)
+}
+
+// doubtDenyRule returns an error if a rule is likely to deny more or less than the user intends.
+func (a admin) doubtDenyRule(rule deny.Rule, c deny.Compiled) error {
+	var doubt string
+	switch {
+	case len(a.misleadingLabels(c.Matchers)) > 0:
+		doubt = strings.Join(a.unstoredLabelWarnings(rule.Selector, c.Matchers), "; ")
+	case c.IsUnspecific() && rule.Pattern != "":
+		doubt = "the pattern matches all or nearly all queries"
+	case c.IsUnspecific(), c.Matchers != nil && a.cfg.FSM.MatchesAllSeries(c.Matchers):
+		doubt = "the selector matches all or nearly all series"
+	default:
+		return nil
+	}
+	err := fmt.Errorf("%s; the rule needs a confirmation (--allow-all, or allow_all=true in the API)", doubt)
+	return apiError{error: err, code: http.StatusPreconditionRequired, typ: "unconfirmed"}
+}
+
+// removeDenyRule removes the rule in the id parameter, and returns it.
+func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	if len(r.Form["id"]) != 1 {
+		return adminResult{}, badData(errors.New("provide one id parameter"))
+	}
+	id := r.FormValue("id")
+	var removed deny.Rule
+	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (c kv.Changes, _ error) {
+		i := slices.IndexFunc(current, func(rule *deny.Active) bool { return rule.ID == id })
+		if i < 0 {
+			err := fmt.Errorf(`no deny rule has the ID %.40q; it may have expired, and "deucalion deny list" shows the others`, id)
+			return c, apiError{error: err, code: http.StatusNotFound}
+		}
+		removed = current[i].Rule
+		deny.Stored.Delete(&c, id)
+		return c, nil
+	})
+	if res.index != 0 {
+		a.logger.Info("Removed deny rule", "id", id, "by", querystats.CallerOf(r).User, "client", r.RemoteAddr)
+	}
+	res.data = removed
+	return res, err
+}
+
+// changeDenyRules commits the changes that plan derives from the rules in force, and waits until all
+// live nodes enforce the result. A node makes one change at a time, which bounds the list.
+func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (kv.Changes, error)) (adminResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, denyTimeout)
+	defer cancel()
+	if err := a.denyChanges.Start(ctx); err != nil {
+		return adminResult{}, fmt.Errorf("wait for other changes of the deny rules: %w", err)
+	}
+	defer a.denyChanges.Done()
+	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+		return adminResult{}, err
+	}
+	changes, err := plan(a.cfg.FSM.DenyRules().Rules)
+	if err != nil {
+		return adminResult{}, err
+	}
+	data, err := fsm.EncodePut(kv.Unfenced, changes)
+	if err != nil {
+		return adminResult{}, err
+	}
+	// The entry must not queue behind the flood of samples that it is meant to end.
+	res, away, err := a.onAllNodes(urgent.WithContext(ctx), data, "", denyTimeout)
+	for _, id := range away {
+		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down or lagging, and follows once it has caught up", id))
+	}
+	return res, err
+}
