@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Tests the pages for targets, service discovery and Alertmanagers, and the secrets that they hide.
+// Tests the pages for targets, service discovery, Alertmanagers and deny rules, and the secrets that they hide.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -144,4 +144,25 @@ test('the list of targets is complete while failing targets move between nodes',
     return moved.size >= refusing / 10;
   }, 180_000); // A slow machine may miss the first moves. The next ones come two minutes later.
   assert.deepEqual([...seen], [`${refusing} listed, ${refusing} counted, warnings: none`]);
+});
+
+async function changeDenyRules(action, params) {
+  const response = await fetch(`${follower.url}/api/v1/admin/deny_rules/${action}`, { method: 'POST', body: new URLSearchParams(params) });
+  assert.equal(response.status, 200);
+  return (await response.json()).data;
+}
+
+test('a user who misses samples is led to the deny rule', async (t) => {
+  await changeDenyRules('add', { selector: '{namespace="search"}', reason: '<b>request_id</b> explodes, ticket 4711' });
+  await changeDenyRules('add', { dashboard: 'k8s-overview', for: '1d' });
+  t.after(async () => {
+    for (const { id } of await cluster.api(follower, '/status/deny_rules')) await changeDenyRules('remove', { id });
+  });
+  const page = await open('query');
+  await page.getByText('{namespace="search"}').waitFor();
+  await page.getByRole('link', { name: 'Show the rules' }).click();
+  await page.getByText('<b>request_id</b> explodes').waitFor();
+  assert.match(await page.getByRole('row', { name: /k8s-overview/ }).innerText(), /dashboard[^]*by 127\.0\.0\.1/);
+  await accessible(page, 'deny rules');
+  await close(page);
 });
