@@ -86,10 +86,9 @@ func (u *user) run(t *testing.T, request func(context.Context)) (stop func()) {
 
 // query posts a form, as Grafana does.
 func (u *user) query(ctx context.Context) {
-	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
 	form := url.Values{"query": {"count(up)"}}
 	start := time.Now()
-	resp, err := u.cl.Do(ctx, http.MethodPost, "/api/v1/query", header, []byte(form.Encode()))
+	resp, err := u.cl.Do(ctx, http.MethodPost, "/api/v1/query", formHeader, []byte(form.Encode()))
 	u.mu.Lock()
 	u.outage.wait = max(u.outage.wait, time.Since(start))
 	u.mu.Unlock()

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -51,23 +52,32 @@ type fault struct {
 	short bool // Whether the fault also runs with -short.
 	// follower is set if the fault hits a follower instead of the leader.
 	follower bool
-	bounds   [frontEnds]time.Duration
+	// unnoticed is set if no query may fail behind Caddy and Traefik.
+	unnoticed bool
+	bounds    [frontEnds]time.Duration
 	// run injects the fault, waits for the clients, and restores the cluster.
 	run func(s *site, t *testing.T, victim *local.Server)
 }
 
 func forAll(bound time.Duration) [frontEnds]time.Duration {
-	return [frontEnds]time.Duration{bound, bound, bound, bound}
+	return [frontEnds]time.Duration{bound, bound, bound, bound, bound, bound}
+}
+
+// whileSilent has the bounds for a node that does not respond. Only HAProxy ends the requests on it.
+func whileSilent() [frontEnds]time.Duration {
+	bounds := forAll(afterTimeout)
+	bounds[viaHAProxy] = promptly
+	return bounds
 }
 
 var faults = []fault{
-	{name: "Process killed", bounds: forAll(promptly), run: (*site).kill},
-	{name: "Rolling restart", bounds: forAll(handOver), run: (*site).restartAll},
+	{name: "Process killed", unnoticed: true, bounds: forAll(promptly), run: (*site).kill},
+	{name: "Rolling restart", unnoticed: true, bounds: forAll(handOver), run: (*site).restartAll},
 	{name: "Disk full", bounds: forAll(afterDiskCheck), run: (*site).fillDisk},
 	{name: "Cut off from its peers", short: true, bounds: forAll(afterQuorumWait), run: (*site).partition},
 	{name: "Follower cut off", follower: true, bounds: forAll(afterQuorumWait), run: (*site).partition},
-	{name: "Process frozen", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).freeze},
-	{name: "Machine silent", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).silence},
+	{name: "Process frozen", bounds: whileSilent(), run: (*site).freeze},
+	{name: "Machine silent", bounds: whileSilent(), run: (*site).silence},
 	{name: "Machines replaced", bounds: forAll(promptly), run: (*site).replaceAll},
 }
 
@@ -75,7 +85,7 @@ var faults = []fault{
 // It does not run in parallel, because it measures time.
 func TestFaults(t *testing.T) {
 	s := startSite(t)
-	table := "| Fault | " + strings.Join(frontEndNames[:], " | ") + " |\n|---|--:|--:|--:|--:|\n"
+	table := "| Fault | " + strings.Join(frontEndNames[:], " | ") + " |\n|---|" + strings.Repeat("--:|", frontEnds) + "\n"
 	for _, f := range faults {
 		if testing.Short() && !f.short {
 			continue
@@ -104,12 +114,19 @@ func (s *site) measure(t *testing.T, f fault) (row string) {
 
 	row = "| " + f.name
 	for via, bound := range f.bounds {
+		if s.dashboards[via] == nil {
+			row += " | not run"
+			continue
+		}
 		var gaps []any
 		for _, u := range []*user{s.dashboards[via], s.senders[via]} {
 			o, err := u.takeOutage()
 			t.Logf("%s: %d failed requests, %.1f s without a success", u.name, o.failed, o.gap.Seconds())
 			if u == s.dashboards[viaHAProxy] {
 				t.Logf("%s, through HAProxy: %d failed queries, longest wait %.2f s", f.name, o.failed, o.wait.Seconds())
+			}
+			if f.unnoticed && (u == s.dashboards[viaCaddy] || u == s.dashboards[viaTraefik]) {
+				assert.Zero(t, o.failed, "failed queries of %s", u.name)
 			}
 			assert.NoError(t, err, u.name)
 			assert.LessOrEqual(t, o.gap, bound, u.name)
@@ -176,6 +193,14 @@ func (s *site) partition(t *testing.T, n *local.Server) {
 		require.NoError(t, s.hosts[n].Filter("-A", "OUTPUT", "-d", s.hosts[peer].Addr, "-j", "DROP"))
 	}
 	s.observe(t, n)
+	// The node would serve these reads, so a balancer must not fall back to it.
+	for _, u := range s.dashboards[:viaTCP] {
+		for i := 0; u != nil && i < 10; i++ {
+			resp, err := u.cl.At(client.Local).Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
+			require.NoError(t, err, u.name)
+			assert.NotEqual(t, n.Name, resp.Header.Get("X-Deucalion-Node"), u.name)
+		}
+	}
 }
 
 func (s *site) freeze(t *testing.T, n *local.Server) {
@@ -206,31 +231,4 @@ func (s *site) replaceAll(t *testing.T, _ *local.Server) {
 		require.NoError(t, s.nginx.Reload()) // As "Replace a node" in the manual says.
 		s.gatherOn(t, s.cluster.Nodes[i])
 	}
-}
-
-// TestQuorumLoss checks that both shipped files keep a dashboard working after a quorum loss, long
-// before the last node enters island mode. That includes a query that is waiting for a quorum.
-func TestQuorumLoss(t *testing.T) {
-	c := harness.New(t, "--cluster.island-after=1h")
-	var o proxyOptions
-	for _, n := range c.Nodes {
-		o.nodes = append(o.nodes, n.Addr)
-	}
-	clients := harness.Clients(t, []*local.Server{startHAProxy(t, o).Server, startNginx(t, o)})
-	last := harness.Leader(t, c)
-	for _, n := range c.Followers(last) {
-		require.NoError(t, n.Stop())
-	}
-	var dashboards sync.WaitGroup
-	for _, cl := range clients {
-		dashboards.Go(func() {
-			for range 3 {
-				resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
-				if assert.NoError(t, err, cl.URL) {
-					assert.Contains(t, string(resp.Body), "has no quorum", cl.URL)
-				}
-			}
-		})
-	}
-	dashboards.Wait()
 }

@@ -9,8 +9,10 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,18 +24,53 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// proxyOptions configures HAProxy or nginx.
+// proxyOptions configures a proxy.
 type proxyOptions struct {
 	nodes   []string // Three addresses with ports.
 	edits   []string // Pairs of old and new text in the shipped file.
+	prefix  string   // The path under which the nodes serve.
 	env     []string
 	wrapper []string
 }
 
-// shipped returns a file of deploy/compose with the given replacements.
+// proxy is a load balancer with a shipped file.
+type proxy struct {
+	name  string
+	file  string // Below deploy.
+	start func(*testing.T, proxyOptions) *local.Server
+}
+
+var (
+	haproxy = proxy{"HAProxy", "compose/haproxy.cfg", func(t *testing.T, o proxyOptions) *local.Server {
+		t.Helper()
+		return startHAProxy(t, o).Server
+	}}
+	nginx   = proxy{"nginx", "compose/nginx.conf", startNginx}
+	caddy   = proxy{"Caddy", "caddy/Caddyfile", startCaddy}
+	traefik = proxy{"Traefik", "traefik/deucalion.yml", startTraefik}
+)
+
+// proxies omits Traefik with -short, because the gate needs only programs that Debian has.
+func proxies() []proxy {
+	if testing.Short() {
+		return []proxy{haproxy, nginx, caddy}
+	}
+	return []proxy{haproxy, nginx, caddy, traefik}
+}
+
+// editsWithNodes returns o.edits, and the edits that put o.nodes into a shipped file.
+func (o proxyOptions) editsWithNodes() []string {
+	edits := slices.Clone(o.edits)
+	for i, addr := range o.nodes {
+		edits = append(edits, fmt.Sprintf("node%d:9090", i+1), addr)
+	}
+	return edits
+}
+
+// shipped returns a file below deploy with the given replacements.
 func shipped(t *testing.T, name string, edits ...string) []byte {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../../deploy/compose", name))
+	text, err := os.ReadFile(filepath.Join("../../../deploy", name))
 	require.NoError(t, err)
 	for i := 0; i < len(edits); i += 2 {
 		require.Contains(t, string(text), edits[i])
@@ -44,7 +81,7 @@ func shipped(t *testing.T, name string, edits ...string) []byte {
 func startHAProxy(t *testing.T, o proxyOptions) *harness.Balancer {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	require.NoError(t, os.WriteFile(file, shipped(t, "haproxy.cfg", o.edits...), 0o644))
+	require.NoError(t, os.WriteFile(file, shipped(t, "compose/haproxy.cfg", o.edits...), 0o644))
 	b := &harness.Balancer{Server: harness.PrepareHAProxy(t, file), Monitoring: harness.FreeAddress(t)}
 	env := append([]string{"DEUCALION_LISTEN=" + b.Addr, "DEUCALION_MONITORING=" + b.Monitoring}, o.env...)
 	for i, addr := range o.nodes {
@@ -81,19 +118,58 @@ func startNginx(t *testing.T, o proxyOptions) *local.Server {
 	})
 	// SIGKILL would leave the workers running.
 	t.Cleanup(func() { assert.NoError(t, s.Stop()) })
-	edits := append([]string{"listen 9090", "listen " + s.Addr}, o.edits...)
-	for i, addr := range o.nodes {
-		edits = append(edits, fmt.Sprintf("node%d:9090", i+1), addr)
-	}
+	edits := append([]string{"listen 9090", "listen " + s.Addr}, o.editsWithNodes()...)
 	main := nginxMain
 	if os.Geteuid() == 0 {
 		main += "user root;\n" // Only root can enter dir.
 	}
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(main), 0o644))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "deucalion.conf"), shipped(t, "nginx.conf", edits...), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "deucalion.conf"), shipped(t, "compose/nginx.conf", edits...), 0o644))
 	s.Wrap(o.wrapper...)
 	require.NoError(t, s.Start(o.env...))
 	awaitListening(t, s.Addr)
+	return s
+}
+
+func startCaddy(t *testing.T, o proxyOptions) *local.Server {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "Caddyfile")
+	s := harness.PrepareProgram(t, harness.Installed(t, "caddy"), func(string) []string {
+		return []string{"run", "--config", file}
+	})
+	host, port, err := net.SplitHostPort(s.Addr)
+	require.NoError(t, err)
+	edits := append(o.editsWithNodes(), ":9090 {", fmt.Sprintf(":%s {\nbind %s", port, host))
+	require.NoError(t, os.WriteFile(file, shipped(t, "caddy/Caddyfile", edits...), 0o644))
+	s.Wrap(o.wrapper...)
+	require.NoError(t, s.Start(append(o.env, "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)...))
+	awaitListening(t, s.Addr)
+	return s
+}
+
+func startTraefik(t *testing.T, o proxyOptions) *local.Server {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "traefik.yml")
+	s := harness.PrepareProgram(t, harness.Installed(t, "traefik"), func(string) []string {
+		return []string{"--configFile=" + file}
+	})
+	routes := shipped(t, "traefik/deucalion.yml", o.editsWithNodes()...)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "deucalion.yml"), routes, 0o644))
+	require.NoError(t, os.WriteFile(file, shipped(t, "traefik/traefik.yml", ":9090", s.Addr, "/etc/traefik", dir), 0o644))
+	s.Wrap(o.wrapper...)
+	require.NoError(t, s.Start(o.env...))
+	cl := s.Client()
+	defer cl.Close()
+	// Traefik listens before it has loaded its routes.
+	harness.Await(t, 30*time.Second, "the routes of Traefik", func(ctx context.Context) error {
+		resp, err := cl.Do(ctx, http.MethodGet, o.prefix+"/-/healthy", nil, nil)
+		if err == nil && resp.Status == http.StatusNotFound {
+			return resp.Err()
+		}
+		return err
+	})
 	return s
 }
 

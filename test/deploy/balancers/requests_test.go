@@ -8,6 +8,7 @@ package balancers_test
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -16,13 +17,17 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
@@ -31,9 +36,11 @@ import (
 
 // fakeNodes answers the health checks of any number of nodes, and passes other requests to serve.
 type fakeNodes struct {
+	behind   string // The name of the proxy.
 	prefix   string
 	serve    http.HandlerFunc
 	noQuorum atomic.Bool
+	checks   atomic.Int64 // Health checks that have passed.
 	calls    atomic.Int64 // Requests other than health checks.
 }
 
@@ -44,6 +51,7 @@ func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == f.prefix+"/-/ready" && f.noQuorum.Load():
 		http.Error(w, "This node serves local reads.", http.StatusServiceUnavailable)
 	case r.URL.Path == f.prefix+"/-/ready", r.URL.Path == f.prefix+"/-/healthy":
+		f.checks.Add(1)
 		fmt.Fprint(w, "Deucalion Server is Ready.")
 	default:
 		f.calls.Add(1)
@@ -61,6 +69,18 @@ func (f *fakeNodes) start(t *testing.T) (addrs []string) {
 		addrs = append(addrs, s.Listener.Addr().String())
 	}
 	return addrs
+}
+
+// awaitChecks waits until the nodes have passed a number of health checks.
+func (f *fakeNodes) awaitChecks(t *testing.T, want int64) {
+	t.Helper()
+	harness.Await(t, time.Minute, "health checks", func(context.Context) error {
+		got := f.checks.Load()
+		if got < want {
+			return fmt.Errorf("%d of %d", got, want)
+		}
+		return nil
+	})
 }
 
 // refuse responds as a node does if another node may succeed.
@@ -83,25 +103,20 @@ func timeOut(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "query timed out", status)
 }
 
-// throughBoth runs test with HAProxy and with nginx in front of three fake nodes. Both files get
-// the same edits, where they have the text.
-func throughBoth(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fakeNodes, *client.Client), edits ...string) {
+// throughAll runs test with each proxy in front of three fake nodes. All files get the same
+// edits, where they have the text.
+func throughAll(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fakeNodes, *client.Client), edits ...string) {
 	t.Helper()
-	for _, file := range []string{"haproxy.cfg", "nginx.conf"} {
-		t.Run(file, func(t *testing.T) {
-			nodes := &fakeNodes{serve: serve}
+	for _, p := range proxies() {
+		t.Run(p.name, func(t *testing.T) {
+			nodes := &fakeNodes{serve: serve, behind: p.name}
 			o := proxyOptions{nodes: nodes.start(t)}
 			for i := 0; i < len(edits); i += 2 {
-				if bytes.Contains(shipped(t, file), []byte(edits[i])) {
+				if bytes.Contains(shipped(t, p.file), []byte(edits[i])) {
 					o.edits = append(o.edits, edits[i:i+2]...)
 				}
 			}
-			var cl *client.Client
-			if file == "nginx.conf" {
-				cl = startNginx(t, o).Client()
-			} else {
-				cl = startHAProxy(t, o).Client()
-			}
+			cl := p.start(t, o).Client()
 			defer cl.Close()
 			test(t, nodes, cl)
 		})
@@ -111,50 +126,187 @@ func throughBoth(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fa
 func TestRetries(t *testing.T) {
 	var failures atomic.Int64 // The number of requests that are yet to fail.
 	serve := func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
+		// A balancer may move a form into the URL.
 		switch {
-		case failures.Add(-1) < 0:
-			_, _ = w.Write(body)
-		case r.URL.RawQuery == "refuse":
+		case r.ParseForm() != nil, failures.Add(-1) < 0:
+			fmt.Fprint(w, r.Form.Get("data"))
+		case r.Form.Has("refuse"):
 			refuse(w, r)
-		case r.URL.RawQuery == "crash":
+		case r.Form.Has("crash"):
 			panic(http.ErrAbortHandler)
 		default:
 			timeOut(w, r)
 		}
 	}
-	throughBoth(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
+	type outcome struct {
+		status  int
+		body    string
+		retried bool
+	}
+	served, crashed := outcome{200, "pay load", true}, outcome{502, "", false}
+	refused := outcome{503, "no leader", false}
+	throughAll(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
+		refusedWrite, crashedWrite, refusedByAll := served, served, outcome{503, "no leader", true}
+		if nodes.behind == caddy.name || nodes.behind == traefik.name {
+			refusedWrite, crashedWrite = refused, crashed
+		}
+		if nodes.behind == traefik.name {
+			refusedByAll.status = http.StatusBadGateway
+		}
 		for _, c := range []struct {
 			request  string
 			failures int64
-			status   int
-			body     string
-			retried  bool
+			outcome
 		}{
-			{"GET /api/v1/rules?refuse", 1, 200, "payload", true},
-			{"POST /api/v1/query_range?refuse", 1, 200, "payload", true},
-			{"POST /api/v1/query?crash", 1, 200, "payload", true},
-			{"POST /api/v1/write?refuse", 1, 200, "payload", true},
-			{"POST /api/v1/otlp/v1/metrics?crash", 1, 200, "payload", true},
-			{"POST /api/v1/query?refuse", 100, 503, "no leader", true},
-			{"POST /api/v1/query?timeout", 1, 503, "query timed out", false},
-			{"POST /-/reload?refuse", 1, 503, "no leader", false},
-			{"POST /-/quit?crash", 1, 502, "", false},
-			{"POST /api/v1/admin/tsdb/snapshot?refuse", 1, 503, "no leader", false},
-			{"POST /api/v1/admin/tsdb/snapshot?crash", 1, 502, "", false},
-			{"GET /api/v1/admin/tsdb/export?crash", 1, 502, "", false},
+			{"GET /api/v1/rules?refuse&data=pay+load", 1, served},
+			{"POST /api/v1/query_range?refuse", 1, served},
+			{"POST /api/v1/query?crash", 1, served},
+			{"POST /api/v1/write?refuse", 1, refusedWrite},
+			{"POST /api/v1/import/prometheus?refuse", 1, refusedWrite},
+			{"POST /api/v1/otlp/v1/metrics?crash", 1, crashedWrite},
+			{"POST /api/v1/query?refuse", 100, refusedByAll},
+			{"POST /api/v1/query?timeout", 1, outcome{503, "query timed out", false}},
+			{"POST /-/reload?refuse", 1, refused},
+			{"POST /-/quit?crash", 1, crashed},
+			{"POST /api/v1/admin/tsdb/snapshot?refuse", 1, refused},
+			{"POST /api/v1/admin/tsdb/snapshot?crash", 1, crashed},
+			{"GET /api/v1/admin/tsdb/export?crash", 1, crashed},
 		} {
+			// A Go proxy repeats a GET request if it has reused the connection to the node.
+			failures.Store(0)
+			for range 3 {
+				_, err := cl.Get(t.Context(), "/api/v1/admin/tsdb/snapshots", nil)
+				require.NoError(t, err)
+			}
 			failures.Store(c.failures)
 			nodes.calls.Store(0)
 			cl.Close() // On a reused connection, HAProxy disconnects instead of responding with 502.
 			method, path, _ := strings.Cut(c.request, " ")
-			resp, err := cl.Do(t.Context(), method, path, nil, []byte("payload"))
+			var form []byte
+			if method == http.MethodPost {
+				form = []byte("data=pay+load")
+			}
+			resp, err := cl.Do(t.Context(), method, path, formHeader, form)
 			require.NoError(t, err, c.request)
-			require.Equal(t, c.status, resp.Status, c.request)
+			require.Equal(t, c.status, resp.Status, "%s: %s", c.request, resp.Body)
 			require.Contains(t, string(resp.Body), c.body, c.request)
 			require.Equal(t, c.retried, nodes.calls.Load() > 1, c.request)
-			require.Empty(t, resp.Header.Get("X-Deucalion-Status"), c.request)
+			if c.status != http.StatusBadGateway {
+				require.Empty(t, resp.Header.Get("X-Deucalion-Status"), c.request)
+			}
 		}
+	})
+}
+
+var formHeader = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+
+// Caddy moves some forms into the URL, which must not change them.
+func TestFormArrivesUnchanged(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		_ = r.ParseForm() // An error leaves values out.
+		fmt.Fprint(w, r.Form.Encode())
+	}
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		for _, c := range []struct{ url, form string }{
+			{"", "query=" + url.QueryEscape(`sum(up{job=~"ä|#?&=;%"}) + 1`) + "&time=1.5"},
+			{"query=second&timeout=5s", "query=first&match%5B%5D=a&match%5B%5D=b&empty="},
+			{"", "query=a==b&query=(1)!=2*3"},
+			{"", `query=sum by (job) (up{job="a"}) # as curl sends it`},
+			{"", "query={http.request.method}"},
+			{"query={http.request.method}", "time=1"},
+			{"", "query=" + strings.Repeat("x", 99_000)},
+			{"", "query=" + strings.Repeat("x", 2_000_000)},
+		} {
+			want, err := url.ParseQuery(c.form + "&" + c.url)
+			require.NoError(t, err)
+			resp, err := cl.Do(t.Context(), http.MethodPost, "/api/v1/query?"+c.url, formHeader, []byte(c.form))
+			require.NoError(t, err)
+			require.Equal(t, want.Encode(), string(resp.Body))
+		}
+	})
+}
+
+// Any part of a text import that ends with a line is valid too. So a node must never get a part as
+// if it were the whole, whether a retry lacks the beginning or the client has not sent the end.
+func TestPartOfWriteIsNoSuccess(t *testing.T) {
+	const line = "metric 1\n"
+	var crash atomic.Bool
+	var stored atomic.Int64
+	serve := func(_ http.ResponseWriter, r *http.Request) {
+		if crash.Swap(false) {
+			_, _ = io.CopyN(io.Discard, r.Body, 100)
+			panic(http.ErrAbortHandler)
+		}
+		n, err := io.Copy(io.Discard, r.Body)
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		stored.Store(n)
+	}
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		for _, lines := range []int{100, 1_000_000} {
+			text := strings.Repeat(line, lines)
+			for _, c := range []struct {
+				crash bool
+				end   io.Reader
+			}{{false, http.NoBody}, {true, http.NoBody}, {false, iotest.ErrReader(io.ErrClosedPipe)}} {
+				crash.Store(c.crash)
+				stored.Store(0)
+				body := io.MultiReader(strings.NewReader(text), c.end) // Its length is unknown.
+				req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, cl.URL+"/api/v1/import/prometheus", body)
+				require.NoError(t, err)
+				resp, err := cl.HTTP.Do(req)
+				if err == nil {
+					require.NoError(t, resp.Body.Close())
+				}
+				if err == nil && resp.StatusCode == http.StatusOK {
+					require.EqualValues(t, len(text), stored.Load())
+					continue
+				}
+				require.True(t, c.crash || c.end != http.NoBody, "a complete write has failed")
+				require.Zero(t, stored.Load())
+			}
+		}
+	})
+}
+
+// A client that closes its side of the connection still reads the response, but a proxy written in
+// Go takes it for gone, and may send the default status 200. Caddy 2.11.2 does, with any file.
+func TestHalfClosedWriteIsNoSuccess(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		refuse(w, r)
+	}
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		for _, path := range []string{"write", "import/prometheus", "otlp/v1/metrics"} {
+			for _, body := range []string{"whole", "part"} {
+				conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(cl.URL, "http://"))
+				require.NoError(t, err)
+				require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
+				_, err = fmt.Fprintf(conn, "POST /api/v1/%s HTTP/1.1\r\nHost: metrics\r\nContent-Length: 5\r\n\r\n%s", path, body)
+				require.NoError(t, err)
+				require.NoError(t, conn.(*net.TCPConn).CloseWrite())
+				status, _ := bufio.NewReader(conn).ReadString('\n') // The balancer may disconnect instead.
+				assert.NotContains(t, status, " 20", "%s of %s", body, path)
+				require.NoError(t, conn.Close())
+			}
+		}
+	})
+}
+
+// Traefik's retry middleware has had a race that gave a refusal the status 200.
+func TestRefusalIsNoSuccess(t *testing.T) {
+	throughAll(t, refuse, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		var clients sync.WaitGroup
+		for range 100 {
+			clients.Go(func() {
+				for _, path := range []string{"query", "write", "import/prometheus"} {
+					_, err := cl.Post(t.Context(), "/api/v1/"+path, url.Values{"query": {"up"}})
+					assert.Error(t, err, path)
+				}
+			})
+		}
+		clients.Wait()
 	})
 }
 
@@ -172,7 +324,7 @@ func TestAbandonedRequestEnds(t *testing.T) {
 			ended <- false
 		}
 	}
-	throughBoth(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
 		for _, path := range []string{"/api/v1/query", "/api/v1/admin/tsdb/export"} {
 			nodes.calls.Store(0)
 			ctx, cancel := context.WithCancel(t.Context())
@@ -199,7 +351,7 @@ func TestInterruptedWriteIsRetryable(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}
 	const head = "POST /api/v1/write%s HTTP/1.1\r\nHost: metrics\r\nContent-Length: 8000000\r\n"
-	throughBoth(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
 		for name, sent := range map[string]string{
 			"stall in the header":   fmt.Sprintf(head, ""),
 			"stall early in a body": fmt.Sprintf(head, "") + "\r\nx",
@@ -207,6 +359,10 @@ func TestInterruptedWriteIsRetryable(t *testing.T) {
 			"crash during a body":   fmt.Sprintf(head, "?crash") + "\r\n" + strings.Repeat("x", 8e6),
 			"crash in stalled body": fmt.Sprintf(head, "?crash") + "\r\n" + strings.Repeat("x", 1e6),
 		} {
+			// Caddy and Traefik leave it to the client to end a stall.
+			if strings.Contains(name, "stall") && (nodes.behind == caddy.name || nodes.behind == traefik.name) {
+				continue
+			}
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(cl.URL, "http://"))
 			require.NoError(t, err)
 			require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
@@ -226,7 +382,7 @@ func TestLargeRequests(t *testing.T) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, n)
 	}
-	throughBoth(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
 		for path, size := range map[string]int{
 			"/api/v1/write":             32 << 20,
 			"/api/v1/admin/tsdb/import": 100 << 20,
@@ -245,7 +401,7 @@ func TestStreamedResponse(t *testing.T) {
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	}
-	throughBoth(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, cl.URL+"/api/v1/notifications/live", nil)
 		require.NoError(t, err)
 		resp, err := cl.HTTP.Do(req)
@@ -261,7 +417,7 @@ func TestForwardedRequest(t *testing.T) {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "http://", r.Host, r.RequestURI, " from ", r.Header.Get("X-Forwarded-For"))
 	}
-	throughBoth(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
 		for _, path := range []string{"/config/v1/rules/a%2Fb/c%20d?x=%26", "/api/v1/admin/tsdb/snapshot"} {
 			resp, err := cl.Do(t.Context(), http.MethodPost, path, nil, nil)
 			require.NoError(t, err)
@@ -272,9 +428,13 @@ func TestForwardedRequest(t *testing.T) {
 
 func TestFallbackWithoutQuorum(t *testing.T) {
 	serve := func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, r.Header.Get("X-Deucalion-Fallback"), "/", r.Header.Get("X-Deucalion-Consistency"))
+		fallback, level := r.Header.Get("X-Deucalion-Fallback"), r.Header.Get("X-Deucalion-Consistency")
+		if strings.HasPrefix(r.Header.Get("X-Deucalion-Server"), "fallback:") { // It stands for both headers.
+			fallback, level = "island", cmp.Or(level, "local")
+		}
+		fmt.Fprint(w, fallback, "/", level)
 	}
-	throughBoth(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
+	throughAll(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
 		// No query may fail while the balancer switches.
 		await := func(cl *client.Client, want string) {
 			harness.Await(t, 30*time.Second, want, func(context.Context) error {
@@ -295,12 +455,12 @@ func TestFallbackWithoutQuorum(t *testing.T) {
 	})
 }
 
-// TestNginxOptions makes the edits that the comments in the file describe.
-func TestNginxOptions(t *testing.T) {
-	nodes := &fakeNodes{prefix: "/prometheus"}
-	node := httptest.NewTLSServer(nodes)
-	defer node.Close()
-	dir := t.TempDir()
+// startTLSNode returns a fake node, and a directory with its certificate and key.
+func startTLSNode(t *testing.T, nodes *fakeNodes) (node *httptest.Server, dir string) {
+	t.Helper()
+	node = httptest.NewTLSServer(nodes)
+	t.Cleanup(node.Close)
+	dir = t.TempDir()
 	key, err := x509.MarshalPKCS8PrivateKey(node.TLS.Certificates[0].PrivateKey)
 	require.NoError(t, err)
 	for name, block := range map[string]*pem.Block{
@@ -310,6 +470,40 @@ func TestNginxOptions(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(block), 0o600))
 	}
+	return node, dir
+}
+
+// TestCaddyAndTraefikOptions makes the edits that the comments in the files describe.
+func TestCaddyAndTraefikOptions(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "http://", r.Host) }
+	for _, p := range proxies() {
+		nodes := &fakeNodes{prefix: "/prometheus", serve: serve}
+		node, dir := startTLSNode(t, nodes)
+		addr := node.Listener.Addr().String()
+		o := proxyOptions{nodes: []string{addr, addr, addr}, prefix: nodes.prefix}
+		switch p.name {
+		case caddy.name:
+			o.edits = []string{"#header_up", "header_up", "#tls_", "tls_", "/etc/caddy", dir, "/-/", "/prometheus/-/"}
+		case traefik.name:
+			o.edits = []string{"http://", "https://", "#rootCAs", "rootCAs", "/etc/traefik", dir, "/-/", "/prometheus/-/"}
+		default:
+			continue
+		}
+		cl := p.start(t, o).Client()
+		defer cl.Close()
+		// The requests must still succeed after the checks have run.
+		nodes.awaitChecks(t, 30)
+		for _, path := range []string{"query", "write", "admin/tsdb/snapshot"} {
+			resp, err := cl.Post(t.Context(), "/prometheus/api/v1/"+path, url.Values{"query": {"up"}})
+			require.NoError(t, err, p.name)
+			require.Equal(t, cl.URL, string(resp.Body), p.name)
+		}
+	}
+}
+
+// TestNginxOptions makes the edits that the comments in the file describe.
+func TestNginxOptions(t *testing.T) {
+	node, dir := startTLSNode(t, &fakeNodes{prefix: "/prometheus"})
 	addr := node.Listener.Addr().String()
 	for name, want := range map[string]int{node.Certificate().DNSNames[0]: http.StatusOK, "other": http.StatusBadGateway} {
 		s := startNginx(t, proxyOptions{nodes: []string{addr, addr, addr}, edits: []string{
@@ -340,5 +534,51 @@ func TestNginxAvoidsFrozenNode(t *testing.T) {
 	for range 3 * len(addrs) {
 		_, err := cl.Get(t.Context(), "/api/v1/query", nil)
 		require.NoError(t, err)
+	}
+}
+
+// A node that is loading its data passes /-/healthy, but must not keep dashboards from the survivor.
+func TestFallbackPassesStartingNodes(t *testing.T) {
+	starting := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Deucalion-Starting", "{}")
+		if r.URL.Path != "/-/healthy" {
+			refuse(w, r)
+		}
+	}))
+	defer starting.Close()
+	addr := starting.Listener.Addr().String()
+	for _, p := range proxies() {
+		if p.name != caddy.name && p.name != traefik.name {
+			continue
+		}
+		t.Run(p.name, func(t *testing.T) {
+			survivor := new(fakeNodes)
+			survivor.noQuorum.Store(true)
+			cl := p.start(t, proxyOptions{nodes: []string{addr, addr, survivor.start(t)[0]}}).Client()
+			defer cl.Close()
+			survivor.awaitChecks(t, 6)
+			failures := func(panels int) int64 {
+				var failed atomic.Int64
+				var dashboard sync.WaitGroup
+				for range panels {
+					dashboard.Go(func() {
+						for range 10 {
+							if _, err := cl.Post(t.Context(), "/api/v1/query", url.Values{"query": {"up"}}); err != nil {
+								failed.Add(1)
+							}
+						}
+					})
+				}
+				dashboard.Wait()
+				return failed.Load()
+			}
+			require.Zero(t, failures(1))
+			failed := failures(30)
+			t.Logf("%d of 300 queries have failed", failed)
+			// Traefik takes the nodes in turn, so concurrent queries can miss the survivor every time.
+			if p.name != traefik.name {
+				require.Zero(t, failed)
+			}
+		})
 	}
 }

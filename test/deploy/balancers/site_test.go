@@ -30,12 +30,14 @@ import (
 const (
 	viaHAProxy = iota
 	viaNginx
+	viaCaddy
+	viaTraefik
 	viaTCP
 	viaDNS
 	frontEnds
 )
 
-var frontEndNames = [frontEnds]string{"HAProxy", "nginx", "TCP balancer", "Round-robin DNS"}
+var frontEndNames = [frontEnds]string{"HAProxy", "nginx", "Caddy", "Traefik", "TCP balancer", "Round-robin DNS"}
 
 // Each client has its own round-robin name, so that the others do not change its order.
 var roundRobinNames = []string{"dashboard.test", "sender.test", "prometheus.test"}
@@ -74,9 +76,16 @@ func startSite(t *testing.T) *site {
 	shared := [frontEnds]string{
 		viaHAProxy: startHAProxy(t, o).Addr,
 		viaNginx:   s.nginx.Addr,
+		viaCaddy:   startCaddy(t, o).Addr,
 		viaTCP:     startTCPBalancer(t, func(node int) string { return *s.addrs[node].Load() }),
 	}
+	if !testing.Short() { // See proxies.
+		shared[viaTraefik] = startTraefik(t, o).Addr
+	}
 	for via, name := range frontEndNames {
+		if via != viaDNS && shared[via] == "" {
+			continue
+		}
 		addr := func(client string) string {
 			if via == viaDNS {
 				return client + ".test:9090"
@@ -127,7 +136,10 @@ func (s *site) publishAddresses() {
 	}
 }
 
-func (s *site) users() []*user { return slices.Concat(s.dashboards[:], s.senders[:]) }
+func (s *site) users() []*user {
+	all := slices.Concat(s.dashboards[:], s.senders[:])
+	return slices.DeleteFunc(all, func(u *user) bool { return u == nil })
+}
 
 // awaitUsers waits until check succeeds for all users.
 func (s *site) awaitUsers(t *testing.T, what string, check func(*user) error) {

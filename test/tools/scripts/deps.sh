@@ -17,7 +17,7 @@ programs=(
   # Builds and linters. The race detector needs a C compiler.
   gcc git make node=nodejs npm luacheck=lua-check shellcheck
   # Peers and clients.
-  prometheus promtool prometheus-alertmanager haproxy nginx chromium
+  prometheus promtool prometheus-alertmanager haproxy nginx caddy chromium
   prometheus-blackbox-exporter prometheus-node-exporter
   # Commands in the guides.
   curl htpasswd=apache2-utils jq openssl rsync systemd-analyze=systemd
@@ -80,7 +80,7 @@ apt_name() {
 # enabled_units prints the links that make systemd start the units of our servers at boot.
 enabled_units() {
   local link
-  for link in /etc/systemd/system/*.wants/{containerd,docker,e2scrub,haproxy,nginx,prometheus,rsync,xfs}*; do
+  for link in /etc/systemd/system/*.wants/{caddy,containerd,docker,e2scrub,haproxy,nginx,prometheus,rsync,xfs}*; do
     [ ! -L "$link" ] || echo "$link"
   done
 }
@@ -124,6 +124,7 @@ fi
 if have micromamba; then
   have_compose || from_conda docker-compose docker-compose
   have minio || from_conda minio minio-server || true # Reported below.
+  have traefik || from_conda traefik traefik || true # Reported below.
   # kubernetes.sh adds these to PATH, and reports if they are missing.
   if [ ! -x "$cache/conda/kubernetes/bin/helm" ]; then
     micromamba create --quiet --yes --prefix "$cache/conda/kubernetes" --override-channels -c conda-forge \
@@ -132,6 +133,8 @@ if have micromamba; then
 fi
 
 have minio || echo 'Warning: the S3 tests of "make test-all" need MinIO.' \
+  'Install it, or install micromamba and run "make deps" again.' >&2
+have traefik || echo 'Warning: "make test-balancers" needs Traefik 3.7 or newer.' \
   'Install it, or install micromamba and run "make deps" again.' >&2
 absent=$(missing)
 if [ -n "$absent" ]; then

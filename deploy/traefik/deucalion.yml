@@ -1,0 +1,97 @@
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+
+# Load balancer for three nodes, for Traefik 3.7 or newer. Put the names of your nodes into the list
+# of servers, and install the file as /etc/traefik/deucalion.yml, next to traefik.yml.
+#
+# If the nodes serve under a path, such as /prometheus, put it in front of both paths of the checks.
+
+http:
+  routers:
+    deucalion-admin:
+      entryPoints: [deucalion]
+      rule: PathRegexp(`/api/v[12]/admin/`)
+      priority: 3
+      service: deucalion-admin
+    # Only reads are retried, and only if their body is below 1 MB, because the retry middleware
+    # rejects large bodies. Do not add writes: it responds with status 200 if a request is canceled
+    # between two attempts.
+    deucalion-read:
+      entryPoints: [deucalion]
+      rule: >-
+        Method(`GET`) || Method(`HEAD`) || HeaderRegexp(`Content-Length`, `^[0-9]{1,6}$`)
+        && PathRegexp(`/api/v1/(query|label|series|search|format_query|parse_query|read)`)
+      priority: 2
+      middlewares: [deucalion-retry-status, deucalion-retry]
+      service: deucalion
+    deucalion:
+      entryPoints: [deucalion]
+      rule: PathPrefix(`/`)
+      priority: 1
+      service: deucalion
+
+  middlewares:
+    # With this header, a node responds with 502 if another node may succeed. A query that has timed
+    # out gets 503, and must not run again.
+    deucalion-retry-status:
+      headers:
+        customRequestHeaders:
+          X-Deucalion-Retry-Status: "502"
+    # The attempts outlast the time that the checks need to notice a fault.
+    deucalion-retry:
+      retry:
+        attempts: 10
+        initialInterval: 100ms
+        status: ["502", "504"] # Traefik reports 504 if it cannot connect in time.
+        retryNonIdempotentMethod: true
+        # Network errors have those statuses too. Without this option, or with a timeout, Traefik
+        # 3.7.1 sometimes gives the client a node's error with status 200.
+        disableRetryOnNetworkError: true
+    # A node without a quorum then serves reads from its local state, with a warning. Unlike
+    # X-Deucalion-Consistency, this header does not replace a level that the client has chosen.
+    deucalion-allow-local:
+      headers:
+        customRequestHeaders:
+          X-Deucalion-Server: "fallback:traefik"
+
+  services:
+    # A fallback gets requests only while no node is ready.
+    deucalion:
+      failover:
+        service: deucalion-ready
+        fallback: deucalion-running
+    deucalion-ready:
+      loadBalancer:
+        # For TLS to the nodes, change http to https, and enable both rootCAs below.
+        servers: &nodes
+          - url: http://node1:9090
+          - url: http://node2:9090
+          - url: http://node3:9090
+        healthCheck: &ready {path: /-/ready, interval: 500ms, timeout: 1s}
+        serversTransport: deucalion
+    deucalion-running:
+      middlewares: [deucalion-allow-local]
+      loadBalancer:
+        servers: *nodes
+        healthCheck: &running {path: /-/healthy, interval: 500ms, timeout: 1s}
+        serversTransport: deucalion
+
+    deucalion-admin:
+      failover:
+        service: deucalion-admin-ready
+        fallback: deucalion-admin-running
+    deucalion-admin-ready:
+      loadBalancer: {servers: *nodes, healthCheck: *ready, serversTransport: deucalion-admin}
+    deucalion-admin-running:
+      loadBalancer: {servers: *nodes, healthCheck: *running, serversTransport: deucalion-admin}
+
+  serversTransports:
+    deucalion:
+      #rootCAs: [/etc/traefik/ca.pem]
+      forwardingTimeouts: {dialTimeout: 1s}
+    deucalion-admin:
+      #rootCAs: [/etc/traefik/ca.pem]
+      forwardingTimeouts: {dialTimeout: 1s}
+      # On a reused connection, Traefik would repeat an admin call that has the method GET.
+      maxIdleConnsPerHost: -1
+      disableHTTP2: true
