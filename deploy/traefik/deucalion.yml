@@ -67,13 +67,13 @@ http:
           - url: http://node1:9090
           - url: http://node2:9090
           - url: http://node3:9090
-        healthCheck: &ready {path: /-/ready, interval: 500ms, timeout: 1s}
+        healthCheck: &ready {path: /-/ready, interval: 500ms, timeout: 2s}
         serversTransport: deucalion
     deucalion-running:
       middlewares: [deucalion-allow-local]
       loadBalancer:
         servers: *nodes
-        healthCheck: &running {path: /-/healthy, interval: 500ms, timeout: 1s}
+        healthCheck: &running {path: /-/healthy, interval: 500ms, timeout: 2s}
         serversTransport: deucalion
 
     deucalion-admin:

@@ -194,8 +194,11 @@ func (s *site) partition(t *testing.T, n *local.Server) {
 	}
 	s.observe(t, n)
 	// The node would serve these reads, so a balancer must not fall back to it.
-	for _, u := range s.dashboards[:viaTCP] {
-		for i := 0; u != nil && i < 10; i++ {
+	for _, u := range []*user{s.dashboards[viaCaddy], s.dashboards[viaTraefik]} {
+		if u == nil {
+			continue
+		}
+		for range 10 {
 			resp, err := u.cl.At(client.Local).Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
 			require.NoError(t, err, u.name)
 			assert.NotEqual(t, n.Name, resp.Header.Get("X-Deucalion-Node"), u.name)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -50,12 +51,14 @@ var (
 	traefik = proxy{"Traefik", "traefik/deucalion.yml", startTraefik}
 )
 
-// proxies omits Traefik with -short, because the gate needs only programs that Debian has.
-func proxies() []proxy {
+func proxies() []proxy { return append([]proxy{haproxy, nginx}, caddyAndTraefik()...) }
+
+// caddyAndTraefik omits Traefik with -short, because the gate needs only programs that Debian has.
+func caddyAndTraefik() []proxy {
 	if testing.Short() {
-		return []proxy{haproxy, nginx, caddy}
+		return []proxy{caddy}
 	}
-	return []proxy{haproxy, nginx, caddy, traefik}
+	return []proxy{caddy, traefik}
 }
 
 // editsWithNodes returns o.edits, and the edits that put o.nodes into a shipped file.
@@ -171,6 +174,22 @@ func startTraefik(t *testing.T, o proxyOptions) *local.Server {
 		return err
 	})
 	return s
+}
+
+// Caddy and Traefik have admin endpoints, and Caddy would redirect from port 80.
+func TestOnlyOnePortIsOpen(t *testing.T) {
+	for _, p := range caddyAndTraefik() {
+		s := p.start(t, proxyOptions{nodes: new(fakeNodes).start(t)})
+		out, err := exec.CommandContext(t.Context(), harness.Installed(t, "ss"), "-lntup").Output()
+		require.NoError(t, err)
+		var addrs []string
+		for line := range strings.Lines(string(out)) {
+			if strings.Contains(line, fmt.Sprintf("pid=%d,", s.PID())) {
+				addrs = append(addrs, strings.Fields(line)[4])
+			}
+		}
+		require.Equal(t, []string{s.Addr}, addrs, p.name)
+	}
 }
 
 func awaitListening(t *testing.T, addr string) {

@@ -476,7 +476,7 @@ func startTLSNode(t *testing.T, nodes *fakeNodes) (node *httptest.Server, dir st
 // TestCaddyAndTraefikOptions makes the edits that the comments in the files describe.
 func TestCaddyAndTraefikOptions(t *testing.T) {
 	serve := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "http://", r.Host) }
-	for _, p := range proxies() {
+	for _, p := range caddyAndTraefik() {
 		nodes := &fakeNodes{prefix: "/prometheus", serve: serve}
 		node, dir := startTLSNode(t, nodes)
 		addr := node.Listener.Addr().String()
@@ -486,8 +486,6 @@ func TestCaddyAndTraefikOptions(t *testing.T) {
 			o.edits = []string{"#header_up", "header_up", "#tls_", "tls_", "/etc/caddy", dir, "/-/", "/prometheus/-/"}
 		case traefik.name:
 			o.edits = []string{"http://", "https://", "#rootCAs", "rootCAs", "/etc/traefik", dir, "/-/", "/prometheus/-/"}
-		default:
-			continue
 		}
 		cl := p.start(t, o).Client()
 		defer cl.Close()
@@ -547,10 +545,7 @@ func TestFallbackPassesStartingNodes(t *testing.T) {
 	}))
 	defer starting.Close()
 	addr := starting.Listener.Addr().String()
-	for _, p := range proxies() {
-		if p.name != caddy.name && p.name != traefik.name {
-			continue
-		}
+	for _, p := range caddyAndTraefik() {
 		t.Run(p.name, func(t *testing.T) {
 			survivor := new(fakeNodes)
 			survivor.noQuorum.Store(true)

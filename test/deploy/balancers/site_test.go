@@ -79,7 +79,7 @@ func startSite(t *testing.T) *site {
 		viaCaddy:   startCaddy(t, o).Addr,
 		viaTCP:     startTCPBalancer(t, func(node int) string { return *s.addrs[node].Load() }),
 	}
-	if !testing.Short() { // See proxies.
+	if !testing.Short() { // See caddyAndTraefik.
 		shared[viaTraefik] = startTraefik(t, o).Addr
 	}
 	for via, name := range frontEndNames {
