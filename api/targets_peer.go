@@ -37,7 +37,8 @@ func (a *API) ownTargets(stock http.Handler) http.Handler {
 		_ = control.Flush()
 		stream := &targetStream{w: w, r: r.Clone(r.Context()), stock: stock}
 		stream.r.Header.Del("Accept-Encoding")
-		if a.sendOwnTargets(stream); stream.err == nil {
+		a.sendOwnTargets(stream)
+		if stream.err == nil {
 			_ = stream.frames.Send(w) // The caller reports a stream that lacks this end.
 		}
 	})))
@@ -60,7 +61,8 @@ func (s *targetStream) sendBatches(batches []*targetlist.Batch) {
 }
 
 func (s *targetStream) sendStock(targets v1.TargetRetriever) {
-	if s.err = cmp.Or(s.err, s.r.Context().Err()); s.err == nil {
+	s.err = cmp.Or(s.err, s.r.Context().Err())
+	if s.err == nil {
 		s.stock.ServeHTTP(&s.frames, s.r.WithContext(context.WithValue(s.r.Context(), targetBatchKey{}, targets)))
 		s.err = s.frames.Send(s.w)
 	}
@@ -79,7 +81,8 @@ func (a *API) sendOwnTargets(s *targetStream) {
 		a.sendTargetList(s)
 		return
 	case "/targets/metadata":
-		if batches := a.splitTargetMetadata(s.r); batches != nil {
+		batches := a.splitTargetMetadata(s.r)
+		if batches != nil {
 			s.sendBatches(batches)
 			return
 		}

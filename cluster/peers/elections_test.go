@@ -16,9 +16,9 @@ func TestElections(t *testing.T) {
 	e.Record(at, 1, "") // There has been no leader yet.
 	require.Empty(t, e.List())
 	e.Record(at, 2, "a")
-	e.Record(at, 2, "a") // A repeated observation.
+	e.Record(at, 2, "a")                  // A repeated observation.
 	e.Record(at.Add(-time.Second), 2, "") // The last contact preceded the observation.
-	e.Record(at, 3, "") // A failed election.
+	e.Record(at, 3, "")                   // A failed election.
 	e.Record(at, 4, "a")
 	require.Equal(t, []Election{{at, 2, "a"}, {at, 2, ""}, {at, 4, "a"}}, e.List())
 

@@ -41,7 +41,8 @@ func (s *Scraper) DiscoveryErrors() map[string][]string {
 	errs := map[string][]string{}
 	for name, job := range *s.effective.Load() {
 		for _, m := range job.mechanisms {
-			if failure := m.Failure(); failure != "" {
+			failure := m.Failure()
+			if failure != "" {
 				errs[name] = append(errs[name], fmt.Sprintf("%s discovery failed: %.500s", m.Name(), redact.Text(failure)))
 			}
 		}
@@ -76,7 +77,8 @@ func (job *jobTargets) describeInvalid() string {
 		if t.invalid == nil {
 			continue
 		}
-		if count++; first == nil {
+		count++
+		if first == nil {
 			first = t
 		}
 	}

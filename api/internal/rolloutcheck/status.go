@@ -71,7 +71,8 @@ func (c comparison) node(m peers.Status) rollout.Node {
 	switch {
 	case reloadFailedField.Get(m).Or(false):
 		n.State, n.Detail = rollout.ReloadFailed, "failed its last reload and keeps its previous configuration"
-		if reason := reloadErrorField.Get(m).Or(""); reason != "" {
+		reason := reloadErrorField.Get(m).Or("")
+		if reason != "" {
 			n.Detail += ": " + reason
 		}
 	case len(n.Differences) > 0:

@@ -71,7 +71,8 @@ type origin struct {
 func withoutRepeats(targets []*activeTarget) []*activeTarget {
 	latest := make(map[uint64]*activeTarget, len(targets))
 	for _, t := range targets {
-		if other := latest[t.ID]; other == nil || t.supersedes(other) {
+		other := latest[t.ID]
+		if other == nil || t.supersedes(other) {
 			latest[t.ID] = t
 		}
 	}

@@ -141,7 +141,8 @@ func MergeTargets(nodes []*Targets, keepDropped func(pool string) uint) *Targets
 	allHaveStates := !slices.ContainsFunc(nodes, func(node *Targets) bool { return !node.hasStates })
 	for name, p := range all.pools {
 		p.active = withoutRepeats(p.active)
-		if filter := nodes[0].filter; filter.CountsOnly {
+		filter := nodes[0].filter
+		if filter.CountsOnly {
 			if allHaveStates && len(p.active) > 0 {
 				all.counts.recount(name, p.active, filter)
 			}

@@ -57,12 +57,14 @@ func YAML(text string) string {
 		if m := yamlKey.FindStringSubmatch(line); m != nil {
 			indent := len(m[1])
 			s := setting{key: m[2], value: strings.Trim(line[len(m[0]):], "\"'\n"), parent: latest[indent-2].key, grandparent: latest[indent-4].key}
-			if startsElement := strings.HasSuffix(m[1], "- "); !startsElement {
+			startsElement := strings.HasSuffix(m[1], "- ")
+			if !startsElement {
 				s.rule = latest[indent].rule
 			}
 			s.rule.read(s.key, text[start+len(m[0]):])
 			latest[indent] = s
-			if value := s.placeholder(); value != "" {
+			value := s.placeholder()
+			if value != "" {
 				line, hidden = m[1]+s.key+": "+value+"\n", strings.Repeat(" ", indent+1)
 			}
 		}

@@ -41,7 +41,8 @@ func Rule(rule *relabel.Config) *relabel.Config {
 	if IsSecretReplacement(rule.TargetLabel, rule.Replacement) {
 		shown.Replacement = Secret
 	}
-	if regex := rule.Regex.String(); IsSecretRegex(rule.SourceLabels, regex) || URLs(regex) != regex {
+	regex := rule.Regex.String()
+	if IsSecretRegex(rule.SourceLabels, regex) || URLs(regex) != regex {
 		shown.Regex = relabel.MustNewRegexp(Secret)
 	}
 	return &shown
