@@ -8,6 +8,7 @@ package textfile
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"strings"
 	"unicode/utf8"
 
@@ -20,6 +21,11 @@ func toUTF8(file []byte) []byte {
 	// The decoder cannot fail, because it replaces invalid UTF-16 with U+FFFD.
 	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), file)
 	return text
+}
+
+// NewReader removes a byte order mark from r, and converts the UTF-16 that it may declare to UTF-8.
+func NewReader(r io.Reader) io.Reader {
+	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }
 
 // HasByteOrderMark reports whether file starts with a byte order mark.

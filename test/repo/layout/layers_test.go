@@ -38,7 +38,7 @@ var tiers = []tier{
 		"internal/query/planner internal/rules/rulestore internal/stats/usage",
 	}},
 	{0, []string{"ui"}},
-	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},
+	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage", "storage/samplefile"}},
 	{2, []string{
 		"fsm/entry fsm/pairs fsm/refusals",
 		"fsm/snapshot",
