@@ -33,6 +33,9 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 		ctx, recorded := a.recordRequest(ctx, r, kind, query, read)
 		defer recorded.End()
 		guard := newStallGuard(ctx, w)
+		if kind == exportRoute { // It must report a cancellation, or its client would resume.
+			guard = newStallGuard(r.Context(), w)
+		}
 		defer guard.close()
 		response := newCancelWriter(guard, recorded)
 		defer response.finish()

@@ -61,6 +61,7 @@ var bodyRules = map[string]bodyRule{
 	"/api/v1/admin/rule_groups/restore":     ownBody,
 	"/api/v1/admin/tsdb/import":             ownBody,
 	"/api/v1/admin/tsdb/restore_metadata":   ownBody,
+	"/api/v1/import/prometheus":             ownBody,
 	"/api/v1/otlp/v1/metrics":               ownBody,
 	"/api/v1/rule_groups":                   ownBody,
 	"/api/v1/write":                         ownBody,

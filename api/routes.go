@@ -120,6 +120,7 @@ func (a *API) ownRoutes(mux router) error {
 		}
 	}
 	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
+	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, queryText, a.export))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.targets(path))
@@ -174,7 +175,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 	}
 }
 
-// writeRoutes registers the remote-write and OTLP receivers.
+// writeRoutes registers the receivers for remote write, text and OTLP.
 func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc)) error {
 	write := remotewrite.New(remotewrite.Config{
 		Options:       a.cfg.Write,
@@ -192,6 +193,11 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
 	if a.cfg.Write.EnableRemoteWrite {
 		handle("POST", "/write", a.whenReady(write.ServeHTTP))
+		handle("POST", "/import/prometheus", a.whenReady(write.ServeText))
+	} else {
+		handle("POST", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "the text import needs to be enabled with --web.enable-remote-write-receiver", http.StatusNotFound)
+		})
 	}
 	if !a.cfg.Write.EnableOTLP {
 		return nil

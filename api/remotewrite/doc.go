@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package remotewrite receives pushed samples: Prometheus remote write (versions 1 and 2) and OTLP
-// metrics. All three protocols are committed to the Raft log through an fsm.Batch.
+// Package remotewrite receives pushed samples: Prometheus remote write (versions 1 and 2), OTLP
+// metrics and the text formats. All of them are committed to the Raft log through an fsm.Batch.
 //
 // The package makes three guarantees:
 //

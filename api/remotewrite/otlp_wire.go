@@ -4,10 +4,8 @@
 package remotewrite
 
 import (
-	"compress/gzip"
 	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"strings"
@@ -55,42 +53,20 @@ func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
 	return nil, fmt.Errorf("unsupported content type: %s, supported: [application/json, %s]", contentType, protobufType)
 }
 
-// readOTLP reads and decodes the body of r. It enforces the size limit both before and after
-// decompression.
+// readOTLP reads and decodes the body of r.
 func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pmetric.Metrics, error) {
 	export := pmetricotlp.NewExportRequest()
-	if err := h.checkContentLength(r); err != nil {
-		return export.Metrics(), err
-	}
-	body := io.Reader(http.MaxBytesReader(nil, networkBody{r.Body}, int64(h.cfg.MaxBodyBytes)))
-	switch compression := contentEncoding(r); compression {
-	case "", "identity":
-	case "gzip", "x-gzip":
-		unzipped, err := gzip.NewReader(body)
-		if err != nil {
-			return export.Metrics(), fmt.Errorf("gzip: %w", err)
-		}
-		body = unzipped
-	default:
-		return export.Metrics(), fmt.Errorf("unsupported compression: %s. Only \"gzip\" or no compression supported", compression)
-	}
-	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, body}, int64(h.cfg.MaxBodyBytes)+1))
+	body, err := h.readGzip(req, r)
 	if err != nil {
-		return export.Metrics(), fmt.Errorf("read body: %w", err)
-	}
-	if n > int64(h.cfg.MaxBodyBytes) {
-		return export.Metrics(), fmt.Errorf("%w: decoded size exceeds the limit of %d bytes", ErrTooLarge, h.cfg.MaxBodyBytes)
-	}
-	if err := h.beginDecoding(req, r); err != nil {
 		return export.Metrics(), err
 	}
-	if err := h.reserve(req, otlpExpansion*int(n)); err != nil {
+	if err := h.reserve(req, otlpExpansion*len(body)); err != nil {
 		return export.Metrics(), err
 	}
-	if enc.nestsTooDeep(req.compressed.Bytes(), maxNesting) {
+	if enc.nestsTooDeep(body, maxNesting) {
 		return export.Metrics(), fmt.Errorf("decode OTLP request: %w", errNesting)
 	}
-	if err := enc.unmarshal(export, req.compressed.Bytes()); err != nil {
+	if err := enc.unmarshal(export, body); err != nil {
 		return export.Metrics(), fmt.Errorf("decode OTLP request: %w", err)
 	}
 	return export.Metrics(), nil

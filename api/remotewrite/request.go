@@ -6,6 +6,7 @@ package remotewrite
 import (
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"fmt"
 	"io"
 	"net/http"
@@ -92,6 +93,37 @@ func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 		h.limiter.release(req, bodyExpansion*n)
 	}
 	return body, nil
+}
+
+// readGzip is like read, for a body that is compressed with gzip or not at all. It enforces the size
+// limit both before and after decompression.
+func (h *Handler) readGzip(req *request, r *http.Request) ([]byte, error) {
+	if err := h.checkContentLength(r); err != nil {
+		return nil, err
+	}
+	body := io.Reader(http.MaxBytesReader(nil, networkBody{r.Body}, int64(h.cfg.MaxBodyBytes)))
+	switch compression := contentEncoding(r); compression {
+	case "", "identity":
+	case "gzip", "x-gzip":
+		unzipped, err := gzip.NewReader(body)
+		if err != nil {
+			return nil, fmt.Errorf("gzip: %w", err)
+		}
+		body = unzipped
+	default:
+		return nil, fmt.Errorf("unsupported compression: %s. Only \"gzip\" or no compression supported", compression)
+	}
+	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, body}, int64(h.cfg.MaxBodyBytes)+1))
+	if err != nil {
+		return nil, fmt.Errorf("read body: %w", err)
+	}
+	if n > int64(h.cfg.MaxBodyBytes) {
+		return nil, fmt.Errorf("%w: decoded size exceeds the limit of %d bytes", ErrTooLarge, h.cfg.MaxBodyBytes)
+	}
+	if err := h.beginDecoding(req, r); err != nil {
+		return nil, err
+	}
+	return req.compressed.Bytes(), nil
 }
 
 // checkContentLength rejects a body that is too large before any of it is read.

@@ -87,6 +87,7 @@ var routes = map[string]Rule{
 	"/api/v1/alerts":                read,
 	"/api/v1/cluster":               read,
 	"/api/v1/features":              read,
+	"/api/v1/export":                read,
 	"/api/v1/format_query":          read,
 	"/api/v1/label/*/values":        read,
 	"/api/v1/labels":                read,
@@ -128,8 +129,9 @@ var routes = map[string]Rule{
 	"/api/v1/admin/tsdb/snapshots":  adminView,
 	"/api/v1/sign_in":               adminView,
 
-	"/api/v1/otlp/v1/metrics": write,
-	"/api/v1/write":           write,
+	"/api/v1/import/prometheus": write,
+	"/api/v1/otlp/v1/metrics":   write,
+	"/api/v1/write":             write,
 
 	"/api/v1/status/metric_names_stats":            read,
 	"/api/v1/status/metric_names_stats/drop_rules": read,

@@ -1,0 +1,112 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	own "github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+const exportRoute = "/api/v1/export"
+
+// exportRequest selects the samples to export. Those up to the given position are left out, so that a
+// client can resume on any node.
+type exportRequest struct {
+	selectors  [][]*labels.Matcher
+	mint, maxt int64
+	after      labels.Labels
+	afterTime  int64
+}
+
+func (a *API) parseExport(r *http.Request) (e exportRequest, err error) {
+	params := form(r)
+	e.selectors, e.mint, e.maxt, err = parseDelete(r, a.cfg.Parser)
+	if err != nil || !params.Has("after") {
+		return e, err
+	}
+	if err := json.Unmarshal([]byte(params.Get("after")), &e.after); err != nil {
+		return e, fmt.Errorf(`invalid parameter "after": %w`, err)
+	}
+	e.afterTime, err = strconv.ParseInt(params.Get("after_timestamp"), 10, 64)
+	if err != nil || e.afterTime == math.MaxInt64 {
+		return e, errors.New(`the parameter "after" needs "after_timestamp" in milliseconds`)
+	}
+	return e, nil
+}
+
+// export streams stored samples as JSON lines, sorted by series and time. Unlike remote read, it adds
+// no external labels, so an import restores the same series.
+func (a *API) export(w http.ResponseWriter, r *http.Request) {
+	request, err := a.parseExport(r)
+	if err != nil {
+		respondError(w, badData(err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/stream+json")
+	out := newExportWriter(w)
+	err = a.writeExport(r.Context(), request, out)
+	switch {
+	case err == nil:
+		out.finish("") // A proxy could hide a broken connection, so an empty line marks the end.
+	case !out.started:
+		respondError(w, err)
+	case querystats.FromContext(r.Context()).Canceled():
+		out.finish(fmt.Sprintf(`{"error":%q}`, admission.ErrCanceled.Error()))
+	default:
+		// If the cause persists, the request that resumes the export gets it as its response.
+		a.logger.Warn("Export broke off", "err", err)
+		panic(http.ErrAbortHandler)
+	}
+}
+
+func (a *API) writeExport(ctx context.Context, e exportRequest, out *exportWriter) error {
+	q, err := a.cfg.Usage.Queryable(a.cfg.Exact).Querier(e.mint, e.maxt)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	var sets []storage.SeriesSet
+	for _, matchers := range e.selectors {
+		sets = append(sets, q.Select(ctx, true, &storage.SelectHints{Start: e.mint, End: e.maxt}, matchers...))
+	}
+	set := rankmerge.Sets(view.Overlay, sets...)
+	var it chunkenc.Iterator
+	for set.Next() {
+		series, from := set.At(), e.mint
+		order := labels.Compare(series.Labels(), e.after)
+		switch {
+		case order < 0:
+			continue
+		case order == 0:
+			from = max(from, e.afterTime+1)
+		}
+		out.beginSeries(series.Labels())
+		it = series.Iterator(it)
+		for typ := it.Seek(from); typ != chunkenc.ValNone && it.AtT() <= e.maxt; typ = it.Next() {
+			if err := out.add(ctx, own.SampleAt(it, typ)); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(it.Err(), out.endLine(ctx)); err != nil {
+			return err
+		}
+	}
+	// A warning would mean that samples are missing.
+	return errors.Join(append(set.Warnings().AsErrors(), set.Err())...)
+}
