@@ -26,6 +26,9 @@ const (
 	ExitUsage  = 2
 )
 
+// Stdin is the path that names the standard input.
+const Stdin = "/dev/stdin"
+
 // Command is a node in the tree of subcommands. Each has its own kingpin application, so that the
 // server's flags do not appear in its help.
 type Command struct {
@@ -44,6 +47,8 @@ type Job struct {
 	Node   Connection // nil if the command calls no server
 	Action string     // completes the error message, as in "Error checking the nodes"
 	Work   func(context.Context) error
+	// ReadsStdin makes the argument "-" stand for Stdin. kingpin would turn it into an empty string.
+	ReadsStdin bool
 	// ExitCode replaces the usual exit code, if it is not nil.
 	ExitCode func(usual int) int
 }
@@ -98,6 +103,10 @@ func (c Command) Run(ctx context.Context, args []string, stdout, stderr io.Write
 	j.App.UsageWriter(stdout).ErrorWriter(stderr)
 	j.App.HelpFlag.Short('h')
 	j.App.Terminate(func(code int) { exit = &code })
+	dash := slices.Index(args, "-")
+	if dash >= 0 && j.ReadsStdin {
+		args = slices.Concat(args[:dash], []string{Stdin}, args[dash+1:])
+	}
 	err := ParseArgs(j.App, args)
 	if exit != nil { // After --help, kingpin keeps parsing and may report missing arguments.
 		return *exit

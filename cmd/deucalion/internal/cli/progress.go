@@ -36,6 +36,15 @@ type console struct {
 // An unfinished line, such as a prompt, hides the progress until the next write, which may be empty.
 func (c *console) share(w io.Writer) io.Writer { return sharedWriter{c, w} }
 
+// Unshared returns the writer behind a command's standard output. It is for a stream of data, which
+// would otherwise hide the progress for as long as it flows.
+func Unshared(stdout io.Writer) io.Writer {
+	if shared, ok := stdout.(sharedWriter); ok {
+		return shared.to
+	}
+	return stdout
+}
+
 type sharedWriter struct {
 	*console
 	to io.Writer

@@ -27,7 +27,7 @@ const maxJSONBytes = 256 << 20
 
 // repeatablePosts are the last path elements of the POST endpoints that change nothing, or
 // that are idempotent like backfill.
-var repeatablePosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify", "drop_rules", "backfill"}
+var repeatablePosts = []string{"query", "query_range", "series", "labels", "read", "export", "preview", "digest", "verify", "drop_rules", "backfill"}
 
 var (
 	errUnknownRoute  = errors.New("endpoint not found; the node may be older than this command")

@@ -39,8 +39,9 @@ func Commands() []cli.Command {
 			{Name: "remove", Help: "remove a deny rule", Define: denyRemoveCommand},
 		}},
 		{Name: "digest", Help: "compare the data of all nodes", Define: digestCommand, Details: digestDetails},
+		{Name: "export", Help: "print the stored samples of a selector, for an import", Define: exportCommand, Details: exportDetails},
 		{Name: "healthcheck", Help: "check whether a node is ready", Define: healthcheckCommand, Details: healthcheckDetails},
-		{Name: "import", Help: "import Prometheus or Thanos blocks", Define: importCommand, Details: importDetails},
+		{Name: "import", Help: "import a file of samples, or Prometheus or Thanos blocks", Define: importCommand, Details: importDetails},
 		{Name: "metric-usage", Help: "list when each metric was last used, or print the rules that drop metrics", Define: metricUsageCommand, Details: metricUsageDetails, Subcommands: []cli.Command{
 			{Name: "drop-rules", Help: "print the metric_relabel_configs that drop metrics", Define: dropRulesCommand},
 		}},
@@ -54,6 +55,7 @@ func Commands() []cli.Command {
 			{Name: "top", Help: "rank recent queries and rules by CPU time, memory or count", Define: queriesTopCommand},
 			{Name: "cancel", Help: "cancel a query on any node", Define: queriesCancelCommand},
 		}},
+		{Name: "query", Help: "print the result of a PromQL query as a table, CSV or JSON", Define: queryCommand, Details: queryDetails},
 		{Name: "reboot", Help: "reboot the machines, one at a time", Define: rebootCommand, Details: rebootDetails},
 		{Name: "rebuild", Help: "start a node empty, so that it copies the data of the others", Define: rebuildCommand, Details: rebuildDetails},
 		{Name: "remove-peer", Help: "remove a node", Define: removePeerCommand},

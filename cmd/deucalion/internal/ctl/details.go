@@ -49,11 +49,26 @@ The command is meant for containers without a shell. If --url is the base URL of
 appends /-/ready.`
 
 const importDetails = `
-An import of more than 1 GiB records its finished batches in the user's cache directory. A repeated
+A file can be in Prometheus's text format, OpenMetrics, or the JSON lines of "deucalion export" and
+VictoriaMetrics, also compressed with gzip. Its samples can have any age and order. The command
+converts it to blocks in $TMPDIR first, so a file with an invalid line stores nothing.
+
+An import of more than 1 GiB of blocks records its finished batches in the user's cache directory. A repeated
 command skips them, unless there has been a delete or a change of the retention since.
 
 The command converts a write-ahead log to blocks in $TMPDIR, or in the imported directory if no
 temporary directory is writable.`
+
+const exportDetails = `
+The output is JSON lines, which "deucalion import" turns into exactly the same samples, including
+native histograms and stale markers. It has no exemplars, metadata or external labels.
+
+If the connection breaks, the export resumes after its last line, on another node if necessary.`
+
+const queryDetails = `
+CSV has a column for each label, and one for each bucket of native histograms. A label value that a
+spreadsheet would evaluate or convert gets a leading apostrophe. JSON is the field data of the API's
+response.`
 
 const metricUsageDetails = `
 The list starts with the largest unused metrics.`

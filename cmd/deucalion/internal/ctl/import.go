@@ -21,17 +21,31 @@ import (
 )
 
 func importCommand(stdout, stderr io.Writer) cli.Job {
-	app := kingpin.New("deucalion import", "Import TSDB blocks into a cluster, such as those written by promtool tsdb create-blocks-from or Thanos, or the data directory of a stopped Prometheus. "+
+	app := kingpin.New("deucalion import", "Import a file of samples, TSDB blocks, or the data directory of a stopped Prometheus into a cluster. "+
 		"Existing samples are not overwritten, and the command fails if their values differ. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
 	acceptGaps := app.Flag("accept-gaps", "Import the other samples, and exit with 0, even if some conflict with stored values, exceed the default retention or the size limit, or are only in downsampled blocks.").Bool()
-	dir := app.Arg("dir", "A block, a directory of blocks, or the data directory of a stopped Prometheus, including its write-ahead log.").Required().ExistingDir()
-	return cli.Job{App: app, Node: node, Action: "importing blocks", Work: func(ctx context.Context) error {
+	path := app.Arg("path", "A file of samples, - for the standard input, a block, a directory of blocks, "+
+		"or the data directory of a stopped Prometheus, including its write-ahead log.").Required().String()
+	isDir := false
+	app.Action(func(*kingpin.ParseContext) error {
+		if *path == cli.Stdin {
+			return nil
+		}
+		info, err := os.Stat(*path)
+		isDir = err == nil && info.IsDir()
+		return err
+	})
+	return cli.Job{App: app, Node: node, Action: "importing", ReadsStdin: true, Work: func(ctx context.Context) error {
 		set := importSet{acceptGaps: *acceptGaps}
 		defer set.removeTempDir()
-		if err := set.collect(ctx, *dir, stderr); err != nil {
+		collect := set.convertFile
+		if isDir {
+			collect = set.collect
+		}
+		if err := collect(ctx, *path, stderr); err != nil {
 			return err
 		}
 		if err := set.checkLimits(ctx, node.URL, stderr); err != nil {
