@@ -49,6 +49,10 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "compose", packages: "test/deploy/compose", only: "TestContainerFaults", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 40,
 	},
+	{
+		name: "test-cluster", packages: "test/deploy/compose", only: "TestClusterForTests", short: true,
+		setup: imageRoot, wrapper: scripts + "containers.sh", load: 60,
+	},
 	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
 	{name: "balancers", packages: "test/deploy/balancers", only: "TestFaults", short: true, programs: serverWith(), load: 40},
 	{

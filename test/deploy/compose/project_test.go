@@ -178,9 +178,7 @@ func (p *project) compose(t *testing.T, args ...string) string {
 
 func (p *project) tryCompose(ctx context.Context, args ...string) (string, error) {
 	// The developer's own settings could select their project or volumes.
-	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "COMPOSE_") || strings.HasPrefix(v, "DEUCALION_")
-	})
+	env := slices.DeleteFunc(os.Environ(), isComposeSetting)
 	env = append(env,
 		"COMPOSE_PROJECT_NAME="+p.name,
 		"COMPOSE_FILE="+strings.Join(p.files, ":")+":overrides.yaml",
@@ -191,6 +189,10 @@ func (p *project) tryCompose(ctx context.Context, args ...string) (string, error
 		"DEUCALION_CLIENT_NET="+p.subnets["client"],
 	)
 	return output(ctx, p.dir, env, "docker", append([]string{"compose"}, args...)...)
+}
+
+func isComposeSetting(variable string) bool {
+	return strings.HasPrefix(variable, "COMPOSE_") || strings.HasPrefix(variable, "DEUCALION_")
 }
 
 func (p *project) container(service string) string { return p.name + "-" + service + "-1" }

@@ -21,7 +21,7 @@ copy_tree() (
     xargs -0 cp --parents -t "$work/current"
 )
 
-# stand_in NAME PROGRAM ENTRYPOINT [PATH...]: makes an image from a program of this machine, its
+# stand_in NAME PROGRAM ENTRYPOINT CMD [PATH...]: makes an image from a program of this machine, its
 # libraries and further files, so that the tests need no registry.
 stand_in() {
   local root=$work/$1 program files
@@ -30,11 +30,11 @@ stand_in() {
   # The directory for the volume, if any, must belong to the image's user.
   mkdir -p "$root/bin" "$root/$1"
   cp "$program" "$root/bin/$1"
-  for file in "${files[@]}" "${@:4}"; do
+  for file in "${files[@]}" "${@:5}"; do
     [ ! -e "$file" ] || cp -rL --parents "$file" "$root"
   done
   tar -C "$root" --owner=65534 --group=65534 -c . |
-    docker import --change 'USER 65534' --change "ENTRYPOINT $3" - "$id:$1" >/dev/null
+    docker import --change 'USER 65534' --change "ENTRYPOINT $3" --change "CMD $4" - "$id:$1" >/dev/null
 }
 
 # remove_all deletes the objects of this run, all of which have its ID in their names.
@@ -50,9 +50,9 @@ run_tests() {
   id=deucalion-test-$(od -An -N4 -tx4 /dev/urandom | tr -d ' ')
   # A private engine is deleted as a whole.
   [ "$DEUCALION_DOCKER" = private ] || trap 'remove_all >/dev/null' EXIT
-  stand_in haproxy haproxy '["/bin/haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
-  stand_in alertmanager prometheus-alertmanager '["/bin/alertmanager"]' /usr/share/prometheus/alertmanager
-  stand_in node-exporter prometheus-node-exporter '["/bin/node-exporter"]'
+  stand_in haproxy haproxy '["/bin/haproxy", "-W", "-db"]' '["-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
+  stand_in alertmanager prometheus-alertmanager '["/bin/alertmanager"]' '[]' /usr/share/prometheus/alertmanager
+  stand_in node-exporter prometheus-node-exporter '["/bin/node-exporter"]' '[]'
   DEUCALION_CONTAINERS_ID=$id DEUCALION_CONTAINERS_DIR=$work/current "$@" &
   wait_for_child
 }
