@@ -69,12 +69,16 @@ http:
           - url: http://node3:9090
         healthCheck: &ready {path: /-/ready, interval: 500ms, timeout: 2s}
         serversTransport: deucalion
+        # If Traefik flushes a response that it is about to retry, the client gets status 200.
+        # Streams are still flushed at once.
+        responseForwarding: &no-flush {flushInterval: 1h}
     deucalion-running:
       middlewares: [deucalion-allow-local]
       loadBalancer:
         servers: *nodes
         healthCheck: &running {path: /-/healthy, interval: 500ms, timeout: 2s}
         serversTransport: deucalion
+        responseForwarding: *no-flush
 
     deucalion-admin:
       failover:

@@ -296,17 +296,42 @@ func TestHalfClosedWriteIsNoSuccess(t *testing.T) {
 
 // Traefik's retry middleware has had a race that gave a refusal the status 200.
 func TestRefusalIsNoSuccess(t *testing.T) {
-	throughAll(t, refuse, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
-		var clients sync.WaitGroup
-		for range 100 {
-			clients.Go(func() {
-				for _, path := range []string{"query", "write", "import/prometheus"} {
-					_, err := cl.Post(t.Context(), "/api/v1/"+path, url.Values{"query": {"up"}})
-					assert.Error(t, err, path)
-				}
-			})
+	throughAll(t, refuse, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
+		for _, noQuorum := range []bool{false, true} {
+			nodes.noQuorum.Store(noQuorum)
+			if nodes.behind != nginx.name { // It has no periodic checks.
+				nodes.awaitChecks(t, nodes.checks.Load()+12)
+			}
+			var clients sync.WaitGroup
+			for range 50 {
+				clients.Go(func() {
+					for _, path := range []string{"query", "write", "import/prometheus"} {
+						resp, err := cl.Post(t.Context(), "/api/v1/"+path, url.Values{"query": {"up"}})
+						assert.Error(t, err, "%s, no quorum %t: %+v", path, noQuorum, resp)
+					}
+				})
+			}
+			clients.Wait()
 		}
-		clients.Wait()
+	})
+}
+
+// If Traefik flushes a response that it is about to retry, the client gets status 200.
+func TestSlowRefusalIsNoSuccess(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "2")
+		w.WriteHeader(http.StatusBadGateway)
+		_ = http.NewResponseController(w).Flush()
+		select {
+		case <-r.Context().Done():
+		case <-time.After(200 * time.Millisecond):
+			fmt.Fprint(w, "no")
+		}
+	}
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		resp, err := cl.Do(t.Context(), http.MethodGet, "/api/v1/query", nil, nil)
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, resp.Status, http.StatusInternalServerError)
 	})
 }
 
@@ -537,12 +562,7 @@ func TestNginxAvoidsFrozenNode(t *testing.T) {
 
 // A node that is loading its data passes /-/healthy, but must not keep dashboards from the survivor.
 func TestFallbackPassesStartingNodes(t *testing.T) {
-	starting := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Deucalion-Starting", "{}")
-		if r.URL.Path != "/-/healthy" {
-			refuse(w, r)
-		}
-	}))
+	starting := httptest.NewServer(http.HandlerFunc(serveStarting))
 	defer starting.Close()
 	addr := starting.Listener.Addr().String()
 	for _, p := range caddyAndTraefik() {
@@ -575,5 +595,35 @@ func TestFallbackPassesStartingNodes(t *testing.T) {
 				require.Zero(t, failed)
 			}
 		})
+	}
+}
+
+func TestOutageIsNoSuccess(t *testing.T) {
+	for name, serve := range map[string]http.HandlerFunc{
+		"crashing": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"failing":  refuse,
+		"starting": serveStarting,
+	} {
+		node := httptest.NewServer(serve)
+		defer node.Close()
+		addr := node.Listener.Addr().String()
+		for _, p := range caddyAndTraefik() {
+			t.Run(p.name+" with "+name+" nodes", func(t *testing.T) {
+				cl := p.start(t, proxyOptions{nodes: []string{addr, addr, addr}}).Client()
+				defer cl.Close()
+				for _, path := range []string{"query", "write", "admin/tsdb/snapshot", "query"} {
+					resp, err := cl.Do(t.Context(), http.MethodPost, "/api/v1/"+path, formHeader, []byte("query=up"))
+					require.NoError(t, err)
+					assert.GreaterOrEqual(t, resp.Status, http.StatusInternalServerError, path)
+				}
+			})
+		}
+	}
+}
+
+// serveStarting responds as a node does while it loads its data.
+func serveStarting(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != "/-/healthy" {
+		refuse(w, r)
 	}
 }
