@@ -43,16 +43,29 @@ func TestDenyRulesAreChecked(t *testing.T) {
 	i.write(t, "a", 1)
 	i.write(t, "b", 1)
 	for _, bad := range [][]string{
-		{}, {"selector", "{}"}, {"selector", "rate(a[1m])"}, {"pattern", "("}, {"selector", "a", "pattern", "a"},
-		{"selector", "a", "selector", "b"}, {"selector", "a", "for", "0"}, {"selector", "a", "for", ""},
-		{"selector", "a", "for", "31d"}, {"selector", "a", "reason", strings.Repeat("x", 2000)},
-		{"dashboard", "\xff"}, {"selector", "a", "dry_run", "true"},
+		{},
+		{"selector", "{}"},
+		{"selector", "rate(a[1m])"},
+		{"pattern", "("},
+		{"selector", "a", "pattern", "a"},
+		{"selector", "a", "selector", "b"},
+		{"selector", "a", "for", "0"},
+		{"selector", "a", "for", ""},
+		{"selector", "a", "for", "31d"},
+		{"selector", "a", "reason", strings.Repeat("x", 2000)},
+		{"dashboard", "\xff"},
+		{"selector", "a", "dry_run", "true"},
 	} {
 		require.Equal(t, http.StatusBadRequest, i.deny(bad...).code, bad)
 	}
 	doubtful := [][]string{
-		{"selector", `{__name__=~".+"}`}, {"selector", `{team!="x"}`}, {"selector", `{job="j"}`},
-		{"selector", `a{dc="x"}`}, {"selector", `{replica="0"}`}, {"pattern", "."}, {"pattern", "slow|"},
+		{"selector", `{__name__=~".+"}`},
+		{"selector", `{team!="x"}`},
+		{"selector", `{job="j"}`},
+		{"selector", `a{dc="x"}`},
+		{"selector", `{replica="0"}`},
+		{"pattern", "."},
+		{"pattern", "slow|"},
 	}
 	for _, rule := range doubtful {
 		require.Equal(t, http.StatusPreconditionRequired, i.deny(rule...).code, rule)

@@ -137,7 +137,8 @@ func (b *Batch) predictNext() *table.Series {
 	if b.cur == nil {
 		return nil
 	}
-	if s := b.cur.After[b.predictor].Load(); s != nil && !s.Dropped() {
+	s := b.cur.After[b.predictor].Load()
+	if s != nil && !s.Dropped() {
 		return s
 	}
 	return nil

@@ -192,7 +192,8 @@ func (t *Table) move(s *Series, from, to *Page) {
 		t.Attach(s, m)
 	}
 	for i := range s.After { // A prediction must not keep a dropped series in memory.
-		if next := s.After[i].Load(); next != nil && next.Dropped() {
+		next := s.After[i].Load()
+		if next != nil && next.Dropped() {
 			s.After[i].Store(nil)
 		}
 	}

@@ -69,7 +69,7 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 		rule, err := add(*allowAll)
 		refusal, isRefusal := errors.AsType[*apiresponse.StatusError](err)
 		if isRefusal && refusal.Code == http.StatusPreconditionRequired && !asJSON() {
-			fmt.Fprintln(stderr, err)
+			cli.PrintWarnings(stderr, []string{refusal.Message})
 			if !confirmed(ctx, bufio.NewReader(os.Stdin), stderr, "deny anyway") {
 				return errors.New("not confirmed, so no rule was added")
 			}
