@@ -44,6 +44,18 @@ func TestQuorumLoss(t *testing.T) {
 		}
 		running.Wait()
 	}
+	importText := func(name string, cl *client.Client) (*client.Response, error) {
+		return cl.Do(t.Context(), http.MethodPost, "/api/v1/import/prometheus", nil, []byte("through_"+name+" 1\n"))
+	}
+	throughEach(func(name string, cl *client.Client) {
+		resp, err := importText(name, cl)
+		if assert.NoError(t, err, name) && assert.NoError(t, resp.Err(), name) {
+			resp, err = cl.Post(t.Context(), "/api/v1/query", url.Values{"query": {"through_" + name}})
+			if assert.NoError(t, err, name) {
+				assert.Contains(t, string(resp.Body), "through_"+name)
+			}
+		}
+	})
 	last := harness.Leader(t, c)
 	for _, n := range c.Followers(last) {
 		require.NoError(t, n.Stop())
@@ -74,6 +86,7 @@ func TestQuorumLoss(t *testing.T) {
 		}
 		ctx := t.Context()
 		refused(cl.WriteBody(ctx, write))
+		refused(importText(name, cl))
 		refused(cl.At(client.Linearizable).Do(ctx, http.MethodGet, "/api/v1/query?query=up", nil, nil))
 		refused(cl.Do(ctx, http.MethodGet, "/api/v1/query?query=up&consistency=linearizable", nil, nil))
 		// This response has no place for a warning.
