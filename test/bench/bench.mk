@@ -49,13 +49,14 @@ bench-forward: build
 	$(STOCK)
 	bin/deucalion-bench forward --stock=bin/prometheus $(FORWARD_FLAGS)
 
-# Only the part of "bench" that measures remote write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
+# Only the part of "bench" that measures remote write, text imports and exports, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
 bench-writes: build
 	$(STOCK)
 	$(VICTORIA)
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=5s $(BENCH_FLAGS)
 	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=20000
 	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=5000 --batch=100
+	bin/deucalion-bench text --victoria=bin/victoria-metrics
 
 # Only the queries of "bench"; 15 minutes.
 bench-queries: build

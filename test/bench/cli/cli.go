@@ -28,7 +28,7 @@ func Register(app *kingpin.Application) map[string]Command {
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, Command){
 		loadCommand, compareCommand, besideCommand, logStoresCommand, scrapeCommand, failoverCommand, dashboardsCommand, histogramsCommand, catchUpCommand, historyCommand,
 		backfillCommand, shardsCommand, labelsCommand, cardinalityCommand, refreshCommand, shapesCommand, coldStartCommand, capacityCommand, forwardCommand,
-		operationsCommand, dayCommand,
+		operationsCommand, dayCommand, textCommand,
 	} {
 		clause, command := add(app)
 		all[clause.FullCommand()] = command
