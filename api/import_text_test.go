@@ -27,7 +27,7 @@ func TestTextImport(t *testing.T) {
 	require.Equal(t, http.StatusNoContent, got.code, got.text)
 	require.NotEmpty(t, got.header.Get("X-Deucalion-Index"))
 	require.Contains(t, i.get("/api/v1/query?query=a").text, `"1"]`)
-	require.Contains(t, i.get("/api/v1/metadata?metric=a").text, `{"type":"gauge","help":"Apples."`)
+	require.Contains(t, i.get("/api/v1/metadata?metric=a").text, `{"type":"gauge","unit":"","help":"Apples."`)
 
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)

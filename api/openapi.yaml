@@ -199,12 +199,13 @@
                                               outgrown: {type: boolean, description: Whether the node has returned to more series than it can hold.}
                                           series_offenders:
                                             type: array
-                                            description: The jobs and metrics whose new series the node has rejected in the last 30 seconds.
+                                            description: The jobs, targets and metrics whose new series the node has rejected in the last 30 seconds.
                                             items:
                                               type: object
                                               properties:
                                                 job: {type: string, description: Absent if the series are of any job or of none.}
                                                 metric: {type: string, description: Absent if the series are of many metrics.}
+                                                target: {type: string, description: 'The selector of the target or workload that has grown. Absent if the series name none, or if many have grown.'}
                                                 label: {type: string, description: 'Present only without job and metric. The label that has too many new values, job or __name__.'}
                                           catch_up:
                                             type: object
@@ -700,6 +701,35 @@
                 "404": {description: No member has this ID.}
                 "409": {description: 'The restart would cost the quorum, another node is restarting, or the node cannot restart on request. Nothing was changed.'}
                 "503": {description: The node does not respond.}
+    /import/prometheus:
+        post:
+            tags: [remote]
+            summary: Write samples in the text format or OpenMetrics
+            description: Needs --web.enable-remote-write-receiver. The body is OpenMetrics if its last line or the Content-Type says so. It may be compressed with gzip, and is limited to 32 MiB.
+            operationId: importText
+            requestBody: {required: true, content: {text/plain: {schema: {type: string}}, application/openmetrics-text: {schema: {type: string}}}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role write.}
+                "204": {description: All samples are committed.}
+                "400": {description: 'A line is invalid and nothing was stored, or the cluster has rejected some samples and stored the others.'}
+                "413": {description: The body is too large.}
+                "503": {description: The samples are not known to be committed. Retry.}
+    /export:
+        get:
+            tags: [query]
+            summary: Stream stored samples as JSON lines
+            description: The parameters can also be posted as a form.
+            operationId: exportSamples
+            parameters:
+                - {name: 'match[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Series selectors.}
+                - {name: start, in: query, schema: {type: string}, description: Time of the oldest sample.}
+                - {name: end, in: query, schema: {type: string}, description: Time of the newest sample.}
+                - {name: after, in: query, schema: {type: string}, description: 'To resume, the field metric of the last line that was received.'}
+                - {name: after_timestamp, in: query, schema: {type: integer}, description: The last timestamp of that line.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role read.}
+                "200": {description: 'Lines sorted by series and time. The export is complete only if an empty line follows them.', content: {application/stream+json: {schema: {type: string}}}}
+                "400": {description: A parameter is invalid.}
     /sign_in:
         get:
             tags: [status]

@@ -61,6 +61,10 @@ var (
 		Name: "vmagent", module: "test/tools/victoria",
 		pkg: "github.com/VictoriaMetrics/VictoriaMetrics/app/vmagent",
 	}
+	VictoriaMetrics = Program{
+		Name: "victoria-metrics", module: "test/tools/victoria",
+		pkg: "github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics",
+	}
 	// Collector is an OpenTelemetry Collector. With Tags, it shares compiled packages with the server.
 	Collector = Program{
 		Name: "collector", module: "test/tools/collector", tags: Tags + ",collector",

@@ -82,7 +82,7 @@ var groups = []group{
 		{name: "sidebyside", packages: "test/conformance/sidebyside", programs: serverWith(framework.Stock), duration: "10m", parallel: 4, load: 60},
 		{name: "forwarding", packages: "test/conformance/parity", only: "TestForwarding", programs: serverWith(framework.Stock), parallel: 3, load: 80},
 		{name: "scripted", packages: "test/conformance/parity", except: "TestForwarding", programs: serverWith(framework.Stock), load: 40},
-		{name: "clients", packages: "test/conformance/clients", programs: serverWith(framework.OldClient), load: core},
+		{name: "clients", packages: "test/conformance/clients", programs: serverWith(framework.OldClient, framework.VictoriaMetrics), load: core},
 		{name: "collector", packages: "test/conformance/collector", programs: serverWith(framework.Stock, framework.Collector), load: 50},
 		{name: "promql", packages: "test/conformance/promql", programs: serverWith(), load: core},
 		{name: "differential", packages: "test/conformance/differential", inMemory: true, seeded: true, load: core},

@@ -36,13 +36,13 @@ func kindOf(r *http.Request) kind {
 	_, route, inAPI := strings.Cut(p, "/api/v1/")
 	first, _, _ := strings.Cut(route, "/")
 	switch route {
-	case "write", "otlp/v1/metrics":
+	case "write", "otlp/v1/metrics", "import/prometheus":
 		return kindWrite
 	case "cluster", "status/active_queries", "status/top_queries", "admin/queries/cancel":
 		return kindStatus
 	}
 	switch first {
-	case "query", "query_range", "query_exemplars", "query_cost", "query_range_cost", "series", "labels", "label", "search", "read":
+	case "query", "query_range", "query_exemplars", "query_cost", "query_range_cost", "series", "labels", "label", "search", "read", "export":
 		return kindQuery
 	case "admin":
 		return kindAdmin
