@@ -47,7 +47,7 @@ func TestEveryFormRefusesOversizedParameters(t *testing.T) {
 	noForm := []string{
 		"admin/config/override", "admin/config/override/preview",
 		"admin/config/preview", "admin/config/push", "admin/rule_groups/restore", "admin/tsdb/import", "admin/tsdb/restore_metadata",
-		"otlp/v1/metrics", "read", "rule_groups", "write",
+		"import/prometheus", "otlp/v1/metrics", "read", "rule_groups", "write",
 	}
 	body := "start=" + strings.Repeat("x", 1<<20)
 	for route := range access.Routes() {
