@@ -42,11 +42,11 @@ option  = '$(subst ','\'',$(value $(1)))'
 RUNNER  = $(GO) run ./test/runner -run=$(call option,RUN) -seed=$(call option,SEED) -runs=$(call option,RUNS) \
           -duration=$(call option,DURATION) -base=$(call option,BASE) -count=$(call option,COUNT)
 
-# The web UI needs a Node.js in the range "engines" of ui/package.json. With any other, npm omits
-# the binary of the bundler. Without the web UI, the server has a placeholder page.
+# The web UI needs a Node.js in the range "engines" of ui/package.json. Without the web UI, the
+# server has a placeholder page.
 PAGE := ui/embedded/dist/index.html
-NODE := $(shell node --version 2>/dev/null | awk -F '[v.]' '$$2 == 20 && $$3 >= 19 || $$2 == 22 && $$3 >= 12 || $$2 > 22')
-NO_NODE := Node.js 22.12 or newer (or 20.x from 20.19) was not found
+NODE := $(shell node --version 2>/dev/null | awk -F '[v.]' '$$2 >= 26')
+NO_NODE := Node.js 26 or newer was not found
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
@@ -90,7 +90,7 @@ sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Que
 deps: ## install the system packages that "lint" and "test-GROUP" need; Debian, with root or sudo
 	@test/tools/scripts/deps.sh
 
-# deps.sh calls this after it has installed Node.js.
+# deps.sh calls this, because Debian's Node.js is too old.
 check-node:
 	$(if $(NODE),@:,@echo "$(NO_NODE); the web UI and ESLint need it." >&2; exit 1)
 

@@ -10,7 +10,7 @@ jobs:
   all:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       # The tests create network namespaces and mounts, and start a Docker engine. With cgroup v2,
       # that engine needs a root cgroup without processes. --init reaps the orphans of killed tests.
       options: --privileged --cgroupns=host --init
@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
       - uses: actions/setup-node@v6
-        with: {node-version: 22}
+        with: {node-version: 26}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run
   vulnerabilities:
@@ -30,5 +30,5 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
         # go-version-file would select the oldest patch that go.mod allows.
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/...

@@ -38,7 +38,7 @@ jobs:
           - test-memory-overload
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       options: --privileged --cgroupns=host --init # See ci.yml.
       volumes: [/var/tmp]
     timeout-minutes: 120 # A group has 20 minutes, after the installation and a build without a cache.
@@ -46,14 +46,14 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
       - uses: actions/setup-node@v6
-        with: {node-version: 22}
-      - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO and Kubernetes from conda-forge.
+        with: {node-version: 26}
+      - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO, Traefik and Kubernetes from conda-forge.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make deps ${{ matrix.target }}
   explore:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       options: --privileged --init # The fault injection suite creates network namespaces.
     timeout-minutes: 300
     steps:

@@ -20,13 +20,13 @@ jobs:
   build:
     needs: tag
     runs-on: ubuntu-latest
-    container: golang:1.26-trixie
+    container: golang:1.27-trixie
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-node@v6
-        with: {node-version: 22, package-manager-cache: false}
+        with: {node-version: 26, package-manager-cache: false}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The names of images must be in lower case.
       - run: make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"

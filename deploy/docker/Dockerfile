@@ -4,7 +4,7 @@
 # The Deucalion image, built by "make image". "make image TARGET=prebuilt" packages a binary built
 # on the host, and needs no registry. That stage comes before the compiler stage because the classic
 # builder builds every stage up to its target.
-ARG GO_VERSION=1.26
+ARG GO_VERSION=1.27
 
 FROM scratch AS base
 # A label cannot be read from a file, so "make image" passes these arguments.
@@ -34,14 +34,14 @@ COPY --chown=65534:65534 bin/image/owned/ /
 COPY bin/image/root/ /
 VOLUME ["/data"]
 
-FROM node:24-bookworm-slim AS page
+FROM node:26-trixie-slim AS page
 WORKDIR /src/ui
 COPY ui/package.json ui/package-lock.json ./
 RUN npm ci --no-audit --no-fund
 COPY ui .
 RUN npm run build
 
-FROM golang:${GO_VERSION}-bookworm AS build
+FROM golang:${GO_VERSION}-trixie AS build
 ENV GOTOOLCHAIN=local
 WORKDIR /src
 COPY go.mod go.sum ./

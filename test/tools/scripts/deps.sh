@@ -15,7 +15,7 @@ PATH=$PATH:$cache/bin:/usr/sbin:/sbin
 # Each entry is PROGRAM=PACKAGE, or one name for both.
 programs=(
   # Builds and linters. The race detector needs a C compiler.
-  gcc git make node=nodejs npm luacheck=lua-check shellcheck
+  gcc git make luacheck=lua-check shellcheck
   # Peers and clients.
   prometheus promtool prometheus-alertmanager haproxy nginx caddy chromium
   prometheus-blackbox-exporter prometheus-node-exporter

@@ -1,10 +1,10 @@
 module github.com/deucaliondb/deucalion/test/tools/thanos
 
-go 1.26.7
+go 1.27.0
 
-toolchain go1.26.8
+toolchain go1.27.5
 
-require github.com/thanos-io/thanos v0.42.4
+require github.com/thanos-io/thanos v0.42.5
 
 require (
 	capnproto.org/go/capnp/v3 v3.1.0-alpha.1 // indirect
