@@ -193,8 +193,9 @@ func (b *appender) seriesLimitError(x own.Sample, o storage.AppendV2Options) err
 	case b.fromScrape && !IsReportMetric(o.MetricFamilyName) && !value.IsStaleNaN(x.V):
 		err := b.batch.SeriesLimitError()
 		b.appendable.CountRejected(fsm.TooManySeries, 1) // The scrape will be rolled back.
-		if b.appendable.logLimiter.Allow("limit") {
-			b.appendable.opts.Logger.Warn("Scrape failed because of the series limit", "err", err)
+		job, instance := b.batch.Labels().Get(model.JobLabel), b.batch.Labels().Get(model.InstanceLabel)
+		if b.appendable.logLimiter.Allow("limit of " + job) {
+			b.appendable.opts.Logger.Warn("Scrape failed because of the series limit", "job", job, "instance", instance, "err", err)
 		}
 		return err
 	case b.fromRule && !b.limitReported:

@@ -99,7 +99,8 @@ func appendSampleCells(row []string, p resultPoint, columns []string) []string {
 		value = cli.SpreadsheetText(value)
 	}
 	var cells map[string]string
-	if h := p.histogram; h != nil {
+	h := p.histogram
+	if h != nil {
 		cells = map[string]string{"count": h.Count, "sum": h.Sum}
 		for _, b := range h.Buckets {
 			cells[bucketColumn(b)] = b.count
