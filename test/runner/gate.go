@@ -54,7 +54,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 60,
 	},
 	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
-	{name: "balancers", packages: "test/deploy/balancers", only: "TestFaults", short: true, programs: serverWith(), load: 40},
+	{name: "balancers", packages: "test/deploy/balancers", only: "TestFaults|TestQuorumLoss|TestRetries|Test.*IsNoSuccess", short: true, programs: serverWith(), load: 40},
 	{
 		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade", short: true,
 		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,

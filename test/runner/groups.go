@@ -112,7 +112,7 @@ var groups = []group{
 			programs: serverWith(framework.Release(framework.LastRelease)),
 		},
 	}},
-	{"test-balancers", "the same clients and faults through HAProxy, nginx, a TCP balancer and DNS", []job{
+	{"test-balancers", "the same clients and faults through HAProxy, nginx, Caddy, Traefik, a TCP balancer and DNS", []job{
 		{name: "balancers", packages: "test/deploy/balancers", programs: serverWith(), load: core},
 	}},
 	{"test-deploy", "HAProxy, Compose, Helm, the Operator, shards and the release artifacts", []job{
