@@ -107,4 +107,7 @@ func TestDeniedQueries(t *testing.T) {
 		require.Equal(t, want, i.form(http.MethodPost, "/api/v1/admin/deny_rules/remove", "id="+rule["id"].(string)).code)
 	}
 	require.Len(t, i.series(t, "slow"), 1)
+
+	require.Equal(t, http.StatusOK, i.deny("pattern", "rate(slow[5m])").code)
+	require.Equal(t, http.StatusUnprocessableEntity, i.get("/api/v1/query?query=sum(rate(slow[5m]))").code, "a pasted query matches itself")
 }

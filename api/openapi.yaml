@@ -856,7 +856,7 @@
             operationId: addDenyRule
             parameters:
                 - {name: selector, in: query, required: false, schema: {type: string}, description: Series selector whose samples are dropped.}
-                - {name: pattern, in: query, required: false, schema: {type: string}, description: Regular expression that matches any part of the text of a query.}
+                - {name: pattern, in: query, required: false, schema: {type: string}, description: 'Any part of the text of a query, or a regular expression that matches it.'}
                 - {name: dashboard, in: query, required: false, schema: {type: string}, description: Value of the header X-Dashboard-Uid.}
                 - {name: for, in: query, required: false, schema: {type: string, default: 1h}, description: 'Time until the rule expires, from 1s to 30d.'}
                 - {name: reason, in: query, required: false, schema: {type: string}, description: Explanation that every reader can see.}

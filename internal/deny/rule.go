@@ -41,7 +41,8 @@ var Stored = kv.BindJSONMap[Rule](kv.DenyRules)
 type Target struct {
 	// Selector matches the series whose samples are dropped.
 	Selector string `json:"selector"`
-	// Pattern is a regular expression that matches any part of the text of a refused query.
+	// Pattern is a regular expression that matches any part of the text of a refused query, or that
+	// part itself.
 	Pattern string `json:"pattern"`
 	// Dashboard is the UID of the Grafana dashboard whose queries are refused.
 	Dashboard string `json:"dashboard"`
@@ -89,7 +90,8 @@ func (t Target) Compile() (c Compiled, err error) {
 		if _, err := regexp.Compile(t.Pattern); err != nil { // So that the error quotes the user's text.
 			return c, err
 		}
-		c.pattern, err = regexp.Compile("(?s)" + t.Pattern) // Queries often span several lines.
+		// Queries often span several lines. A pasted query would not match itself as a regular expression.
+		c.pattern, err = regexp.Compile("(?s)" + regexp.QuoteMeta(t.Pattern) + "|" + t.Pattern)
 	}
 	return c, err
 }

@@ -39,7 +39,7 @@ func denyQueriesCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion deny queries", "Cancel and refuse the queries that match a pattern or come from a dashboard, on all nodes, "+
 		"until the rule expires. "+denyNeedsAdminAPI)
 	var target deny.Target
-	app.Flag("pattern", "Regular expression that matches any part of the query's text.").PlaceHolder("REGEXP").StringVar(&target.Pattern)
+	app.Flag("pattern", "Any part of the query's text, or a regular expression that matches it.").PlaceHolder("REGEXP").StringVar(&target.Pattern)
 	app.Flag("dashboard", `UID of a Grafana dashboard, as shown by "deucalion queries top".`).PlaceHolder("UID").StringVar(&target.Dashboard)
 	app.Action(func(*kingpin.ParseContext) error {
 		if (target.Pattern == "") == (target.Dashboard == "") {
