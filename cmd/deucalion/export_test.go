@@ -133,7 +133,8 @@ func TestImportOfAFile(t *testing.T) {
 	for text, want := range map[string]string{
 		good + "orders{ 3\n":              "nothing was imported: line 3",
 		good + "orders 3 1577836800000\n": `1 samples conflict with an earlier value at the same time, such as {__name__="orders"} at 2020-01-01`,
-		"\x1f\x8b\x08\x00":                "truncated",
+		fmt.Sprint(good, "orders 3 ", time.Now().Add(time.Hour).UnixMilli()): "line 3, read as the text format: the time",
+		"\x1f\x8b\x08\x00": "truncated",
 	} {
 		_, stderr, code := runCLI(t, "import", fileWith(t, text), at)
 		require.Equal(t, 1, code)

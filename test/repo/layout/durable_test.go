@@ -34,6 +34,7 @@ var disposableWriters = map[string]string{
 	"cluster/survivor.restoreParts":             "temporary view of a snapshot",
 	"history/bucket/internal/provider.handOver": "changes only the owner, before the upload is synced",
 	"cmd/deucalion/internal/ctl.save":           "a backfill without its checkpoint only repeats work",
+	"cmd/deucalion/internal/ctl.openSeekable":   "temporary copy of a pipe",
 	"history/adopt.mirror":                      "temporary view of Prometheus's files",
 	"history/client.unpack":                     "temporary copy of a block",
 	"history/cold.writeHeader":                  "cache with checksums",

@@ -15,6 +15,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/workdir"
@@ -22,12 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/samplefile"
 )
 
-const (
-	// sortBufferBytes limits the samples of a file that are in memory.
-	sortBufferBytes = 128 << 20
-	// maxFileFuture catches timestamps in the wrong unit. The node applies its own, stricter limit.
-	maxFileFuture = 24 * time.Hour
-)
+// sortBufferBytes limits the samples of a file that are in memory.
+const sortBufferBytes = 128 << 20
 
 // convertFile turns a file of samples into blocks in s.tempDir, which the caller removes.
 func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writer) (err error) {
@@ -44,7 +41,7 @@ func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writ
 	sorter := samplefile.NewSorter(s.tempDir.Path, sortBufferBytes)
 	defer sorter.Close()
 	now := time.Now()
-	options := samplefile.Options{Now: now.UnixMilli(), Newest: now.Add(maxFileFuture).UnixMilli()}
+	options := samplefile.Options{Now: now.UnixMilli(), Newest: now.Add(peers.MaxAhead).UnixMilli()}
 	options.Add = func(series *samplefile.Series, x storage.Sample) error { return sorter.Add(ctx, series, x) }
 
 	err = readDecompressed(ctx, file, "Checking the format", func(r io.Reader) (err error) {

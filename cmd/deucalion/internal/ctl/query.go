@@ -24,7 +24,7 @@ const defaultQueryPoints = 250
 
 func queryCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion query", "Print the result of an instant query, or with --start of a range query.")
-	expr := app.Arg("expr", "PromQL expression.").Required().String()
+	expr := app.Arg("expr", "PromQL expression. If it starts with a minus, put it last, after --.").Required().String()
 	var at, start, end pastTime
 	var step model.Duration
 	app.Flag("time", "Time of an instant query, as "+pastTimeFormats+". The default is now.").SetValue(&at)
