@@ -32,6 +32,9 @@ const (
 	maxJSON = 32 << 20
 	// bulkBuffer is the HTTP/2 receive window for a bulk stream.
 	bulkBuffer = 1 << 20
+	// maxFrame is the smallest limit that HTTP/2 allows. A frame is delivered only as a whole, so with
+	// Go's default of 1 MiB, a download over a slow or breaking link could make no progress.
+	maxFrame = 16 << 10
 
 	anyNode = "*"
 )
@@ -49,6 +52,7 @@ func newClient(d *Transport, buffer int) *http.Transport {
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout: d.timeouts.pingAfter, PingTimeout: d.timeouts.pingTimeout,
 			MaxReceiveBufferPerStream: buffer, MaxReceiveBufferPerConnection: buffer,
+			MaxReadFrameSize: maxFrame,
 		},
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return d.Dial(ctx, HTTP, "", addr)
