@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/deucaliondb/deucalion/fsm"
@@ -27,12 +26,11 @@ const otlpExpansion = 8
 // otlpEncoding is the protobuf or JSON encoding of OTLP over HTTP. A response uses the encoding of
 // its request.
 type otlpEncoding struct {
-	contentType  string
-	empty        string // encoding of an empty message
-	nestsTooDeep func(b []byte, limit int) bool
-	unmarshal    func(pmetricotlp.ExportRequest, []byte) error
-	response     func(pmetricotlp.ExportResponse) ([]byte, error)
-	status       func(proto.Message) ([]byte, error)
+	contentType string
+	empty       string // encoding of an empty message
+	unmarshal   func(pmetricotlp.ExportRequest, []byte) error
+	response    func(pmetricotlp.ExportResponse) ([]byte, error)
+	status      func(proto.Message) ([]byte, error)
 }
 
 func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
@@ -41,13 +39,11 @@ func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
 	switch media {
 	case protobufType:
 		return &otlpEncoding{
-			media, "", nestsTooDeep,
-			pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal,
+			media, "", pmetricotlp.ExportRequest.UnmarshalProto, pmetricotlp.ExportResponse.MarshalProto, proto.Marshal,
 		}, nil
 	case "application/json":
 		return &otlpEncoding{
-			media, "{}", nestsTooDeepJSON,
-			pmetricotlp.ExportRequest.UnmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal,
+			media, "{}", unmarshalJSON, pmetricotlp.ExportResponse.MarshalJSON, protojson.Marshal,
 		}, nil
 	}
 	return nil, fmt.Errorf("unsupported content type: %s, supported: [application/json, %s]", contentType, protobufType)
@@ -62,9 +58,6 @@ func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pm
 	}
 	if err := h.reserve(req, otlpExpansion*len(body)); err != nil {
 		return export.Metrics(), err
-	}
-	if enc.nestsTooDeep(body, maxNesting) {
-		return export.Metrics(), fmt.Errorf("decode OTLP request: %w", errNesting)
 	}
 	if err := enc.unmarshal(export, body); err != nil {
 		return export.Metrics(), fmt.Errorf("decode OTLP request: %w", err)
@@ -106,33 +99,20 @@ func (e *otlpEncoding) write(w http.ResponseWriter, code int, b []byte, err erro
 	_, _ = w.Write(b)
 }
 
-// maxNesting limits the nesting depth of an OTLP request. Deeply nested lists in an attribute would
-// overflow the decoder's stack, which a Go program cannot recover from. For comparison, most
-// protobuf libraries allow 100 levels.
+// maxNesting limits the nesting depth of an OTLP request in JSON. Deeply nested lists in an attribute
+// would overflow the decoder's stack, which a Go program cannot recover from. The decoder of protobuf
+// has a limit of its own.
 const maxNesting = 1000
 
-var errNesting = errors.New("attributes nest too deeply")
-
-// nestsTooDeep reports whether protobuf messages in b are nested more than limit levels deep. Each
-// level takes at least two bytes, so short messages, including almost all data points, are skipped.
-func nestsTooDeep(b []byte, limit int) bool {
-	if len(b) <= 2*limit {
-		return false
+func unmarshalJSON(to pmetricotlp.ExportRequest, b []byte) error {
+	if nestsTooDeep(b, maxNesting) {
+		return errors.New("attributes nest too deeply")
 	}
-	if limit == 0 {
-		return true
-	}
-	c := cursor{rest: b}
-	for c.next() {
-		if c.typ == protowire.BytesType && nestsTooDeep(c.raw, limit-1) {
-			return true
-		}
-	}
-	return false
+	return to.UnmarshalJSON(b)
 }
 
-// nestsTooDeepJSON is the JSON equivalent of nestsTooDeep.
-func nestsTooDeepJSON(b []byte, limit int) bool {
+// nestsTooDeep reports whether the JSON in b is nested more than limit levels deep.
+func nestsTooDeep(b []byte, limit int) bool {
 	depth, quoted := 0, false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
