@@ -73,6 +73,7 @@ func requiredArgs(t *testing.T) map[string]string {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte("{}"), 0o666))
 	return map[string]string{
 		"deny samples": "up", "deny queries": "--dashboard=x", "deny remove": "id",
+		"export": "--match=up", "query": "up",
 		"config push": dir, "config diff": dir,
 		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block, "rebuild": "node2",
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x", "queries cancel": "--id=n1-1",

@@ -35,6 +35,9 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 			return nil
 		}
 		info, err := os.Stat(*path)
+		if errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("path '%s' does not exist", *path)
+		}
 		isDir = err == nil && info.IsDir()
 		return err
 	})
