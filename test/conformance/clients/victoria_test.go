@@ -67,7 +67,7 @@ func TestMigrateFromVictoriaMetrics(t *testing.T) {
 		require.NoError(t, err, "%s\n%s", script, out)
 		return string(out)
 	}
-	shell("curl --fail " + victoria.Addr + "/internal/force_flush")
+	shell("curl --fail -X POST " + victoria.Addr + "/internal/force_flush")
 	page, err := os.ReadFile("../../../docs/start/migrate-from-victoriametrics.md")
 	require.NoError(t, err)
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {

@@ -36,15 +36,13 @@ const deadline = 30 * time.Second
 type protocol struct {
 	exporter string
 	settings string // in addition to those of the manual
-	traced   int    // data points of an export whose exemplars the exporter sends
 }
 
 func TestCollector(t *testing.T) {
 	for name, p := range map[string]protocol{
-		"OTLP":             {"otlp_http", "", 3},
-		"remote write 1.0": {"prometheus_remote_write", "", 3},
-		// The exporter omits the exemplars of classic histograms.
-		"remote write 2.0": {"prometheus_remote_write", "protobuf_message: io.prometheus.write.v2.Request", 2},
+		"OTLP":             {"otlp_http", ""},
+		"remote write 1.0": {"prometheus_remote_write", ""},
+		"remote write 2.0": {"prometheus_remote_write", "protobuf_message: io.prometheus.write.v2.Request"},
 	} {
 		t.Run(name, func(t *testing.T) { sendAndCompare(t, p) })
 	}
@@ -80,7 +78,8 @@ func sendAndCompare(t *testing.T, p protocol) {
 	require.NotRegexp(t, `(?i)\terror\t|dropping data|partial success`, string(log))
 	wantSamples := harness.ReadAll(t, stock)
 	wantExemplars := exemplarsOf(t, stock)
-	require.Equal(t, len(order)*p.traced*exemplarsPerPoint, strings.Count(wantExemplars, `"trace_id"`))
+	const tracedPoints = 3 // All but the gauge.
+	require.Equal(t, len(order)*tracedPoints*exemplarsPerPoint, strings.Count(wantExemplars, `"trace_id"`))
 	for _, node := range cluster.Nodes {
 		require.Empty(t, client.Diff(wantSamples, harness.ReadAll(t, node), 10), node.Name)
 		require.JSONEq(t, wantExemplars, exemplarsOf(t, node), node.Name)

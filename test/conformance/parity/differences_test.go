@@ -40,7 +40,7 @@ var differences = []difference{
 		prometheus: []string{`ANY sample-limit second{} (stale@5|metadata unknown "" "")`},
 	},
 	{
-		passage: "If a scrape has several new samples of a series in descending order, all are stored.",
+		passage: "If a scrape or a write request has several new samples of a series in descending order, all are stored.",
 		window:  noWindow,
 		cluster: []string{`stored descending sequence{} 1?[02468]@0-\S+`},
 	},
