@@ -40,11 +40,11 @@ func mayCall(role, method, path string) bool {
 		return role == "backup"
 	case hasPrefix("/api/v1/admin/", "/api/v2/", "/-/", "/debug/", "/prometheus.Admin/"):
 		return false
-	case hasPrefix("/api/v1/status/active_queries", "/api/v1/status/top_queries"):
+	case hasPrefix("/api/v1/status/active_queries", "/api/v1/status/top_queries", "/api/v1/sign_in"):
 		return false
 	case hasPrefix("/config/v1/rules", "/prometheus/config/v1/rules", "/api/v1/rule_groups"):
 		return role == "rules" || role == "read" && method == http.MethodGet
-	case hasPrefix("/api/v1/write", "/api/v1/otlp/"):
+	case hasPrefix("/api/v1/write", "/api/v1/otlp/", "/api/v1/import/"):
 		return role == "write"
 	case hasPrefix("/api/v1/metadata", "/api/v1/query_exemplars"):
 		return role == "read" || role == "backup"
