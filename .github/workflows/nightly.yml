@@ -58,6 +58,8 @@ jobs:
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6 # "make deps" checks for it.
+        with: {node-version: 26}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make deps explore
       - if: failure()
