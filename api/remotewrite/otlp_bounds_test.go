@@ -79,7 +79,10 @@ func TestOTLPOversizedLabels(t *testing.T) {
 // Lists nested hundreds of thousands deep would overflow the stack and crash the process.
 func TestOTLPNestedAttributes(t *testing.T) {
 	r := newReceiver(t, nil)
-	for contentType, want := range map[string]string{typeV1: "max recursion depth", typeJSON: "attributes nest too deeply"} {
+	for contentType, want := range map[string]struct {
+		accepted int // levels
+		refusal  string
+	}{typeV1: {40, "max recursion depth"}, typeJSON: {100, "attributes nest too deeply"}} {
 		nest := func(levels int) pmetric.Metrics {
 			m := newResource()
 			m.gauge("nested", 0, 1)
@@ -92,8 +95,8 @@ func TestOTLPNestedAttributes(t *testing.T) {
 		}
 		a := r.export(t, nest(20_000), contentType)
 		require.Equal(t, 400, a.code)
-		require.Contains(t, a.text, want)
-		rejected, why := r.export(t, nest(40), contentType).partial(t)
+		require.Contains(t, a.text, want.refusal)
+		rejected, why := r.export(t, nest(want.accepted), contentType).partial(t)
 		require.Zero(t, rejected, why)
 	}
 }
