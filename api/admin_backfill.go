@@ -20,9 +20,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/internal/util/timefmt"
 )
@@ -95,7 +95,7 @@ func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *bac
 	}
 	slice, err := plan.Evaluate(r.Context(), backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
-		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r), Memory: a.backfilled, Previous: previous,
+		Queries: a.cfg.Queries, Caller: access.SenderOf(r), Memory: a.backfilled, Previous: previous,
 		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
 	}, report.Start, report.End)
 	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
 
 const (
@@ -110,7 +111,7 @@ func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ err
 		groups = append(groups, parsed...)
 	}
 	var expansion syntax.Expansion
-	expansion.AddGroups(groups...)
+	rulestore.Expand(&expansion, groups...)
 	return groups, expansion.Check()
 }
 

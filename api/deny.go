@@ -19,10 +19,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/deny"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
@@ -36,7 +36,7 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	if len(rules.Rules) == 0 {
 		return nil
 	}
-	rule := rules.MatchQuery(kind, text, querystats.CallerOf(r).Dashboard)
+	rule := rules.MatchQuery(kind, text, access.SenderOf(r).Dashboard)
 	if rule == nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func parseDenyRule(r *http.Request) (deny.Rule, error) {
 		return deny.Rule{}, fmt.Errorf(`invalid parameter "for": %.40q is not a duration between 1s and %s`,
 			r.FormValue("for"), model.Duration(deny.MaxDuration))
 	}
-	caller, now := querystats.CallerOf(r), time.Now().UTC().Truncate(time.Millisecond)
+	caller, now := access.SenderOf(r), time.Now().UTC().Truncate(time.Millisecond)
 	rule := deny.Rule{
 		ID:     strings.ToLower(rand.Text()[:8]),
 		Target: deny.Target{Selector: r.FormValue("selector"), Pattern: r.FormValue("pattern"), Dashboard: r.FormValue("dashboard")},
@@ -176,7 +176,7 @@ func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResu
 		return c, nil
 	})
 	if res.index != 0 {
-		a.logger.Info("Removed deny rule", "id", id, "by", querystats.CallerOf(r).User, "client", r.RemoteAddr)
+		a.logger.Info("Removed deny rule", "id", id, "by", access.SenderOf(r).User, "client", r.RemoteAddr)
 	}
 	res.data = removed
 	return res, err

@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/api/internal/sidecar"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/internal/access"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
@@ -101,7 +101,7 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		// Clear the read deadline, which would cancel a long-running call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, querystats.CallerOf(r))))
+		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, access.SenderOf(r))))
 	}
 	calls := a.metrics.instrument("/prometheus.Admin", serve)
 	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))

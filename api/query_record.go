@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
@@ -27,7 +28,7 @@ func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text str
 		kind = "/api/v1" + r.URL.Path
 	}
 	subject := querystats.Subject{Kind: kind, Query: text}
-	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: querystats.CallerOf(r)}, read)
+	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: access.SenderOf(r)}, read)
 }
 
 // grpcCallerKey is the context key for the querystats.Caller of a gRPC call.

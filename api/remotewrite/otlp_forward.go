@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
@@ -142,7 +143,7 @@ func encodeCaller(c querystats.Caller) string {
 // callerOf returns the sender of r. It trusts headerCaller only on deltasPath, where the request
 // comes from another node.
 func callerOf(r *http.Request) querystats.Caller {
-	c := querystats.CallerOf(r)
+	c := access.SenderOf(r)
 	if r.URL.Path == deltasPath {
 		original, _ := url.ParseQuery(r.Header.Get(headerCaller)) // The fields then stay empty.
 		c.User, c.ForwardedFor = original.Get("user"), original.Get("forwarded_for")

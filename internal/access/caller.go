@@ -7,7 +7,10 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"net/http"
 	"slices"
+
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // Password is the result of checking the basic-auth credentials of a request.
@@ -100,4 +103,9 @@ func WithCaller(ctx context.Context, c Caller) context.Context {
 func CallerFrom(ctx context.Context) Caller {
 	c, _ := ctx.Value(callerKey{}).(Caller)
 	return c
+}
+
+// SenderOf returns the sender of r, as query statistics and log lines name it.
+func SenderOf(r *http.Request) querystats.Caller {
+	return querystats.NewCaller(r, CallerFrom(r.Context()).Name())
 }

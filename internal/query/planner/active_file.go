@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/inflight"
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
 
 // activeFile is Prometheus's memory-mapped list of running queries, which is logged after a crash.
@@ -31,7 +31,7 @@ type activeFile struct {
 func openActiveFile(dir string, size int, logger *slog.Logger) (*activeFile, error) {
 	f := &activeFile{name: filepath.Join(dir, "queries.active"), logger: logger}
 	var err error
-	fault := inflight.CatchFault(func() { f.list, err = promql.NewActiveQueryTracker(dir, size, logger) })
+	fault := mapped.CatchWrite(func() { f.list, err = promql.NewActiveQueryTracker(dir, size, logger) })
 	if fault != nil || durable.IsNoSpace(err) {
 		f.disable(cmp.Or(fault, err))
 		return f, nil
@@ -50,7 +50,7 @@ func (f *activeFile) update(write func()) {
 	if f.disabled.Load() {
 		return
 	}
-	if err := inflight.CatchFault(write); err != nil {
+	if err := mapped.CatchWrite(write); err != nil {
 		f.disable(err)
 	}
 }

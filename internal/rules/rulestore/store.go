@@ -119,7 +119,7 @@ func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func
 	}
 	var expansion syntax.Expansion
 	for _, g := range groups {
-		expansion.AddGroups(g)
+		Expand(&expansion, g)
 		err := expansion.Check()
 		if err == nil { // Validation compiles the regular expressions.
 			err = s.validate(g)
@@ -195,7 +195,7 @@ func (s *Store) deletedBy(c rulegroups.Change) []rulegroups.ID {
 // groups beyond the limit can be corrected, and most changes need not read the other groups.
 func (s *Store) checkTotalExpansion(c rulegroups.Change) error {
 	var total, replaced syntax.Expansion
-	total.AddGroups(c.Set...)
+	Expand(&total, c.Set...)
 	added := total.Bytes()
 	if added <= memory.MaxRegexpBytes()/rulegroups.MaxGroups {
 		return nil
@@ -205,9 +205,9 @@ func (s *Store) checkTotalExpansion(c rulegroups.Change) error {
 	for _, g := range stored {
 		_, isSet := set[g.ID]
 		if isSet || slices.Contains(c.Delete, g.ID) {
-			replaced.AddGroups(g)
+			Expand(&replaced, g)
 		} else {
-			total.AddGroups(g)
+			Expand(&total, g)
 		}
 	}
 	if added <= replaced.Bytes() {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/util/cputime"
 )
 
@@ -103,11 +102,11 @@ func TestOldExecutionsExpire(t *testing.T) {
 
 func TestLongTextsAreClippedButStayDistinct(t *testing.T) {
 	r, long := New("n1"), strings.Repeat("€", 1e4)
-	ctx := access.WithCaller(t.Context(), access.Caller{Password: access.PasswordVerified, User: "ana"})
+	ctx := t.Context()
 	sent := httptest.NewRequestWithContext(ctx, "GET", "/", nil)
 	sent.Header.Set("User-Agent", long)
 	for _, suffix := range []string{"a", "b"} {
-		_, q := r.Begin(ctx, Request{Subject: Subject{Query: long + suffix}, Caller: CallerOf(sent)}, &fakeRead{})
+		_, q := r.Begin(ctx, Request{Subject: Subject{Query: long + suffix}, Caller: NewCaller(sent, "ana")}, &fakeRead{})
 		require.Equal(t, long[:4095]+"…", r.Active().Queries[0].Query)
 		q.End()
 	}

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/deucaliondb/deucalion/internal/access"
 )
 
 // Clients choose these texts, so their lengths in bytes are limited.
@@ -64,8 +62,8 @@ type Request struct {
 	Caller Caller `json:"caller"`
 }
 
-// CallerOf returns the sender of r.
-func CallerOf(r *http.Request) Caller {
+// NewCaller returns the sender of r, who has authenticated as user.
+func NewCaller(r *http.Request, user string) Caller {
 	header := func(canonicalName string) string {
 		values := r.Header[canonicalName]
 		if len(values) == 0 {
@@ -74,7 +72,7 @@ func CallerOf(r *http.Request) Caller {
 		return clip(values[len(values)-1], maxNameBytes) // The nearest proxy adds the last value.
 	}
 	return Caller{
-		User: clip(access.CallerFrom(r.Context()).Name(), maxNameBytes), RemoteAddr: r.RemoteAddr,
+		User: clip(user, maxNameBytes), RemoteAddr: r.RemoteAddr,
 		ForwardedFor: header("X-Forwarded-For"), UserAgent: header("User-Agent"),
 		GrafanaUser: header("X-Grafana-User"), Dashboard: header("X-Dashboard-Uid"), Panel: header("X-Panel-Id"),
 	}

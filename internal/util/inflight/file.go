@@ -17,6 +17,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/edsrzf/mmap-go"
+
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
 
 // The file consists of a header and fixed-size slots. The first byte of a slot is its state, which
@@ -136,7 +138,7 @@ func (f *File) swapMapping(m mmap.MMap) (old mmap.MMap) {
 
 // update calls write with the contents of the file, if it is mapped.
 func (f *File) update(write func(m []byte)) {
-	err := CatchFault(func() {
+	err := mapped.CatchWrite(func() {
 		f.mu.RLock()
 		defer f.mu.RUnlock()
 		if f.m != nil {
@@ -242,7 +244,7 @@ func (f *File) Close() error {
 	if m == nil {
 		return nil
 	}
-	if err := CatchFault(func() { m[atClosed] = 1 }); err != nil {
+	if err := mapped.CatchWrite(func() { m[atClosed] = 1 }); err != nil {
 		f.onError(errors.Join(err, os.RemoveAll(f.name))) // A missing file also means a clean exit.
 	}
 	return m.Unmap()

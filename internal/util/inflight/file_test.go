@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/mapped"
 )
 
 // open simulates the start of a process. Unless the test closes the file, the next call of open
@@ -96,7 +98,7 @@ func TestRecordingResumesAfterFault(t *testing.T) {
 			require.NoError(t, os.Truncate(name, 0))
 			write()
 			f.End(slot)
-			require.ErrorIs(t, failure, ErrFault)
+			require.ErrorIs(t, failure, mapped.ErrWriteFault)
 			require.NoFileExists(t, name, "outdated contents would look like a crash")
 		}
 	})

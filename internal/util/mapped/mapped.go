@@ -41,6 +41,22 @@ func Catch(access func()) (err error) {
 	return nil
 }
 
+// ErrWriteFault means that the kernel rejected a write to a memory-mapped file.
+var ErrWriteFault = errors.New("cannot write to a memory-mapped file; the disk is full or failing")
+
+// CatchWrite runs write, which writes to a memory-mapped file, and returns ErrWriteFault where SIGBUS
+// would have killed the process. Allocating the file in advance does not prevent that signal, because
+// a copy-on-write file system needs new space for every change.
+//
+// pwrite would return an error too, but every query and scrape would then make system calls that
+// wait for a slow disk.
+func CatchWrite(write func()) error {
+	if Catch(write) != nil {
+		return ErrWriteFault
+	}
+	return nil
+}
+
 // File is a file that is mapped for reading. It holds no file descriptor. Safe for concurrent use,
 // except for Close.
 type File struct {

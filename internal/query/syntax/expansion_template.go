@@ -6,27 +6,11 @@ package syntax
 import (
 	"strconv"
 	"strings"
-
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
-// AddGroups adds the expressions of rules, and the strings in their templates that may be a regular
-// expression or a query. It cannot see the strings that a template computes.
-func (e *Expansion) AddGroups(groups ...rulegroups.Group) {
-	for _, group := range groups {
-		for _, rule := range group.Rules {
-			e.AddQuery(rule.Expr)
-			for _, text := range rule.Labels {
-				e.addTemplate(text)
-			}
-			for _, text := range rule.Annotations {
-				e.addTemplate(text)
-			}
-		}
-	}
-}
-
-func (e *Expansion) addTemplate(text string) {
+// AddTemplate adds the strings in a rule's template that may be a regular expression or a query. It
+// cannot see the strings that the template computes.
+func (e *Expansion) AddTemplate(text string) {
 	takesPattern := strings.Contains(text, "match") || strings.Contains(text, "reReplaceAll")
 	takesQuery := strings.Contains(text, "query")
 	for takesPattern || takesQuery {
