@@ -110,4 +110,10 @@ func TestDeniedQueries(t *testing.T) {
 
 	require.Equal(t, http.StatusOK, i.deny("pattern", "rate(slow[5m])").code)
 	require.Equal(t, http.StatusUnprocessableEntity, i.get("/api/v1/query?query=sum(rate(slow[5m]))").code, "a pasted query matches itself")
+
+	for _, pasted := range []string{`fast{job=~"a|b"}`, `fast{path="(x"}`} {
+		require.Equal(t, http.StatusOK, i.deny("pattern", pasted).code)
+		require.Equal(t, http.StatusUnprocessableEntity, i.get("/api/v1/query?query="+url.QueryEscape(pasted)).code, pasted)
+	}
+	require.Equal(t, http.StatusOK, i.get("/api/v1/query?query="+url.QueryEscape(`other{job="web"}`)).code, "a pasted | is no alternation")
 }

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -87,13 +88,30 @@ func (t Target) Compile() (c Compiled, err error) {
 			err = errors.New("the selector has no matcher")
 		}
 	case t.Pattern != "":
-		if _, err := regexp.Compile(t.Pattern); err != nil { // So that the error quotes the user's text.
-			return c, err
-		}
-		// Queries often span several lines. A pasted query would not match itself as a regular expression.
-		c.pattern, err = regexp.Compile("(?s)" + regexp.QuoteMeta(t.Pattern) + "|" + t.Pattern)
+		c.pattern, err = compilePattern(t.Pattern)
 	}
 	return c, err
+}
+
+var anyQuery = parser.NewParser(parser.Options{
+	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true, EnableUnquotedUTF8Names: true,
+})
+
+func compilePattern(pattern string) (*regexp.Regexp, error) {
+	literal := regexp.QuoteMeta(pattern)
+	_, notPromQL := anyQuery.ParseExpr(pattern)
+	_, notRegexp := regexp.Compile(pattern)
+	// In PromQL, a "|" is part of a string. As an alternation, it would split up{job=~"a|b"} into two
+	// halves, each of which matches other people's queries.
+	onlyText := notPromQL == nil && (notRegexp != nil || strings.Contains(pattern, "|"))
+	switch {
+	case onlyText:
+		return regexp.Compile(literal)
+	case notRegexp != nil:
+		return nil, notRegexp
+	}
+	// Queries often span several lines. A pasted query would not match itself as a regular expression.
+	return regexp.Compile("(?s)" + literal + "|" + pattern)
 }
 
 // IsUnspecific reports whether the target matches series or queries that it does not name, as
