@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -143,7 +144,7 @@ func TestSeriesMemoryIsMeasured(t *testing.T) {
 		"unique values": loadOf("__name__", "m#", "job", "j#", "a", "#", "b", "#", "c", "#"),
 		"HA pair":       loadOf("__name__", "requests", "job", "shop", "path", "/#"),
 	} {
-		t.Run(name, func(t *testing.T) {
+		isolate.Run(t, name, func(t *testing.T) {
 			policy := memory.New()
 			defer policy.Close()
 			f := openFSM(t, Options{Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Memory: policy}, "")

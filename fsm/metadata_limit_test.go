@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -170,16 +171,18 @@ func heapGrowth(fill func()) int64 {
 }
 
 func TestMetadataBytesAreMeasured(t *testing.T) {
-	f, _ := newSingleNode(t)
-	p := limitTables(f, 200<<20)
-	growth := heapGrowth(func() {
-		for i := range 50_000 {
-			m := generated("statsd", i)
-			m.Help = generated("", i/10).Help
-			f.metadata.merge([]entry.Metadata{m})
-		}
+	isolate.Run(t, "alone", func(t *testing.T) {
+		f, _ := newSingleNode(t)
+		p := limitTables(f, 200<<20)
+		growth := heapGrowth(func() {
+			for i := range 50_000 {
+				m := generated("statsd", i)
+				m.Help = generated("", i/10).Help
+				f.metadata.merge([]entry.Metadata{m})
+			}
+		})
+		require.InEpsilon(t, growth, p.Used(memory.Metadata), 0.25)
 	})
-	require.InEpsilon(t, growth, p.Used(memory.Metadata), 0.25)
 }
 
 func addTraces(f *FSM, series, n int) {
@@ -191,17 +194,19 @@ func addTraces(f *FSM, series, n int) {
 }
 
 func TestExemplarBytesAreMeasured(t *testing.T) {
-	for _, series := range []int{100, 20_000} {
-		f, _ := newSingleNode(t)
-		p := limitTables(f, 200<<20)
-		growth := heapGrowth(func() {
-			f.Ring.Resize(20_000)
-			addTraces(f, series, 40_000)
-		})
-		require.InEpsilon(t, growth, p.Used(memory.Exemplars), 0.25, "%d series", series)
-		f.Ring.Resize(0)
-		require.Less(t, p.Used(memory.Exemplars), int64(32<<10))
-	}
+	isolate.Run(t, "alone", func(t *testing.T) {
+		for _, series := range []int{100, 20_000} {
+			f, _ := newSingleNode(t)
+			p := limitTables(f, 200<<20)
+			growth := heapGrowth(func() {
+				f.Ring.Resize(20_000)
+				addTraces(f, series, 40_000)
+			})
+			require.InEpsilon(t, growth, p.Used(memory.Exemplars), 0.25, "%d series", series)
+			f.Ring.Resize(0)
+			require.Less(t, p.Used(memory.Exemplars), int64(32<<10))
+		}
+	})
 }
 
 func TestExemplarCapacity(t *testing.T) {

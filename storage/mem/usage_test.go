@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
 )
 
 // wideHistogram returns a counter histogram with n observations in each bucket.
@@ -61,7 +63,7 @@ func TestUsageMatchesHeap(t *testing.T) {
 		{"histograms without appenders", 3, func(i int64) Sample { return Sample{T: i * step, H: wideHistogram(160, i)} }, histograms, 400, true},
 		{"histogram backlog", 3, func(i int64) Sample { return Sample{T: late(i) * step, H: wideHistogram(160, i)} }, outOfOrder, 500, true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		isolate.Run(t, c.name, func(t *testing.T) {
 			before := liveHeap()
 			m := New()
 			if c.limitAppenders {

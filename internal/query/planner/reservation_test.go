@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -34,31 +35,33 @@ func liveHeap() int64 {
 // The engine's pools keep its intermediate results alive for one garbage collection. So the live
 // heap at the end of a query is its peak, less the scratch space of the operators.
 func TestChargeFollowsHeap(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	data := newTestData(t)
-	b := newBudget(t, 64*mib)
-	engine := b.newEngine(engineOptions(), false)
-	for _, text := range []string{
-		`sum by (ns) (rate(dense_total[5m]))`,
-		`sum by (ns) (rate(churn_total[5m]))`,
-		`sum by (pod) (rate(churn_total[5m]))`,
-		`sum by (node) (rate(churn_total[5m]) * on (pod) group_left (node) pod_info)`,
-		`topk(5000, rate(churn_total[5m]))`,
-		`histogram_quantile(0.9, sum by (le, pod) (rate(classic_bucket[5m])))`,
-		`histogram_quantile(0.9, sum(rate(native[5m])))`,
-		`sum(sparse > 0)`,
-		`churn_total`,
-		`dense_total[30d:1m]`,
-	} {
-		runtime.GC()
-		before := liveHeap()
-		var held, charged int64
-		data.onClose = func() { held, charged = liveHeap()-before, int64(b.metric(t, "deucalion_reads_memory_bytes")) }
-		require.NoError(t, runQuery(t.Context(), t, engine, data, text, true).Err, text)
-		t.Logf("held %5d KiB, charged %5d KiB: %s", held>>10, charged>>10, text)
-		require.Greater(t, charged, held*3/4, text)
-		require.Less(t, charged, max(growth*held, 16*mib)+4*mib, text) // The first attempt may take a quarter.
-	}
+	isolate.Run(t, "alone", func(t *testing.T) {
+		defer debug.SetGCPercent(debug.SetGCPercent(-1))
+		data := newTestData(t)
+		b := newBudget(t, 64*mib)
+		engine := b.newEngine(engineOptions(), false)
+		for _, text := range []string{
+			`sum by (ns) (rate(dense_total[5m]))`,
+			`sum by (ns) (rate(churn_total[5m]))`,
+			`sum by (pod) (rate(churn_total[5m]))`,
+			`sum by (node) (rate(churn_total[5m]) * on (pod) group_left (node) pod_info)`,
+			`topk(5000, rate(churn_total[5m]))`,
+			`histogram_quantile(0.9, sum by (le, pod) (rate(classic_bucket[5m])))`,
+			`histogram_quantile(0.9, sum(rate(native[5m])))`,
+			`sum(sparse > 0)`,
+			`churn_total`,
+			`dense_total[30d:1m]`,
+		} {
+			runtime.GC()
+			before := liveHeap()
+			var held, charged int64
+			data.onClose = func() { held, charged = liveHeap()-before, int64(b.metric(t, "deucalion_reads_memory_bytes")) }
+			require.NoError(t, runQuery(t.Context(), t, engine, data, text, true).Err, text)
+			t.Logf("held %5d KiB, charged %5d KiB: %s", held>>10, charged>>10, text)
+			require.Greater(t, charged, held*3/4, text)
+			require.Less(t, charged, max(growth*held, 16*mib)+4*mib, text) // The first attempt may take a quarter.
+		}
+	})
 }
 
 // Streaming reuses its buffers, so all that it allocates is an upper bound for its peak.
