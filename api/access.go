@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	"google.golang.org/grpc/codes"
 
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // maxLoggedText limits each value that a client can put into the log.
@@ -26,7 +26,7 @@ const maxLoggedText = 1024
 type AccessOptions struct {
 	// Policy returns the current roles, which must not be nil. If Policy itself is nil, every caller
 	// that passes authentication may use all endpoints.
-	Policy func() *access.Policy
+	Policy func() *web.Policy
 	// PublicHealthChecks serves /-/healthy and /-/ready without a password.
 	PublicHealthChecks bool
 }
@@ -38,7 +38,7 @@ func (a *API) authorize(next http.Handler) http.Handler {
 	prefix := a.cfg.Site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rule, listed := ruleFor(r, prefix)
-		caller := access.CallerFrom(r.Context())
+		caller := web.CallerFrom(r.Context())
 		code := a.cfg.Access.decide(caller, rule, listed)
 		if rule.Audit {
 			a.logAdminCall(r, caller, code)
@@ -60,9 +60,9 @@ func (a *API) authorize(next http.Handler) http.Handler {
 	})
 }
 
-func ruleFor(r *http.Request, prefix string) (_ access.Rule, listed bool) {
+func ruleFor(r *http.Request, prefix string) (_ web.Rule, listed bool) {
 	if isGRPC(r) {
-		return access.ForMethod(r.URL.Path)
+		return web.ForMethod(r.URL.Path)
 	}
 	path, ok := strings.CutPrefix(r.URL.Path, prefix)
 	switch {
@@ -71,17 +71,17 @@ func ruleFor(r *http.Request, prefix string) (_ access.Rule, listed bool) {
 	case !ok:
 		path = ""
 	}
-	rule, listed := access.ForPath(path)
+	rule, listed := web.ForPath(path)
 	return rule.ForHTTPMethod(r.Method), listed
 }
 
 // decide returns 200 if caller may use an endpoint, and otherwise the status of the response.
-func (o *AccessOptions) decide(caller access.Caller, rule access.Rule, listed bool) int {
-	missing := caller.Password == access.PasswordMissing
+func (o *AccessOptions) decide(caller web.Caller, rule web.Rule, listed bool) int {
+	missing := caller.Password == web.PasswordMissing
 	switch {
 	case rule.HealthCheck && o.PublicHealthChecks:
 		return http.StatusOK
-	case caller.Password == access.PasswordWrong, missing && o.Policy == nil:
+	case caller.Password == web.PasswordWrong, missing && o.Policy == nil:
 		return http.StatusUnauthorized
 	case o.Policy == nil:
 		return http.StatusOK
@@ -90,7 +90,7 @@ func (o *AccessOptions) decide(caller access.Caller, rule access.Rule, listed bo
 	switch {
 	case roles.Allow(rule.Roles), rule.HealthCheck && (!missing || roles != 0 || byCertificate):
 		return http.StatusOK
-	case !listed && roles.Allow(access.Read):
+	case !listed && roles.Allow(web.Read):
 		// Clients probe for optional endpoints, and would report 403 as a failure.
 		return http.StatusNotFound
 	case missing && !byCertificate: // The challenge makes a browser ask for the password.
@@ -107,7 +107,7 @@ type callerAccess struct {
 }
 
 func (a *API) callerAccess(r *http.Request) callerAccess {
-	code := a.cfg.Access.decide(access.CallerFrom(r.Context()), access.Rule{Roles: access.Admin}, true)
+	code := a.cfg.Access.decide(web.CallerFrom(r.Context()), web.Rule{Roles: web.Admin}, true)
 	return callerAccess{AdminAPI: a.cfg.Admin.Enable, AdminRole: code == http.StatusOK, CanSignIn: code == http.StatusUnauthorized}
 }
 
@@ -140,7 +140,7 @@ func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 
 // logAdminCall logs a call before it runs, so that the line exists even if the call takes hours or
 // crashes the node.
-func (a *API) logAdminCall(r *http.Request, caller access.Caller, code int) {
+func (a *API) logAdminCall(r *http.Request, caller web.Caller, code int) {
 	clip := func(s string) string { return s[:min(len(s), maxLoggedText)] }
 	attrs := []any{"caller", caller.String(), "method", clip(r.Method), "path", clip(r.URL.Path), "client", r.RemoteAddr}
 	if r.URL.RawQuery != "" {

@@ -22,8 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/access"
 )
 
 const testRoles = `
@@ -33,19 +33,19 @@ certificates: {agent: [write], balancer: []}
 
 func withRoles(t *testing.T, text string) func(*api.Config) {
 	t.Helper()
-	policy, err := access.ParsePolicy([]byte(text))
+	policy, err := web.ParsePolicy([]byte(text))
 	require.NoError(t, err)
-	return func(c *api.Config) { c.Access.Policy = func() *access.Policy { return policy } }
+	return func(c *api.Config) { c.Access.Policy = func() *web.Policy { return policy } }
 }
 
-func user(name string) access.Caller {
-	return access.Caller{Password: access.PasswordVerified, User: name}
+func user(name string) web.Caller {
+	return web.Caller{Password: web.PasswordVerified, User: name}
 }
 
 // as returns a view of i whose requests come from caller.
-func (i *instance) as(caller access.Caller) *instance {
+func (i *instance) as(caller web.Caller) *instance {
 	return &instance{i.node, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		i.handler.ServeHTTP(w, r.WithContext(access.WithCaller(r.Context(), caller)))
+		i.handler.ServeHTTP(w, r.WithContext(web.WithCaller(r.Context(), caller)))
 	})}
 }
 
@@ -77,18 +77,18 @@ func TestEveryRouteHasARole(t *testing.T) {
 			served[strings.TrimSuffix(path, "{$}")] = true
 		}
 	}
-	require.ElementsMatch(t, slices.Collect(access.Routes()), slices.Collect(maps.Keys(served)), "update internal/access/routes.go")
-	require.ElementsMatch(t, slices.Collect(access.Methods()), methods, "update internal/access/routes.go")
+	require.ElementsMatch(t, slices.Collect(web.Routes()), slices.Collect(maps.Keys(served)), "update api/web/access_routes.go")
+	require.ElementsMatch(t, slices.Collect(web.Methods()), methods, "update api/web/access_routes.go")
 }
 
 func TestAuthorization(t *testing.T) {
 	const query, write, snapshot, ready = "GET /api/v1/query?query=1", "POST /api/v1/write", "POST /api/v1/admin/tsdb/snapshot", "GET /-/ready"
 	var (
-		missing  = access.Caller{Password: access.PasswordMissing}
-		wrong    = access.Caller{Password: access.PasswordWrong}
-		agent    = access.Caller{Password: access.PasswordMissing, Certificate: &x509.Certificate{DNSNames: []string{"agent"}}}
-		balancer = access.Caller{Password: access.PasswordMissing, Certificate: &x509.Certificate{DNSNames: []string{"balancer"}}}
-		proxied  = access.Caller{Password: access.PasswordMissing, Certificate: agent.Certificate, Forwarded: true}
+		missing  = web.Caller{Password: web.PasswordMissing}
+		wrong    = web.Caller{Password: web.PasswordWrong}
+		agent    = web.Caller{Password: web.PasswordMissing, Certificate: &x509.Certificate{DNSNames: []string{"agent"}}}
+		balancer = web.Caller{Password: web.PasswordMissing, Certificate: &x509.Certificate{DNSNames: []string{"balancer"}}}
+		proxied  = web.Caller{Password: web.PasswordMissing, Certificate: agent.Certificate, Forwarded: true}
 
 		plain  = newInstance(t, nil)
 		public = newInstance(t, func(c *api.Config) { c.Access.PublicHealthChecks = true })
@@ -97,11 +97,11 @@ func TestAuthorization(t *testing.T) {
 	)
 	for n, c := range []struct {
 		on      *instance
-		caller  access.Caller
+		caller  web.Caller
 		request string
 		want    int
 	}{
-		{plain, access.Caller{}, snapshot, 200},
+		{plain, web.Caller{}, snapshot, 200},
 		{plain, user("anyone"), snapshot, 200},
 		{plain, missing, ready, 401},
 		{plain, agent, write, 401},
@@ -114,9 +114,9 @@ func TestAuthorization(t *testing.T) {
 		{public, missing, "GET /user/-/ready", 401},
 		{public, missing, "GET /-/ready/../../metrics", 401},
 
-		{roles, access.Caller{}, ready, 200},
-		{roles, access.Caller{}, query, 403},
-		{roles, access.Caller{Password: access.PasswordUnverifiable}, query, 403},
+		{roles, web.Caller{}, ready, 200},
+		{roles, web.Caller{}, query, 403},
+		{roles, web.Caller{Password: web.PasswordUnverifiable}, query, 403},
 		{roles, user("unlisted"), ready, 200},
 		{roles, user("unlisted"), query, 403},
 		{roles, missing, ready, 401},
@@ -211,13 +211,13 @@ func TestAdminRoleDoesNotEnableAdminAPI(t *testing.T) {
 func TestClusterStatusReportsAccess(t *testing.T) {
 	i := newInstance(t, withRoles(t, testRoles+"anonymous: [read]\n"))
 	for _, tc := range []struct {
-		caller access.Caller
+		caller web.Caller
 		want   string
 		signIn int
 	}{
 		{user("admin"), `"admin_role":true,"can_sign_in":false`, 204},
 		{user("reader"), `"admin_role":false,"can_sign_in":false`, 403},
-		{access.Caller{Password: access.PasswordMissing}, `"admin_role":false,"can_sign_in":true`, 401},
+		{web.Caller{Password: web.PasswordMissing}, `"admin_role":false,"can_sign_in":true`, 401},
 	} {
 		require.Contains(t, i.as(tc.caller).get("/api/v1/cluster").text, `"access":{"admin_api":true,`+tc.want)
 		require.Equal(t, tc.signIn, i.as(tc.caller).get("/api/v1/sign_in").code)
@@ -232,7 +232,7 @@ func TestAdminCallsAreLoggedWithoutRoles(t *testing.T) {
 	i.as(user("ann")).do("POST", "/api/v1/admin/tsdb/delete_series?match[]=a", "", "X-Forwarded-For", "192.0.2.7")
 	require.Contains(t, log.String(), `msg="Admin call received" caller="user ann" method=POST path=/api/v1/admin/tsdb/delete_series`)
 	require.Contains(t, log.String(), `query="match[]=a" forwarded_for=192.0.2.7`)
-	i.as(access.Caller{Password: access.PasswordWrong}).do("POST", "/-/quit", "")
+	i.as(web.Caller{Password: web.PasswordWrong}).do("POST", "/-/quit", "")
 	require.Contains(t, log.String(), `msg="Admin call denied" caller="anonymous (wrong user or password)" method=POST path=/-/quit`)
 }
 

@@ -13,10 +13,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/backupschedule"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
 
 // AdminOptions configures the admin API, which modifies the data or the cluster.
@@ -26,11 +25,11 @@ type AdminOptions struct {
 	Imports Importer
 	Digests ConsistencyChecker
 	// Quarantine is nil if the node has no crash-loop protection.
-	Quarantine *suspects.Quarantine
+	Quarantine *quarantine.Quarantine
 	// PushedConfig stores and activates pushed configuration. Optional.
-	PushedConfig bundle.Service
+	PushedConfig config.Service
 	// Backups is nil if the node does not record backups.
-	Backups *backupschedule.Schedule
+	Backups *BackupSchedule
 	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
@@ -116,7 +115,7 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
-			respondError(w, apiError{error: access.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
+			respondError(w, apiError{error: web.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
 			return
 		}
 		// The request has been read. Clear the read deadline, which would cancel a long-running

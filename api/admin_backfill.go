@@ -19,12 +19,12 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/rules/backfill"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // backfillRules evaluates recording rules over the first slice of a time range, and imports the
@@ -95,7 +95,7 @@ func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *bac
 	}
 	slice, err := plan.Evaluate(r.Context(), backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
-		Queries: a.cfg.Queries, Caller: access.SenderOf(r), Memory: a.backfilled, Previous: previous,
+		Queries: a.cfg.Queries, Caller: web.SenderOf(r), Memory: a.backfilled, Previous: previous,
 		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
 	}, report.Start, report.End)
 	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)
@@ -155,7 +155,7 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 		oldest = min(local.Agreed, now.Add(-kept).UnixMilli())
 	}
 	const remedy = "to keep older samples, raise the retention or set a retention policy"
-	limit := timefmt.Millis(oldest)
+	limit := timeutil.FormatMillis(oldest)
 	switch {
 	case report.End < oldest:
 		return 0, fmt.Errorf("the time range is older than the retention, which reaches back to %s; %s", limit, remedy)

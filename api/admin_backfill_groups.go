@@ -12,15 +12,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/rules/backfill"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
+	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 const (
 	// maxBackfillFile limits a rule file, because parsing YAML can take 200 times its size.
-	maxBackfillFile = rulegroups.MaxGroupBytes
+	maxBackfillFile = rulestore.MaxGroupBytes
 	// maxBackfillFiles limits the size of all rule files, which every slice parses again.
 	maxBackfillFiles = 4 * maxBackfillFile
 	// maxBackfillRules limits the rules of all files, which YAML aliases can multiply.
@@ -30,9 +29,9 @@ const (
 // backfillGroups holds the groups that a backfill knows.
 type backfillGroups struct {
 	// selected and unselected are from the request's rule files, or else from the cluster.
-	selected, unselected []rulegroups.Group
+	selected, unselected []rulestore.Group
 	// loaded has the groups of the cluster if the request has files.
-	loaded []rulegroups.Group
+	loaded []rulestore.Group
 }
 
 // checkBackfillSize rejects rule files that are too large to parse.
@@ -61,11 +60,11 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 	if err != nil {
 		return groups, badData(err)
 	}
-	stored, err := rulegroups.List(a.cfg.FSM, "")
+	stored, err := rulestore.List(a.cfg.FSM, "")
 	if err != nil {
 		return groups, err
 	}
-	fromFiles, err := ruleGroups(a).fileGroups(r.Context(), rulegroups.ID{})
+	fromFiles, err := ruleGroups(a).fileGroups(r.Context(), rulestore.ID{})
 	if err != nil {
 		return groups, err
 	}
@@ -90,12 +89,12 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 	return groups, nil
 }
 
-func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ error) {
+func parseBackfillFiles(files, names []string) (groups []rulestore.Group, _ error) {
 	rules := 0
 	for i, text := range files {
 		name := backfillFileName(names, i)
-		_, parsed, err := rulegroups.ParseFile(name, []byte(text))
-		incomplete, isIncomplete := errors.AsType[*rulegroups.IncompleteError](err)
+		_, parsed, err := rulestore.ParseFile(name, []byte(text))
+		incomplete, isIncomplete := errors.AsType[*rulestore.IncompleteError](err)
 		if isIncomplete {
 			err = incomplete.Problem // The remedy is for a sync.
 		}
@@ -110,14 +109,14 @@ func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ err
 		}
 		groups = append(groups, parsed...)
 	}
-	var expansion syntax.Expansion
+	var expansion query.Expansion
 	rulestore.Expand(&expansion, groups...)
 	return groups, expansion.Check()
 }
 
 // howToAdd explains how to backfill the given groups too.
-func (g backfillGroups) howToAdd(ids []rulegroups.ID) string {
-	onlyLoaded := slices.DeleteFunc(slices.Clone(ids), func(id rulegroups.ID) bool { return hasGroup(g.unselected, id) })
+func (g backfillGroups) howToAdd(ids []rulestore.ID) string {
+	onlyLoaded := slices.DeleteFunc(slices.Clone(ids), func(id rulestore.ID) bool { return hasGroup(g.unselected, id) })
 	if len(onlyLoaded) > 0 {
 		return "add the files of the groups that it depends on, or first backfill them without files: " + groupFlags(onlyLoaded)
 	}
@@ -127,7 +126,7 @@ func (g backfillGroups) howToAdd(ids []rulegroups.ID) string {
 	return "backfill these groups together: " + groupFlags(ids)
 }
 
-func groupFlags(ids []rulegroups.ID) string {
+func groupFlags(ids []rulestore.ID) string {
 	var flags []string
 	for _, id := range ids {
 		flags = append(flags, "--group="+backfill.ShellQuote(id.Name), "--namespace="+backfill.ShellQuote(id.Namespace))
@@ -136,31 +135,31 @@ func groupFlags(ids []rulegroups.ID) string {
 	return strings.Join(slices.Compact(flags), " ")
 }
 
-func hasGroup(groups []rulegroups.Group, id rulegroups.ID) bool {
-	return slices.ContainsFunc(groups, func(g rulegroups.Group) bool { return id.Selects(g.ID) })
+func hasGroup(groups []rulestore.Group, id rulestore.ID) bool {
+	return slices.ContainsFunc(groups, func(g rulestore.Group) bool { return id.Selects(g.ID) })
 }
 
 // groupSelection has a list for each of the parameters namespace, group and id that is set. A group
 // is selected if it matches an element of every list.
-type groupSelection [][]rulegroups.ID
+type groupSelection [][]rulestore.ID
 
 func parseGroupSelection(form url.Values) (selection groupSelection, _ error) {
-	var namespaces, names, ids []rulegroups.ID
+	var namespaces, names, ids []rulestore.ID
 	for _, text := range form["namespace"] {
-		namespaces = append(namespaces, rulegroups.ID{Namespace: text})
+		namespaces = append(namespaces, rulestore.ID{Namespace: text})
 	}
 	for _, text := range form["group"] {
-		names = append(names, rulegroups.ID{Name: text})
+		names = append(names, rulestore.ID{Name: text})
 	}
 	for _, text := range form["id"] {
-		var id rulegroups.ID
+		var id rulestore.ID
 		if err := json.Unmarshal([]byte(text), &id); err != nil || id.Namespace == "" || id.Name == "" {
 			return nil, fmt.Errorf(`invalid id %.100q: use {"namespace":"...","name":"..."}`, text)
 		}
 		ids = append(ids, id)
 	}
-	for _, list := range [][]rulegroups.ID{names, namespaces, ids} {
-		list = slices.DeleteFunc(list, func(id rulegroups.ID) bool { return id == rulegroups.ID{} })
+	for _, list := range [][]rulestore.ID{names, namespaces, ids} {
+		list = slices.DeleteFunc(list, func(id rulestore.ID) bool { return id == rulestore.ID{} })
 		if len(list) > 0 {
 			selection = append(selection, list)
 		}
@@ -171,9 +170,9 @@ func parseGroupSelection(form url.Values) (selection groupSelection, _ error) {
 	return selection, nil
 }
 
-func (s groupSelection) selects(group rulegroups.ID) bool {
+func (s groupSelection) selects(group rulestore.ID) bool {
 	for _, list := range s {
-		if !slices.ContainsFunc(list, func(id rulegroups.ID) bool { return id.Selects(group) }) {
+		if !slices.ContainsFunc(list, func(id rulestore.ID) bool { return id.Selects(group) }) {
 			return false
 		}
 	}
@@ -181,8 +180,8 @@ func (s groupSelection) selects(group rulegroups.ID) bool {
 }
 
 // checkFound fails if a value has selected no group, so that a typo among several is noticed.
-func (s groupSelection) checkFound(selected []rulegroups.Group) error {
-	for _, id := range append(slices.Concat(s...), rulegroups.ID{}) {
+func (s groupSelection) checkFound(selected []rulestore.Group) error {
+	for _, id := range append(slices.Concat(s...), rulestore.ID{}) {
 		if hasGroup(selected, id) {
 			continue
 		}

@@ -14,17 +14,17 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
-// BucketAdmin inspects and adopts the blocks in object storage. *ship.Admin implements it.
+// BucketAdmin inspects and adopts the blocks in object storage. *shipper.Admin implements it.
 type BucketAdmin interface {
-	Inventory(ctx context.Context) (*ship.Inventory, error)
-	Adopt(ctx context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error)
-	Forget(ctx context.Context, id ulid.ULID) (*ship.BlockInfo, error)
-	Verify(ctx context.Context, id ulid.ULID) (*ship.VerifyResult, error)
-	InheritDeletes(ctx context.Context, source string, deletes []catalog.Mask) (int, error)
+	Inventory(ctx context.Context) (*shipper.Inventory, error)
+	Adopt(ctx context.Context, r shipper.AdoptRequest) (*shipper.AdoptPlan, error)
+	Forget(ctx context.Context, id ulid.ULID) (*shipper.BlockInfo, error)
+	Verify(ctx context.Context, id ulid.ULID) (*shipper.VerifyResult, error)
+	InheritDeletes(ctx context.Context, source string, deletes []bucket.Mask) (int, error)
 }
 
 // withBucket adapts a call that needs object storage.
@@ -34,7 +34,7 @@ func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 			return adminResult{}, badData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
-		if errors.Is(err, ship.ErrInvalid) {
+		if errors.Is(err, shipper.ErrInvalid) {
 			err = badData(err)
 		}
 		return adminResult{data: data}, err
@@ -67,7 +67,7 @@ func (a admin) bucketInherit(r *http.Request) (any, error) {
 	if source == "" {
 		return nil, badData(errors.New(`missing parameter "source"`))
 	}
-	var deletes []catalog.Mask
+	var deletes []bucket.Mask
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
 		return nil, badData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
 	}
@@ -85,7 +85,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 			return nil, badData(fmt.Errorf("unknown or repeated parameter %q; the parameters are %v", name, known))
 		}
 	}
-	request := ship.AdoptRequest{Plan: r.FormValue("plan")}
+	request := shipper.AdoptRequest{Plan: r.FormValue("plan")}
 	for _, text := range r.Form["block"] {
 		id, err := parseBlockID(text)
 		if err != nil {

@@ -12,21 +12,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // recordingBucket records the adopt requests that it receives.
 type recordingBucket struct {
 	api.BucketAdmin
-	requests []ship.AdoptRequest
+	requests []shipper.AdoptRequest
 }
 
-func (b *recordingBucket) Adopt(_ context.Context, r ship.AdoptRequest) (*ship.AdoptPlan, error) {
+func (b *recordingBucket) Adopt(_ context.Context, r shipper.AdoptRequest) (*shipper.AdoptPlan, error) {
 	if r.Plan == "stale" {
-		return nil, fmt.Errorf("%w: the plan has changed", ship.ErrInvalid)
+		return nil, fmt.Errorf("%w: the plan has changed", shipper.ErrInvalid)
 	}
 	b.requests = append(b.requests, r)
-	return &ship.AdoptPlan{}, nil
+	return &shipper.AdoptPlan{}, nil
 }
 
 // A mistyped parameter must not cause every block to be adopted.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/query/samplecount"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // membershipTimeout limits a leadership transfer or membership change, including any elections that
@@ -101,10 +101,10 @@ func membershipError(err error) error {
 // digestPartSamples is the size of a partial consistency check, which takes about ten minutes.
 const digestPartSamples = 20e9
 
-// ConsistencyChecker runs a consistency check across the nodes. *digest.Comparer implements it.
+// ConsistencyChecker runs a consistency check across the nodes. *consistency.Comparer implements it.
 type ConsistencyChecker interface {
 	// Digest has all members hash their data at the same Raft index, and compares the hashes.
-	Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Report, error)
+	Digest(ctx context.Context, ranges []entry.TimeRange) (*consistency.Report, error)
 }
 
 // digest compares the data of all nodes at one Raft index and returns each node's result. The start
@@ -120,7 +120,7 @@ func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, erro
 	if r.FormValue("partial") == "true" {
 		blocks := a.cfg.FSM.Storage().BlockMetas()
 		for i, x := range ranges {
-			ranges[i].Mint = samplecount.NewestPart(blocks, x.Mint, x.Maxt, digestPartSamples)
+			ranges[i].Mint = blockfile.NewestPart(blocks, x.Mint, x.Maxt, digestPartSamples)
 		}
 	}
 	report, err := a.cfg.Admin.Digests.Digest(r.Context(), ranges)

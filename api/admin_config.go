@@ -10,15 +10,15 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
 // pushedConfig serves the endpoints under /api/v1/admin/config.
 type pushedConfig struct{ *API }
 
 func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFunc)) {
-	serve := func(call func(*http.Request, bundle.Request) (any, error)) http.HandlerFunc {
+	serve := func(call func(*http.Request, config.Request) (any, error)) http.HandlerFunc {
 		return respondWith(func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
 			request, err := decodePush(w, r)
 			if err != nil {
@@ -29,9 +29,9 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 			}
 			data, err := call(r, request)
 			switch {
-			case errors.Is(err, bundle.ErrInvalid):
+			case errors.Is(err, config.ErrInvalid):
 				err = badData(err)
-			case errors.Is(err, bundle.ErrConflict):
+			case errors.Is(err, config.ErrConflict):
 				err = apiError{error: err, code: http.StatusConflict}
 			}
 			return adminResult{data: data}, err
@@ -50,30 +50,30 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 
 const maxConcurrentPushes = 2
 
-func (a pushedConfig) history(r *http.Request, _ bundle.Request) (any, error) {
+func (a pushedConfig) history(r *http.Request, _ config.Request) (any, error) {
 	history, err := a.cfg.Admin.PushedConfig.History(r.Context())
-	versions := []bundle.Version{}
+	versions := []config.Version{}
 	for _, stored := range history {
 		versions = append(versions, stored.Version)
 	}
 	return versions, err
 }
 
-func (a pushedConfig) push(r *http.Request, request bundle.Request) (any, error) {
+func (a pushedConfig) push(r *http.Request, request config.Request) (any, error) {
 	return a.cfg.Admin.PushedConfig.Push(r.Context(), request, pusherOf(r))
 }
 
-func (a pushedConfig) override(r *http.Request, request bundle.Request) (any, error) {
+func (a pushedConfig) override(r *http.Request, request config.Request) (any, error) {
 	return a.cfg.Admin.PushedConfig.Override(r.Context(), request.Files, pusherOf(r))
 }
 
-func (a pushedConfig) previewOverride(r *http.Request, request bundle.Request) (any, error) {
+func (a pushedConfig) previewOverride(r *http.Request, request config.Request) (any, error) {
 	return a.cfg.Admin.PushedConfig.CheckOverride(r.Context(), request.Files)
 }
 
 // pusherOf returns the name under which a push is recorded.
 func pusherOf(r *http.Request) string {
-	caller := access.CallerFrom(r.Context())
+	caller := web.CallerFrom(r.Context())
 	user := caller.User
 	if user == "" {
 		user = caller.String()
@@ -81,16 +81,16 @@ func pusherOf(r *http.Request) string {
 	return user[:min(len(user), maxLoggedText)]
 }
 
-func (a pushedConfig) preview(r *http.Request, request bundle.Request) (any, error) {
+func (a pushedConfig) preview(r *http.Request, request config.Request) (any, error) {
 	return a.cfg.Admin.PushedConfig.Compare(r.Context(), request.Files)
 }
 
 // decodePush returns the body of a POST request.
-func decodePush(w http.ResponseWriter, r *http.Request) (request bundle.Request, _ error) {
+func decodePush(w http.ResponseWriter, r *http.Request) (request config.Request, _ error) {
 	if r.Method != http.MethodPost {
 		return request, nil
 	}
-	body, err := readRuleBody(w, r, bundle.MaxRequestBytes)
+	body, err := readRuleBody(w, r, config.MaxRequestBytes)
 	if err != nil {
 		return request, err
 	}

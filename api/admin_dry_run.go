@@ -17,8 +17,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 const (
@@ -44,9 +43,9 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, err
 	}
 	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
-	d := dryrun.Delete{
+	d := DryRunDelete{
 		Selectors: selectors, Mint: mint, Maxt: maxt,
-		MaxCounted: dryrun.MaxCounted, Newest: max(a.cfg.FSM.MaxTime(), time.Now().UnixMilli()),
+		MaxCounted: MaxCounted, Newest: max(a.cfg.FSM.MaxTime(), time.Now().UnixMilli()),
 	}
 	result, err := a.countDelete(ctx, d, queryText(r))
 	if err != nil {
@@ -58,7 +57,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 }
 
 // countDelete runs a dry run within the memory budget of queries.
-func (a admin) countDelete(ctx context.Context, d dryrun.Delete, text string) (*dryrun.Result, error) {
+func (a admin) countDelete(ctx context.Context, d DryRunDelete, text string) (*DryRunResult, error) {
 	ctx, read := a.cfg.Budget.Begin(ctx, deletePreviewPath, text)
 	defer read.End()
 	if err := read.Err(); err != nil {
@@ -82,8 +81,8 @@ func (a admin) countDelete(ctx context.Context, d dryrun.Delete, text string) (*
 	return result, cmp.Or(read.Err(), err)
 }
 
-// hiddenMaxTime returns dryrun.Result.HiddenMaxTime.
-func (a admin) hiddenMaxTime(d dryrun.Delete) *int64 {
+// hiddenMaxTime returns DryRunResult.HiddenMaxTime.
+func (a admin) hiddenMaxTime(d DryRunDelete) *int64 {
 	if !a.hidesSamples() {
 		return nil
 	}

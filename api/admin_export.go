@@ -17,15 +17,15 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/history/shipper"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // maxConcurrentExports limits how many blocks are written for backups at once. Exported blocks are
@@ -62,10 +62,10 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.RetentionPolicy, h.Retention = state.Hiding(), a.describeRetention(state)
 	choice := a.cfg.Retention.choice()
 	h.RetentionChosen, h.RetentionPending = choice.Chosen, choice.Pending && !state.Times.Known()
-	if h.LongTerm, err = ship.DescribeRange(a.catalog, mint, maxt); err != nil {
+	if h.LongTerm, err = shipper.DescribeRange(a.catalog, mint, maxt); err != nil {
 		return adminResult{}, err
 	}
-	h.Excluded, h.Unlisted, err = ship.DescribeGaps(a.catalog)
+	h.Excluded, h.Unlisted, err = shipper.DescribeGaps(a.catalog)
 	if err != nil {
 		return adminResult{}, err
 	}
@@ -73,7 +73,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		h.LongTerm.ConfigFile, _ = filepath.Abs(file) // Without the path, a restore asks for the file.
 	}
 	if r.FormValue("rule_groups") == "true" {
-		if h.RuleGroups, err = rulegroups.List(a.cfg.FSM, ""); err != nil {
+		if h.RuleGroups, err = rulestore.List(a.cfg.FSM, ""); err != nil {
 			return adminResult{}, err
 		}
 	}
@@ -88,14 +88,14 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	}
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {
-		h.Partitions = append(h.Partitions, client.Partition{Start: w * plan.Partition, End: (w + 1) * plan.Partition, Changed: all[w]})
+		h.Partitions = append(h.Partitions, client.Partition{Start: w * compaction.Partition, End: (w + 1) * compaction.Partition, Changed: all[w]})
 	}
 	return adminResult{index: h.Index, data: h}, nil
 }
 
 // configWithoutSecrets returns the pushed configuration for a backup, or nil if there is none.
-func (a admin) configWithoutSecrets() (*bundle.Stored, error) {
-	versions, err := bundle.ReadHistory(a.cfg.FSM)
+func (a admin) configWithoutSecrets() (*config.Stored, error) {
+	versions, err := config.ReadHistory(a.cfg.FSM)
 	if err != nil || len(versions) == 0 {
 		return nil, err
 	}

@@ -22,8 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/history/store"
 )
 
 // exportedSeries returns the number of series in the block that an export has sent.
@@ -44,13 +43,13 @@ func exportedSeries(t *testing.T, a response) uint64 {
 // The series of a full node leave almost no memory for queries.
 func TestExportNeedsNoQueryMemory(t *testing.T) {
 	const series = 1000
-	b, samples := objstore.NewInMemBucket(), &cold.Samples{Exact: true}
+	b, samples := objstore.NewInMemBucket(), &store.Samples{Exact: true}
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, prometheus.NewRegistry(), 72<<10)
 		samples.SampleAndChunkQueryable = c.Exact
 		c.Admin.Stored = samples
 	})
-	end := time.Now().Add(-cold.MinBlockAge)
+	end := time.Now().Add(-store.MinBlockAge)
 	var all []prompb.TimeSeries
 	for n := range series {
 		all = append(all, floats(end.Add(-time.Minute), 1, "__name__", "m", "n", fmt.Sprint(n)))
@@ -65,10 +64,10 @@ func TestExportNeedsNoQueryMemory(t *testing.T) {
 	require.NoError(t, err)
 	sizes, err := uploaded.Sizes(t.Context(), b)
 	require.NoError(t, err)
-	samples.Catalog = func() (catalog.Catalog, error) {
-		return catalog.Catalog{Blocks: []catalog.Block{{Owner: catalog.Foreign, ULID: uploaded.ULID, MaxTime: m.MaxTime, Sizes: sizes}}}, nil
+	samples.Catalog = func() (bucket.Catalog, error) {
+		return bucket.Catalog{Blocks: []bucket.Block{{Owner: bucket.Foreign, ULID: uploaded.ULID, MaxTime: m.MaxTime, Sizes: sizes}}}, nil
 	}
-	samples.Store, err = cold.Open(cold.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
+	samples.Store, err = store.Open(store.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer samples.Store.Close()
 	require.Equal(t, http.StatusNoContent, i.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "").code)

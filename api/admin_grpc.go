@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // grpcCodes maps HTTP status codes to gRPC codes. All other status codes map to codes.Internal.
@@ -113,7 +113,7 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 		return nil, errors.New("no matchers provided")
 	}
 	var out []*labels.Matcher
-	var limits syntax.Matchers
+	var limits query.Matchers
 	for _, m := range matchers {
 		_, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]
 		if !known {

@@ -8,16 +8,16 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
 
 // QuarantineList is the response of the admin calls that list and lift quarantines.
 type QuarantineList struct {
-	Work []suspects.QuarantinedWork `json:"work"`
+	Work []quarantine.QuarantinedWork `json:"work"`
 }
 
-func quarantineResult(work []suspects.QuarantinedWork) adminResult {
-	return adminResult{data: QuarantineList{append([]suspects.QuarantinedWork{}, work...)}}
+func quarantineResult(work []quarantine.QuarantinedWork) adminResult {
+	return adminResult{data: QuarantineList{append([]quarantine.QuarantinedWork{}, work...)}}
 }
 
 // listQuarantine returns the quarantined work of the cluster.
@@ -35,7 +35,7 @@ func (a admin) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResu
 	a.logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)
 	lifted, err := a.cfg.Admin.Quarantine.Lift(r.Context(), id)
 	switch {
-	case errors.Is(err, suspects.ErrNotQuarantined):
+	case errors.Is(err, quarantine.ErrNotQuarantined):
 		return adminResult{}, apiError{error: fmt.Errorf(`%w; "deucalion quarantine ls" lists the IDs`, err), code: http.StatusNotFound}
 	case err != nil: // No Retry-After, because this node no longer lists the work.
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}

@@ -13,15 +13,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 )
 
 // maxRefusalBytes limits the reason that a node gives for not restarting.
 const maxRefusalBytes = 16 << 10
 
 // restartNode asks the node in the id parameter to restart, if it is still in the given run. That
-// node decides whether the restart is safe; see package restart.
+// node decides whether the restart is safe; see package maintenance.
 func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id, run := r.FormValue("id"), r.FormValue("run")
 	if id == "" || run == "" {
@@ -32,7 +32,7 @@ func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult,
 	if !slices.ContainsFunc(a.cluster.Nodes(ctx), func(s peers.Status) bool { return s.ID == id }) {
 		return adminResult{}, apiError{error: fmt.Errorf("%s is not a cluster member", id), code: http.StatusNotFound}
 	}
-	resp, err := a.cluster.AskPeer(ctx, id, http.MethodPost, restart.PeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
+	resp, err := a.cluster.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
 		return adminResult{}, apiError{error: nodeError{id, err}, code: http.StatusServiceUnavailable}
 	}

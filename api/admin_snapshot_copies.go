@@ -14,8 +14,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 )
 
 const (

@@ -10,9 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // withAdmission runs each request as an admission.Read, which holds its memory reservation until
@@ -48,7 +47,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 			})
 			defer stop()
 		}
-		var task *scheduler.Task
+		var task *admission.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
 			ctx, task = a.schedule(ctx, read)
 			defer task.End()
@@ -58,9 +57,9 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 }
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
-// scheduler. read may be nil if the task never calls scheduler.Block.
-func (a *API) schedule(ctx context.Context, read *admission.Read) (context.Context, *scheduler.Task) {
-	if engine, ok := a.cfg.Engine.(*planner.Engine); ok {
+// scheduler. read may be nil if the task never calls admission.Block.
+func (a *API) schedule(ctx context.Context, read *admission.Read) (context.Context, *admission.Task) {
+	if engine, ok := a.cfg.Engine.(*query.Engine); ok {
 		return engine.Schedule(ctx, read)
 	}
 	return ctx, nil
@@ -77,7 +76,7 @@ func queryText(r *http.Request) string {
 type admissionStatusWriter struct {
 	http.ResponseWriter
 	read *admission.Read
-	task *scheduler.Task // May be nil.
+	task *admission.Task // May be nil.
 }
 
 var _ http.Flusher = (*admissionStatusWriter)(nil)

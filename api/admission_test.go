@@ -18,8 +18,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // newLimitedInstance returns an instance with the given memory limit and 200 series. Reads get an
@@ -27,7 +27,7 @@ import (
 func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, prometheus.NewRegistry(), limit)
-		c.Engine = planner.New(engineOptions(c.Parser), planner.Options{Budget: c.Budget})
+		c.Engine = query.New(engineOptions(c.Parser), query.Options{Budget: c.Budget})
 		c.Source = c.Budget.Charge(c.Source, admission.SeriesAPIFootprint)
 	})
 	var all []prompb.TimeSeries

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // listedAlertmanager adds the result of the latest request to what Prometheus lists.

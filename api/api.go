@@ -27,15 +27,15 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/rules/backfill"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
-	"github.com/deucaliondb/deucalion/internal/stats/usage"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
+	"github.com/deucaliondb/deucalion/query/usage"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
@@ -156,15 +156,15 @@ type API struct {
 	id          string // ID of this node
 	logger      *slog.Logger
 	startTime   time.Time
-	caughtUp    atomic.Bool      // whether the node has caught up at least once
-	exports     *promgate.Gate   // limits concurrent block exports, which use disk space
-	ruleParsers *promgate.Gate   // limits concurrent parsing of rule groups, which uses memory
-	dryRuns     *promgate.Gate   // limits concurrent dry runs of deletes, which use CPU
-	denyChanges *promgate.Gate   // admits one change of the deny rules
-	backfills   *promgate.Gate   // admits one slice of a rule backfill, whose results use memory
-	backfilled  *backfill.Memory // accounts for those results
-	catalog     *catalog.Reader  // caches the description of long-term storage for backups
-	previewing  atomic.Bool      // whether a preview of a retention policy is running
+	caughtUp    atomic.Bool           // whether the node has caught up at least once
+	exports     *promgate.Gate        // limits concurrent block exports, which use disk space
+	ruleParsers *promgate.Gate        // limits concurrent parsing of rule groups, which uses memory
+	dryRuns     *promgate.Gate        // limits concurrent dry runs of deletes, which use CPU
+	denyChanges *promgate.Gate        // admits one change of the deny rules
+	backfills   *promgate.Gate        // admits one slice of a rule backfill, whose results use memory
+	backfilled  *backfill.Memory      // accounts for those results
+	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
+	previewing  atomic.Bool           // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
 	paths       []string // the patterns of all routes, which tests compare with the table of roles
@@ -187,7 +187,7 @@ func newAPI(cfg Config) *API {
 		denyChanges: promgate.New(1),
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
-		catalog:     catalog.NewReader(cfg.FSM),
+		catalog:     bucket.NewCatalogReader(cfg.FSM),
 	}
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -48,7 +47,7 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 // maxHeldBytes have arrived, because a frozen node never responds. The caller must close the body.
 func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopWatching := leaderwatch.OnDeposed(a.cluster, leader, func() { cancel(errors.New("it is no longer the leader")) })
+	stopWatching := cluster.OnDeposed(a.cluster, leader, func() { cancel(errors.New("it is no longer the leader")) })
 	silence := time.AfterFunc(time.Until(deadline), func() { cancel(errSilentNode) })
 	resp, err := a.cluster.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
 	silence.Stop()

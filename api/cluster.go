@@ -9,15 +9,13 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.
@@ -81,19 +79,19 @@ type SeriesUse struct {
 	// Short is the ID of a node that is low on memory. While it is set, new series are rejected.
 	Short string `json:"short,omitempty"`
 	// Top lists the metrics with the most series, largest first.
-	Top []table.MetricSeries `json:"top"`
+	Top []seriestable.MetricSeries `json:"top"`
 }
 
 // filesWarnings leaves out the members that do not respond, or that have no argument file.
 func filesWarnings(members []peers.Status) []string {
-	files := map[string]nodefiles.Status{}
+	files := map[string]config.NodeFilesStatus{}
 	for _, m := range members {
-		status, reported := nodefiles.Field.Get(m).LastKnown()
+		status, reported := config.NodeFilesField.Get(m).LastKnown()
 		if reported && m.Role != peers.RoleUnreachable {
 			files[m.ID] = status
 		}
 	}
-	return nodefiles.Warnings(files)
+	return config.NodeFilesWarnings(files)
 }
 
 // clusterStatus serves /api/v1/cluster. It works without a leader, because operators use it to find
@@ -104,8 +102,8 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	leader, _ := a.cluster.Leader()
 	members := a.cluster.Nodes(ctx)
 	settings := a.cfg.FSM.Settings()
-	configuration := rolloutcheck.Status(a.cluster.Agreement().View(), members)
-	configuration = rolloutcheck.WithPushed(configuration, members, bundle.CurrentNumber(a.cfg.FSM))
+	configuration := RolloutStatus(a.cluster.Agreement().View(), members)
+	configuration = WithPushed(configuration, members, config.CurrentNumber(a.cfg.FSM))
 	resp := clusterResponse{
 		ClusterStatus: ClusterStatus{
 			Leader:    leader,
@@ -164,7 +162,7 @@ func seriesUse(f *fsm.FSM) SeriesUse {
 	use := SeriesUse{Used: f.SeriesCount(), Short: limit.Short, Top: f.TopMetrics()}
 	use.Limit, use.LimitedBy = limit.Effective()
 	if use.Top == nil {
-		use.Top = []table.MetricSeries{}
+		use.Top = []seriestable.MetricSeries{}
 	}
 	return use
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
 const (
@@ -166,7 +166,7 @@ func (d *diagnosis) checkFaults(n nodeStatus) {
 	}
 	// The disk and the clock can be wrong before the node counts as degraded. Each is reported once.
 	const diskRemedy, clockRemedy = "; free up space or grow the volume", "; synchronize the clock with NTP"
-	diskSeverity, wrongClock := criticalIf(n.Disk == diskspace.Critical.String()), math.Abs(n.ClockOffset) > maxClockOffset
+	diskSeverity, wrongClock := criticalIf(n.Disk == disk.Critical.String()), math.Abs(n.ClockOffset) > maxClockOffset
 	reported := map[health.Reason]bool{}
 	for _, c := range n.Degraded.get() {
 		reported[c.Reason] = true
@@ -248,7 +248,7 @@ func (d *diagnosis) checkDigests() {
 	var differing []string
 	mismatch := false
 	for _, n := range d.reachable {
-		mismatch = mismatch || n.Digest.get().Result == digest.Mismatch
+		mismatch = mismatch || n.Digest.get().Result == consistency.Mismatch
 		if n.Digest.get().Differing {
 			differing = append(differing, n.ID)
 		}

@@ -9,22 +9,20 @@ import (
 	"maps"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/history/adopt"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
-	"github.com/deucaliondb/deucalion/internal/util/inflight"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/history/migrate"
+	"github.com/deucaliondb/deucalion/history/shipper"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // nodeStatus is one element of "nodes" in /api/v1/cluster. openapi.yaml documents every field.
@@ -58,59 +56,59 @@ type nodeStatus struct {
 	ClockOff        bool     `json:"clock_off,omitempty"`
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
-	Addresses           *reported[[]string]                   `json:"addresses,omitempty"`
-	Migration           *reported[adopt.Progress]             `json:"adopting,omitempty"`
-	AlertRelabelingHash *reported[string]                     `json:"alert_relabeling_hash,omitempty"`
-	Alertmanagers       *reported[[]string]                   `json:"alertmanagers,omitempty"`
-	BlocksBytes         *reported[int64]                      `json:"blocks_bytes,omitempty"`
-	Bucket              *reported[bucketCheck]                `json:"bucket,omitempty"`
-	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
-	CatchUp             *reported[snapshots.Progress]         `json:"catch_up,omitempty"`
-	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
-	Configuration       *reported[rollout.Summary]            `json:"configuration,omitempty"`
-	ConfigInEffect      *reported[string]                     `json:"configuration_in_effect,omitempty"`
-	DefaultWindow       *reported[time.Duration]              `json:"default_out_of_order_window_ns,omitempty"`
-	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
-	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
-	DirectoryID         *reported[string]                     `json:"directory_id,omitempty"`
-	Elections           *reported[[]peers.Election]           `json:"elections,omitempty"`
-	ExternalLabels      *reported[map[string]string]          `json:"external_labels,omitempty"`
-	Quarantined         *reported[[]suspects.QuarantinedWork] `json:"held_back,omitempty"`
-	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
-	InheritedSize       *reported[inheritedSize]              `json:"inherited_size,omitempty"`
-	Island              *reported[islandState]                `json:"island,omitempty"`
-	IslandEnded         *reported[time.Time]                  `json:"island_ended,omitempty"`
-	Files               *reported[nodefiles.Status]           `json:"files,omitempty"`
-	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
-	LocalFlags          *reported[map[string]string]          `json:"local_flags,omitempty"`
-	Loopback            *reported[string]                     `json:"loopback,omitempty"`
-	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
-	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
-	MinFreeBytes        *reported[int64]                      `json:"min_free_bytes,omitempty"`
-	PushedConfig        *reported[bundle.NodeStatus]          `json:"pushed_config,omitempty"`
-	Receivers           *reported[[]string]                   `json:"receivers,omitempty"`
-	ReloadError         *reported[string]                     `json:"reload_error,omitempty"`
-	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
-	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
-	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
-	Restart             *reported[restart.State]              `json:"restart,omitempty"`
-	RolesHash           *reported[string]                     `json:"roles_hash,omitempty"`
-	RulerStarted        *reported[time.Time]                  `json:"ruler_started,omitempty"`
-	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
-	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
-	ScrapingLocal       *reported[bool]                       `json:"scrape_local,omitempty"`
-	ScrapeMembers       *reported[scrapeMembers]              `json:"scrape_members,omitempty"`
-	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
-	SeriesOffenders     *reported[[]fsm.Offender]             `json:"series_offenders,omitempty"`
-	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
-	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
-	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
-	Purged              *reported[purgeState]                 `json:"purged,omitempty"`
-	SpaceRequest        *reported[spaceRequest]               `json:"space_request,omitempty"`
-	SnapshotTime        *reported[time.Time]                  `json:"snapshot_time,omitempty"`
-	TargetsHash         *reported[string]                     `json:"targets,omitempty"`
-	WaitingTargets      *reported[int64]                      `json:"waiting_targets,omitempty"`
-	UpgradeUndoWindow   *reported[time.Duration]              `json:"upgrade_undo_window_ns,omitempty"`
+	Addresses           *reported[[]string]                     `json:"addresses,omitempty"`
+	Migration           *reported[migrate.Progress]             `json:"adopting,omitempty"`
+	AlertRelabelingHash *reported[string]                       `json:"alert_relabeling_hash,omitempty"`
+	Alertmanagers       *reported[[]string]                     `json:"alertmanagers,omitempty"`
+	BlocksBytes         *reported[int64]                        `json:"blocks_bytes,omitempty"`
+	Bucket              *reported[bucketCheck]                  `json:"bucket,omitempty"`
+	Capacity            *reported[capacity.NodeCapacity]        `json:"capacity,omitempty"`
+	CatchUp             *reported[snapshotstore.Progress]       `json:"catch_up,omitempty"`
+	ConfigHash          *reported[string]                       `json:"config_hash,omitempty"`
+	Configuration       *reported[rollout.Summary]              `json:"configuration,omitempty"`
+	ConfigInEffect      *reported[string]                       `json:"configuration_in_effect,omitempty"`
+	DefaultWindow       *reported[time.Duration]                `json:"default_out_of_order_window_ns,omitempty"`
+	Degraded            *reported[[]health.Condition]           `json:"degraded,omitempty"`
+	Digest              *reported[consistency.Status]           `json:"digest,omitempty"`
+	DirectoryID         *reported[string]                       `json:"directory_id,omitempty"`
+	Elections           *reported[[]peers.Election]             `json:"elections,omitempty"`
+	ExternalLabels      *reported[map[string]string]            `json:"external_labels,omitempty"`
+	Quarantined         *reported[[]quarantine.QuarantinedWork] `json:"held_back,omitempty"`
+	LongTermStorage     *reported[shipper.Status]               `json:"history,omitempty"`
+	InheritedSize       *reported[inheritedSize]                `json:"inherited_size,omitempty"`
+	Island              *reported[islandState]                  `json:"island,omitempty"`
+	IslandEnded         *reported[time.Time]                    `json:"island_ended,omitempty"`
+	Files               *reported[config.NodeFilesStatus]       `json:"files,omitempty"`
+	LastCrash           *reported[quarantine.InflightCrash]     `json:"last_end,omitempty"`
+	LocalFlags          *reported[map[string]string]            `json:"local_flags,omitempty"`
+	Loopback            *reported[string]                       `json:"loopback,omitempty"`
+	MachineLocal        *reported[map[string][]string]          `json:"machine_local,omitempty"`
+	Memory              *reported[memory.Report]                `json:"memory,omitempty"`
+	MinFreeBytes        *reported[int64]                        `json:"min_free_bytes,omitempty"`
+	PushedConfig        *reported[config.NodeStatus]            `json:"pushed_config,omitempty"`
+	Receivers           *reported[[]string]                     `json:"receivers,omitempty"`
+	ReloadError         *reported[string]                       `json:"reload_error,omitempty"`
+	ReloadFailed        *reported[bool]                         `json:"reload_failed,omitempty"`
+	RemoteWrite         *reported[[]remoteWriteEndpoint]        `json:"remote_write,omitempty"`
+	Repairing           *reported[bool]                         `json:"repairs,omitempty"`
+	Restart             *reported[maintenance.RestartState]     `json:"restart,omitempty"`
+	RolesHash           *reported[string]                       `json:"roles_hash,omitempty"`
+	RulerStarted        *reported[time.Time]                    `json:"ruler_started,omitempty"`
+	RulesHash           *reported[string]                       `json:"rules_hash,omitempty"`
+	Scraping            *reported[bool]                         `json:"scrape,omitempty"`
+	ScrapingLocal       *reported[bool]                         `json:"scrape_local,omitempty"`
+	ScrapeMembers       *reported[scrapeMembers]                `json:"scrape_members,omitempty"`
+	ScrapeState         *reported[scrapeState]                  `json:"scrape_state,omitempty"`
+	SeriesOffenders     *reported[[]fsm.Offender]               `json:"series_offenders,omitempty"`
+	Settings            *reported[nodeSettings]                 `json:"settings,omitempty"`
+	SettingsDifferences *reported[[]settingDifference]          `json:"settings_differences,omitempty"`
+	SizeCutoff          *reported[int64]                        `json:"size_cutoff,omitempty"`
+	Purged              *reported[purgeState]                   `json:"purged,omitempty"`
+	SpaceRequest        *reported[spaceRequest]                 `json:"space_request,omitempty"`
+	SnapshotTime        *reported[time.Time]                    `json:"snapshot_time,omitempty"`
+	TargetsHash         *reported[string]                       `json:"targets,omitempty"`
+	WaitingTargets      *reported[int64]                        `json:"waiting_targets,omitempty"`
+	UpgradeUndoWindow   *reported[time.Duration]                `json:"upgrade_undo_window_ns,omitempty"`
 
 	// unknown holds the attributes that have no field above, such as those of a newer version. They
 	// are passed through unchanged.

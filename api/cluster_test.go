@@ -20,14 +20,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/test/testkit/solo"
 )
 
 // node is a single-node api.Cluster. Tests inject failures with Set.
@@ -203,7 +203,7 @@ func (n *node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 }
 
 // Digest runs a consistency check, whose result is always equal because there is one node.
-func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Report, error) {
+func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*consistency.Report, error) {
 	if err := n.now().DigestErr; err != nil {
 		return nil, err
 	}
@@ -212,8 +212,8 @@ func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*digest.Re
 		return nil, err
 	}
 	d, err := n.FSM.WaitDigest(ctx, "d")
-	return &digest.Report{
-		ID: "d", Index: r.Index, Ranges: ranges, Result: digest.Equal, Nodes: []digest.Node{{ID: n.ID(), Result: &d}},
+	return &consistency.Report{
+		ID: "d", Index: r.Index, Ranges: ranges, Result: consistency.Equal, Nodes: []consistency.Node{{ID: n.ID(), Result: &d}},
 	}, err
 }
 

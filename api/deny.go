@@ -16,14 +16,13 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/deny"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // denyTimeout limits a change of the deny rules, including the wait for all nodes.
@@ -36,7 +35,7 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	if len(rules.Rules) == 0 {
 		return nil
 	}
-	rule := rules.MatchQuery(kind, text, access.SenderOf(r).Dashboard)
+	rule := rules.MatchQuery(kind, text, web.SenderOf(r).Dashboard)
 	if rule == nil {
 		return nil
 	}
@@ -94,7 +93,7 @@ func parseDenyRule(r *http.Request) (deny.Rule, error) {
 		return deny.Rule{}, fmt.Errorf(`invalid parameter "for": %.40q is not a duration between 1s and %s`,
 			r.FormValue("for"), model.Duration(deny.MaxDuration))
 	}
-	caller, now := access.SenderOf(r), time.Now().UTC().Truncate(time.Millisecond)
+	caller, now := web.SenderOf(r), time.Now().UTC().Truncate(time.Millisecond)
 	rule := deny.Rule{
 		ID:     strings.ToLower(rand.Text()[:8]),
 		Target: deny.Target{Selector: r.FormValue("selector"), Pattern: r.FormValue("pattern"), Dashboard: r.FormValue("dashboard")},
@@ -122,7 +121,7 @@ func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active, confirmed bo
 	if len(targets) > deny.MaxRules {
 		return c, badData(fmt.Errorf("there are already %d deny rules, which is the limit; remove one first", deny.MaxRules))
 	}
-	var expansion syntax.Expansion
+	var expansion query.Expansion
 	for _, t := range targets {
 		expansion.AddQuery(t.Selector)
 		expansion.AddPattern(t.Pattern)
@@ -176,7 +175,7 @@ func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResu
 		return c, nil
 	})
 	if res.index != 0 {
-		a.logger.Info("Removed deny rule", "id", id, "by", access.SenderOf(r).User, "client", r.RemoteAddr)
+		a.logger.Info("Removed deny rule", "id", id, "by", web.SenderOf(r).User, "client", r.RemoteAddr)
 	}
 	res.data = removed
 	return res, err
@@ -203,7 +202,7 @@ func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (k
 		return adminResult{}, err
 	}
 	// The entry must not queue behind the flood of samples that it is meant to end.
-	res, away, err := a.onAllNodes(urgent.WithContext(ctx), data, "", denyTimeout)
+	res, away, err := a.onAllNodes(entry.WithUrgency(ctx), data, "", denyTimeout)
 	for _, id := range away {
 		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down or lagging, and follows once it has caught up", id))
 	}

@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	own "github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 const exportRoute = "/api/v1/export"
@@ -85,7 +85,7 @@ func (a *API) writeExport(ctx context.Context, e exportRequest, out *exportWrite
 	for _, matchers := range e.selectors {
 		sets = append(sets, q.Select(ctx, true, &storage.SelectHints{Start: e.mint, End: e.maxt}, matchers...))
 	}
-	set := rankmerge.Sets(view.Overlay, sets...)
+	set := seriesutil.MergeSets(querier.Overlay, sets...)
 	var it chunkenc.Iterator
 	for set.Next() {
 		series, from := set.At(), e.mint

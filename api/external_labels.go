@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // externalLabelsQueryable matches series as external clients see them: a series that lacks an
@@ -66,7 +66,7 @@ func (q viewQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHi
 		found := &filteredSet[storage.Series]{q.Querier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
 		sets = append(sets, &labeledSet[storage.Series]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
-	return rankmerge.Sets(view.Overlay, sets...)
+	return seriesutil.MergeSets(querier.Overlay, sets...)
 }
 
 type viewChunkQuerier struct {
@@ -88,7 +88,7 @@ func (q viewChunkQuerier) Select(ctx context.Context, _ bool, hints *storage.Sel
 		found := &filteredSet[storage.ChunkSeries]{q.ChunkQuerier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
 		sets = append(sets, &labeledSet[storage.ChunkSeries]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
-	return rankmerge.ChunkSets(view.Overlay, sets...)
+	return seriesutil.MergeChunkSets(querier.Overlay, sets...)
 }
 
 // splitMatchers splits ms into the matchers to pass to the storage, and the matchers to apply to

@@ -15,9 +15,9 @@ import (
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/util/parallel"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 const (
@@ -89,7 +89,7 @@ func (e nodeError) Unwrap() error { return e.cause }
 // askAll calls ask for all nodes in parallel, and returns the responses in the order of ids. It
 // returns a failure for each node that failed, and an error if all of them failed.
 func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T, failures []nodeError, err error) {
-	data, errs := parallel.All(ids, ask)
+	data, errs := peers.AskAll(ids, ask)
 	for i, id := range ids {
 		if errs[i] == nil {
 			responses = append(responses, data[i])

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // formatQuery replaces Prometheus's handler of /api/v1/format_query, which takes seconds for a
@@ -16,7 +16,7 @@ func (a *API) formatQuery(w http.ResponseWriter, r *http.Request) {
 	var text string
 	expr, err := a.cfg.Parser.ParseExpr(r.FormValue("query"))
 	if err == nil {
-		text, err = syntax.Format(expr)
+		text, err = query.Format(expr)
 	}
 	if err != nil {
 		respondError(w, badData(fmt.Errorf("invalid parameter %q: %w", "query", err)))

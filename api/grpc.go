@@ -23,10 +23,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
-	"github.com/deucaliondb/deucalion/api/internal/sidecar"
+	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/api/thanos"
+	"github.com/deucaliondb/deucalion/api/web"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
@@ -55,12 +55,12 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 	storepb.RegisterStoreServer(s, store)
 	storepb.RegisterInfoServer(s, store)
 	querypb.RegisterQueryServer(s, queryServer{API: a})
-	sidecar.Register(s, a.onBehalfOfCall(routes), a.externalLabels)
+	thanos.RegisterSidecar(s, a.onBehalfOfCall(routes), a.externalLabels)
 	reflection.Register(s)
 	return s
 }
 
-// onBehalfOfCall serves the requests of package sidecar with the address and the metadata of the
+// onBehalfOfCall serves the requests of package thanos with the address and the metadata of the
 // gRPC call, so that they have its consistency level and appear under its caller. The call has
 // already been authorized.
 func (a *API) onBehalfOfCall(routes http.Handler) http.Handler {
@@ -101,7 +101,7 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		// Clear the read deadline, which would cancel a long-running call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, access.SenderOf(r))))
+		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, web.SenderOf(r))))
 	}
 	calls := a.metrics.instrument("/prometheus.Admin", serve)
 	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // Limits of a request body. net/http limits the URL and the headers to 1 MiB, and a form to 10,000
@@ -107,7 +107,7 @@ func (b bodyRule) checkParams(form url.Values) error {
 			return tooLarge(fmt.Errorf("with %.100q, the parameters exceed the limit of %d bytes", name, smallBody))
 		}
 	}
-	if err := syntax.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
+	if err := query.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
 		return tooLarge(err)
 	}
 	if err := checkRegexps(form); err != nil {
@@ -119,12 +119,12 @@ func (b bodyRule) checkParams(form url.Values) error {
 // checkRegexps returns an error if the regular expressions in the parameters of any route are too
 // large to compile.
 func checkRegexps(form url.Values) error {
-	var expansion syntax.Expansion
+	var expansion query.Expansion
 	for _, text := range slices.Concat(form["query"], form["match[]"], form["match"], form["match_target"]) {
 		expansion.AddQuery(text)
 	}
 	for _, pattern := range slices.Concat(form["match_pattern"], form["metric_name_pattern"]) {
-		if err := syntax.CheckRegexp(pattern); err != nil {
+		if err := query.CheckRegexp(pattern); err != nil {
 			return err
 		}
 		expansion.AddPattern(pattern)

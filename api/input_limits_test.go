@@ -16,14 +16,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/api/web"
 )
 
-// TestEveryRouteHasARole keeps access.Routes complete.
+// TestEveryRouteHasARole keeps web.Routes complete.
 func TestEveryRouteRefusesOversizedBodies(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) { c.Write.EnableOTLP, c.RuleGroups.Enable = true, true })
 	huge := strings.Repeat("x", 33<<20)
-	for _, route := range append(slices.Collect(access.Routes()), "/debug/pprof/symbol") {
+	for _, route := range append(slices.Collect(web.Routes()), "/debug/pprof/symbol") {
 		path := strings.ReplaceAll(route, "*", "a")
 		want, contentType := http.StatusRequestEntityTooLarge, formType
 		switch {
@@ -50,7 +50,7 @@ func TestEveryFormRefusesOversizedParameters(t *testing.T) {
 		"import/prometheus", "otlp/v1/metrics", "read", "rule_groups", "write",
 	}
 	body := "start=" + strings.Repeat("x", 1<<20)
-	for route := range access.Routes() {
+	for route := range web.Routes() {
 		name, isAPI := strings.CutPrefix(route, "/api/v1/")
 		if !isAPI || slices.Contains(noForm, name) {
 			continue

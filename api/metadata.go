@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/metadata"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // metadataSortBytes is the memory needed per record to sort the metadata.

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/internal/stats/usage"
+	"github.com/deucaliondb/deucalion/query/usage"
 )
 
 const (

@@ -18,11 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/stats/usage"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/usage"
 )
 
 const usagePath = "/api/v1/status/metric_names_stats"
@@ -68,24 +68,24 @@ const allUsed = "a ab build_info target_info"
 
 func TestUsageOfHTTPReads(t *testing.T) {
 	i, used := newUsageInstance(t)
-	const query, series = "/api/v1/query?query=", "/api/v1/series?match[]="
+	const qry, series = "/api/v1/query?query=", "/api/v1/series?match[]="
 	for _, c := range []struct{ path, text, want string }{
-		{query, `a{code="500"} > 0`, "a"},
-		{query, `quantile(scalar(ab @ 1), max_over_time(rate(a[1m])[5m:]))`, "a ab"},
-		{query, `{__name__=~"a|build_info"}`, "a build_info"},
-		{query, `{__name__=~"a.*", code="500"}`, "a ab"},
-		{query, `{job="j"}`, allUsed},
-		{query, `{job="j", __name__!~"a.*"}`, "build_info target_info"},
-		{query, `{__name__=~".+", job="other"}`, ""},
-		{query, `topk(10, count by (__name__) ({__name__=~".+"}))`, ""},
-		{query, `count({job="j"} @ 1)`, ""},
-		{query, `count({job="j"} > 0)`, allUsed},
-		{query, `avg(a{__ignore_usage__="", })`, ""},
+		{qry, `a{code="500"} > 0`, "a"},
+		{qry, `quantile(scalar(ab @ 1), max_over_time(rate(a[1m])[5m:]))`, "a ab"},
+		{qry, `{__name__=~"a|build_info"}`, "a build_info"},
+		{qry, `{__name__=~"a.*", code="500"}`, "a ab"},
+		{qry, `{job="j"}`, allUsed},
+		{qry, `{job="j", __name__!~"a.*"}`, "build_info target_info"},
+		{qry, `{__name__=~".+", job="other"}`, ""},
+		{qry, `topk(10, count by (__name__) ({__name__=~".+"}))`, ""},
+		{qry, `count({job="j"} @ 1)`, ""},
+		{qry, `count({job="j"} > 0)`, allUsed},
+		{qry, `avg(a{__ignore_usage__="", })`, ""},
 		{series, `a{__ignore_usage__=""}`, ""},
-		{query, `info(a)`, "a target_info"},
-		{query, `info(a, {job="j"})`, "a target_info"},
-		{query, `info(a, {__name__="build_info"})`, "a build_info"},
-		{query, `info(a, {__name__!="target_info"})`, "a build_info"},
+		{qry, `info(a)`, "a target_info"},
+		{qry, `info(a, {job="j"})`, "a target_info"},
+		{qry, `info(a, {__name__="build_info"})`, "a build_info"},
+		{qry, `info(a, {__name__!="target_info"})`, "a build_info"},
 		{"/federate?match[]=", `ab`, "ab"},
 		{"/federate?match[]=", `{dc="x"}`, allUsed},
 		{series, `a`, "a"},
@@ -105,14 +105,14 @@ func TestUsageOfHTTPReads(t *testing.T) {
 		require.Equal(t, c.want, used(), c.path+c.text)
 	}
 	for header, value := range map[string]string{"X-Dashboard-Uid": "d", "FromAlert": "true"} {
-		i.get(query+url.QueryEscape(`avg(a{__ignore_usage__=""}) / count({job="j"})`), header, value)
+		i.get(qry+url.QueryEscape(`avg(a{__ignore_usage__=""}) / count({job="j"})`), header, value)
 		require.Equal(t, "a", used(), header)
 	}
 	for range 3 {
 		i.do("GET", "/api/v1/query_range?query=sum(a)&start=0&end=6000&step=60", "")
 		require.Equal(t, "a", used())
 	}
-	require.Equal(t, planner.Cached, i.method.Load())
+	require.Equal(t, query.Cached, i.method.Load())
 }
 
 func TestUsageOfThanosReads(t *testing.T) {

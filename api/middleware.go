@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
 
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // withTracing creates a span for each request, continuing the client's trace if there is one. Spans
@@ -111,7 +111,7 @@ func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
 func markCacheable(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if form(r).Get("stats") == "" {
-			r = r.WithContext(resultcache.WithCacheable(r.Context()))
+			r = r.WithContext(query.WithCacheable(r.Context()))
 		}
 		next(w, r)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 	"github.com/deucaliondb/deucalion/ui"
 )
 
@@ -117,7 +117,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	ctx := selectopts.WithWarningsIgnored(httputil.ContextFromRequest(r.Context(), r))
+	ctx := seriesutil.WithWarningsIgnored(httputil.ContextFromRequest(r.Context(), r))
 	page := template.NewTemplateExpander(
 		ctx, consolePreamble+string(text), "__console_/"+name, data, model.Now(),
 		a.consoleQuery, a.cfg.Site.ExternalURL, nil,
@@ -132,7 +132,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 
 // consoleQuery evaluates a query of a console, which may contain the parameters of the request.
 func (a pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
-	if err := syntax.CheckExpansion(text); err != nil {
+	if err := query.CheckExpansion(text); err != nil {
 		return nil, err
 	}
 	rule := a.cfg.FSM.DenyRules().MatchQuery("/consoles", text, "")

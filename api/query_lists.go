@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // untilCanceled is a storage whose Select blocks until its context is done. With samples it then
@@ -67,17 +67,17 @@ func (i *instance) awaitActive(t *testing.T, states string) []querystats.Active 
 }
 
 func TestCancelRunningAndWaitingQueries(t *testing.T) {
-	var engine *planner.Engine
+	var engine *query.Engine
 	i := newInstance(t, func(c *api.Config) {
 		c.Queries, c.Source, c.Exact, c.RemoteRead.Concurrency = querystats.New(c.Cluster.ID()), untilCanceled{}, untilCanceled{}, 1
-		tracker, err := planner.NewTracker(t.TempDir(), 1, c.Logger)
+		tracker, err := query.NewTracker(t.TempDir(), 1, c.Logger)
 		require.NoError(t, err)
 		o := engineOptions(c.Parser)
 		o.ActiveQueryTracker, o.Timeout = tracker, time.Hour
 		recordRule := func(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query) {
 			return c.Queries.Begin(ctx, querystats.Request{Subject: querystats.Subject{Kind: "rule", Query: text}}, read)
 		}
-		engine = planner.New(o, planner.Options{Budget: c.Budget, RecordRule: recordRule})
+		engine = query.New(o, query.Options{Budget: c.Budget, RecordRule: recordRule})
 		c.Engine = engine
 	})
 	defer engine.Close()

@@ -13,9 +13,9 @@ import (
 
 	"github.com/prometheus/common/model"
 
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // recordRequest lists an HTTP request as an active query. The caller must end the query.
@@ -28,7 +28,7 @@ func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text str
 		kind = "/api/v1" + r.URL.Path
 	}
 	subject := querystats.Subject{Kind: kind, Query: text}
-	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: access.SenderOf(r)}, read)
+	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: web.SenderOf(r)}, read)
 }
 
 // grpcCallerKey is the context key for the querystats.Caller of a gRPC call.

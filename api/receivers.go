@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // receiversField lists the protocols that a node accepts.

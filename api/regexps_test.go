@@ -24,8 +24,8 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Remote read and the Store API bypass the PromQL parser, but must also reject long regular
@@ -114,8 +114,8 @@ func TestExpandingRegexpsInRuleGroups(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
 	i := newInstance(t, withRulesAPI)
 	store := func(name, expr, annotation string) response {
-		rule := rulegroups.Rule{Alert: "A", Expr: expr, Annotations: map[string]string{"text": annotation}}
-		body, err := json.Marshal(map[string]any{"name": name, "rules": []rulegroups.Rule{rule}})
+		rule := rulestore.Rule{Alert: "A", Expr: expr, Annotations: map[string]string{"text": annotation}}
+		body, err := json.Marshal(map[string]any{"name": name, "rules": []rulestore.Rule{rule}})
 		require.NoError(t, err)
 		return i.do(http.MethodPost, rulesPath+"/n", string(body))
 	}

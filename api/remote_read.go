@@ -22,11 +22,11 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // RemoteReadLimits holds the values of Prometheus's storage.remote.read-* flags. For Samples and
@@ -65,7 +65,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		ctx := selectopts.WithStoredChunks(r.Context())
+		ctx := seriesutil.WithStoredChunks(r.Context())
 		r = r.WithContext(context.WithValue(ctx, xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
 		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(showQueued(handler)))(w, r)
 	}
@@ -123,7 +123,7 @@ func (v compatibleChunks) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, 
 	if err != nil {
 		return nil, err
 	}
-	return view.CompatibleChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
+	return querier.CompatibleChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
 }
 
 // supportsStartTimestamps reports whether the client can decode chunks with start timestamps. This
@@ -144,7 +144,7 @@ func remoteReadSelectors(r *http.Request) (string, error) {
 		return "", nil // Prometheus's handler reports the error.
 	}
 	var all []string
-	var limits syntax.Matchers
+	var limits query.Matchers
 	for _, q := range request.Queries {
 		for _, m := range q.Matchers {
 			// The enum values equal those of labels.MatchType.
@@ -174,7 +174,7 @@ func checkReadSize(compressed []byte) error {
 	if err != nil || size > largeBody {
 		return nil // Prometheus's handler rejects it without decoding it.
 	}
-	var cost syntax.Cost
+	var cost query.ParseCost
 	cost.AddBytes(size)
 	if err := cost.Check(); err != nil {
 		return err
@@ -186,7 +186,7 @@ func checkReadSize(compressed []byte) error {
 }
 
 // addFields adds each field of a protobuf message to cost, and those of nesting further levels.
-func addFields(cost *syntax.Cost, message []byte, nesting int) {
+func addFields(cost *query.ParseCost, message []byte, nesting int) {
 	for {
 		_, typ, length := protowire.ConsumeField(message)
 		if length < 0 {

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // errorTypes maps HTTP status codes to the errorType values of Prometheus's API. The types
@@ -115,9 +115,9 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	if _, ok := resp.Data.(map[string]any); ok {
 		return json.Marshal(resp)
 	}
-	size := planner.JSONBytes(resp.Data)
+	size := query.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
-		size = planner.JSONBytes(data.Result)
+		size = query.JSONBytes(data.Result)
 		if m, ok := data.Result.(promql.Matrix); ok && len(m) > 0 {
 			return encodeMatrixResponse(*resp, *data, m, size)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/util/jsonutil"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // This file encodes the result of a range query, with the same bytes as Prometheus. Formatting the
@@ -47,7 +47,7 @@ func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix, 
 		isLast := i == len(parts)-1
 		sizes[i] = cap(out) - from
 		if !isLast {
-			sizes[i] = int(planner.JSONBytes(part))
+			sizes[i] = int(query.JSONBytes(part))
 		}
 		streams[i] = jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, 0)
 		streams[i].SetBuffer(out[from : from : from+sizes[i]])

@@ -14,11 +14,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
@@ -105,7 +105,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 	inUndoWindow := state.Grace != nil
 	if purged && inUndoWindow {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the nodes were short of space, and have already removed the expired samples before %s; "+
-			"only a bucket or a backup can return those", timefmt.Millis(before)))
+			"only a bucket or a backup can return those", timeutil.FormatMillis(before)))
 	}
 	switch {
 	case s.NodePolicy == s.Policy:
@@ -138,7 +138,7 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if len(r.PostForm) > 0 {
 		return adminResult{}, badData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
 	}
-	if err := syntax.CheckExpansion(expiry.Selectors(text)...); err != nil {
+	if err := query.CheckExpansion(expiry.Selectors(text)...); err != nil {
 		return adminResult{}, badData(fmt.Errorf("invalid retention policy: %w", err))
 	}
 	rules, err := expiry.Parse(text)

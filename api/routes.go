@@ -15,11 +15,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/api/federate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // readRoutes are the routes of Prometheus's API that read stored data and therefore have a
@@ -40,7 +39,7 @@ type router struct {
 
 func (a *API) newRouter(base string) router { return router{http.NewServeMux(), base, &a.paths} }
 
-// Handle registers h for a pattern of http.ServeMux. The path also needs a role in package access.
+// Handle registers h for a pattern of http.ServeMux. The path also needs a role in package web.
 func (r router) Handle(pattern string, h http.Handler) {
 	*r.paths = append(*r.paths, r.base+pattern[strings.Index(pattern, "/"):])
 	r.mux.Handle(pattern, h)
@@ -113,7 +112,7 @@ func (a *API) ownRoutes(mux router) error {
 	handle := func(methods, path string, h http.HandlerFunc) {
 		h = a.metrics.instrument("/api/v1"+path, h)
 		if strings.HasPrefix(path, "/admin/") { // On the outside, so that the metrics get the real status.
-			h = progresshttp.Handler(h, bodyRuleOf("/api/v1"+path).raw)
+			h = progress.Handler(h, bodyRuleOf("/api/v1"+path).raw)
 		}
 		for method := range strings.SplitSeq(methods, " ") {
 			mux.Handle(method+" "+path, h)
@@ -162,7 +161,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
 	recent := cmp.Or[storage.SampleAndChunkQueryable](a.cfg.Recent, a.cfg.FSM)
-	handle("/federate", "/federate", httputil.CompressionHandler{Handler: federate.New(federate.Config{
+	handle("/federate", "/federate", httputil.CompressionHandler{Handler: newFederateHandler(federateConfig{
 		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(recent), admission.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,

@@ -13,7 +13,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // fileGroupsPath is served only to other nodes.
@@ -23,7 +23,7 @@ var errRuleFile = badData(errors.New("the namespace is the path of a rule file; 
 
 // fileGroups returns the groups of rule files that id selects. They come from the same node as
 // /api/v1/rules, because the paths and contents of the files can differ between nodes.
-func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) (groups []rulegroups.Group, err error) {
+func (a ruleGroups) fileGroups(ctx context.Context, id rulestore.ID) (groups []rulestore.Group, err error) {
 	err = a.untilLeaderAnswers(ctx, func(deadline time.Time) (err error) {
 		groups, err = a.fileGroupsOfLeader(ctx, deadline, id)
 		return err
@@ -31,7 +31,7 @@ func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) (groups []
 	return groups, err
 }
 
-func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulegroups.ID) ([]rulegroups.Group, error) {
+func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulestore.ID) ([]rulestore.Group, error) {
 	leader, ok := a.cluster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
 		return a.localFileGroups(id), nil
@@ -45,7 +45,7 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("ask leader %s for its rule files: status %d", leader, resp.StatusCode)
 	}
-	var body struct{ Data []rulegroups.Group }
+	var body struct{ Data []rulestore.Group }
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxPeerResponseBytes)).Decode(&body); err != nil {
 		return nil, fmt.Errorf("read the rule files of leader %s: %w", leader, err)
 	}
@@ -54,10 +54,10 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 
 func (a ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	respond(w, a.localFileGroups(rulegroups.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
+	respond(w, a.localFileGroups(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
 }
 
-func (a ruleGroups) localFileGroups(id rulegroups.ID) []rulegroups.Group {
+func (a ruleGroups) localFileGroups(id rulestore.ID) []rulestore.Group {
 	if a.cfg.RuleGroups.Files == nil {
 		return nil
 	}

@@ -13,13 +13,12 @@ import (
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // maxRuleChangeBytes limits the JSON of a change. It leaves space for the largest set of groups,
 // and for deleting as many others.
-const maxRuleChangeBytes = rulegroups.MaxTotalBytes + 4<<20
+const maxRuleChangeBytes = rulestore.MaxTotalBytes + 4<<20
 
 // maxRuleParsers limits the requests whose rule groups are parsed at once.
 const maxRuleParsers = 4
@@ -31,7 +30,7 @@ type RuleGroupOptions struct {
 	// Store changes the groups. Optional unless Enable is set.
 	Store *rulestore.Store
 	// Files returns the groups of this node's rule files that an ID selects. Optional.
-	Files func(rulegroups.ID) []rulegroups.Group
+	Files func(rulestore.ID) []rulestore.Group
 }
 
 // The status is not 404, which mimirtool takes for an empty list or a completed deletion.
@@ -96,7 +95,7 @@ func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if err := a.awaitGroups(r); err != nil {
 		return nil, err
 	}
-	return rulegroups.List(a.cfg.FSM, "")
+	return rulestore.List(a.cfg.FSM, "")
 }
 
 // change sets and deletes any number of groups atomically.
@@ -124,7 +123,7 @@ func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult
 }
 
 // decodeChange reads and decodes a change. It takes its turn first, because the body can be large.
-func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rulegroups.Change, _ error) {
+func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rulestore.Change, _ error) {
 	if err := a.awaitParser(r.Context()); err != nil {
 		return c, err
 	}
@@ -133,7 +132,7 @@ func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rule
 	if err != nil {
 		return c, err
 	}
-	if c, err = rulegroups.DecodeChange(bytes.NewReader(body)); err != nil {
+	if c, err = rulestore.DecodeChange(bytes.NewReader(body)); err != nil {
 		return c, badData(fmt.Errorf("invalid change of rule groups: %w", err))
 	}
 	return c, nil
@@ -164,7 +163,7 @@ func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, 
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
 func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
-	stored := append([]rulegroups.Status{}, rulesFor(r.Context()).StoredGroups()...)
+	stored := append([]rulestore.Status{}, rulesFor(r.Context()).StoredGroups()...)
 	respond(w, map[string]any{"stored": stored})
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // This file adapts the ruler configuration API to clients whose needs conflict.
@@ -17,8 +17,8 @@ import (
 func isGrafana(r *http.Request) bool { return r.URL.Query().Get("subtype") == "mimir" }
 
 // visibleGroups returns the groups that id selects, sorted by ID, in the form that the client needs.
-func (a rulerConfig) visibleGroups(r *http.Request, id rulegroups.ID) ([]rulegroups.Group, error) {
-	groups, err := rulegroups.Select(a.cfg.FSM, id)
+func (a rulerConfig) visibleGroups(r *http.Request, id rulestore.ID) ([]rulestore.Group, error) {
+	groups, err := rulestore.Select(a.cfg.FSM, id)
 	if err != nil {
 		return nil, err
 	}
@@ -30,8 +30,8 @@ func (a rulerConfig) visibleGroups(r *http.Request, id rulegroups.ID) ([]rulegro
 			return nil, err
 		}
 		groups = append(files, groups...) // As in evaluation, a file wins over a stored group.
-		slices.SortStableFunc(groups, func(a, b rulegroups.Group) int { return a.Compare(b.ID) })
-		groups = slices.CompactFunc(groups, func(a, b rulegroups.Group) bool { return a.ID == b.ID })
+		slices.SortStableFunc(groups, func(a, b rulestore.Group) int { return a.Compare(b.ID) })
+		groups = slices.CompactFunc(groups, func(a, b rulestore.Group) bool { return a.ID == b.ID })
 	}
 	// Grafana matches rules by their labels in /api/v1/rules, and its releases before 2026 reject a
 	// group that has labels. mimirtool ignores the labels of a group when it compares the full
@@ -50,7 +50,7 @@ func (a rulerConfig) rejectFileEdit(r *http.Request, namespace string) error {
 	if !isGrafana(r) {
 		return nil
 	}
-	files, err := a.fileGroups(r.Context(), rulegroups.ID{Namespace: namespace})
+	files, err := a.fileGroups(r.Context(), rulestore.ID{Namespace: namespace})
 	if len(files) > 0 {
 		return errRuleFile
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // In the JSON, which backups store, each rule has all its labels.
@@ -32,10 +32,10 @@ func TestGroupLabelsDoNotChangeJSON(t *testing.T) {
 }
 
 // ruleFile returns a RuleGroupOptions.Files for a file with the empty group g.
-func ruleFile(path string) func(rulegroups.ID) []rulegroups.Group {
-	return func(selector rulegroups.ID) []rulegroups.Group {
-		if id := (rulegroups.ID{Namespace: path, Name: "g"}); selector.Selects(id) {
-			return []rulegroups.Group{{ID: id}}
+func ruleFile(path string) func(rulestore.ID) []rulestore.Group {
+	return func(selector rulestore.ID) []rulestore.Group {
+		if id := (rulestore.ID{Namespace: path, Name: "g"}); selector.Selects(id) {
+			return []rulestore.Group{{ID: id}}
 		}
 		return nil
 	}

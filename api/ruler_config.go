@@ -13,8 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 const (
@@ -100,7 +99,7 @@ func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []strin
 			"method not allowed; to set a group, POST it to %s/{namespace}, with a slash in the namespace escaped as %%2F", rulerConfigPath)}
 	}
 	names = append(names, "", "")
-	id := rulegroups.ID{Namespace: names[0], Name: names[1]}
+	id := rulestore.ID{Namespace: names[0], Name: names[1]}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return a.get(w, r, id)
 	}
@@ -114,7 +113,7 @@ func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []strin
 }
 
 // get serves a group, or a listing if id has no name. As in Mimir, a listing may be empty.
-func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulegroups.ID) error {
+func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulestore.ID) error {
 	if err := a.awaitGroups(r); err != nil {
 		return err
 	}
@@ -128,7 +127,7 @@ func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulegroups.I
 	w.Header().Set("Content-Type", yamlContentType)
 	// The writes fail only if the client has disconnected.
 	if id.Name == "" {
-		_ = rulegroups.WriteYAML(w, groups)
+		_ = rulestore.WriteYAML(w, groups)
 	} else {
 		_, _ = w.Write(groups[0].YAML())
 	}
@@ -137,7 +136,7 @@ func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulegroups.I
 
 // set ignores the content type, because neither Grafana nor mimirtool sends one.
 func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace string) error {
-	body, err := readRuleBody(w, r, rulegroups.MaxGroupBytes)
+	body, err := readRuleBody(w, r, rulestore.MaxGroupBytes)
 	if err != nil {
 		return err
 	}
@@ -145,25 +144,25 @@ func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace strin
 	if err != nil {
 		return err
 	}
-	if err := a.cfg.RuleGroups.Store.Apply(r.Context(), rulegroups.Change{Set: []rulegroups.Group{g}}); err != nil {
+	if err := a.cfg.RuleGroups.Store.Apply(r.Context(), rulestore.Change{Set: []rulestore.Group{g}}); err != nil {
 		return err
 	}
 	respondAccepted(w)
 	return nil
 }
 
-func (a rulerConfig) parse(ctx context.Context, namespace string, body []byte) (g rulegroups.Group, err error) {
+func (a rulerConfig) parse(ctx context.Context, namespace string, body []byte) (g rulestore.Group, err error) {
 	if err := a.awaitParser(ctx); err != nil {
 		return g, err
 	}
 	defer a.ruleParsers.Done()
-	if g, err = rulegroups.Parse(namespace, body); err != nil {
+	if g, err = rulestore.Parse(namespace, body); err != nil {
 		return g, fmt.Errorf("%w: %w", rulestore.ErrInvalid, err)
 	}
 	return g, nil
 }
 
-func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulegroups.ID) error {
+func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulestore.ID) error {
 	switch err := a.cfg.RuleGroups.Store.Delete(r.Context(), id); {
 	case errors.Is(err, rulestore.ErrNotFound) && id.Name == "":
 		return errNoRuleGroups

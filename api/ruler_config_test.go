@@ -18,9 +18,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 const rulesPath = "/config/v1/rules"
@@ -34,7 +33,7 @@ func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) 
 
 func withRulesAPI(c *api.Config) {
 	c.RuleGroups.Enable = true
-	c.RuleGroups.Store = rulestore.New(storeCluster{c.Cluster}, c.FSM, func(g rulegroups.Group) error {
+	c.RuleGroups.Store = rulestore.New(storeCluster{c.Cluster}, c.FSM, func(g rulestore.Group) error {
 		return g.Validate(model.UTF8Validation, c.Parser)
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
@@ -27,7 +27,7 @@ type Ruler interface {
 	RuleGroups() []*rules.Group
 	// Evaluation fails unless this node evaluates the rules, as confirmed by a quorum after the call
 	// began.
-	Evaluation(ctx context.Context) (rulegroups.Evaluation, error)
+	Evaluation(ctx context.Context) (rulestore.Evaluation, error)
 }
 
 // ruleRoutes are the routes served by the node that evaluates rules.
@@ -36,12 +36,12 @@ var ruleRoutes = []string{"/rules", "/alerts", "/alertmanagers"}
 // forwardHeaders are the request headers that are forwarded to that node.
 var forwardHeaders = []string{"Accept", "Accept-Encoding", "Origin"}
 
-// evaluationKey is the context key of the rulegroups.Evaluation that a request lists.
+// evaluationKey is the context key of the rulestore.Evaluation that a request lists.
 type evaluationKey struct{}
 
 // rulesFor returns the lists for a request that has passed serveOwnRules.
-func rulesFor(ctx context.Context) rulegroups.Evaluation {
-	return ctx.Value(evaluationKey{}).(rulegroups.Evaluation)
+func rulesFor(ctx context.Context) rulestore.Evaluation {
+	return ctx.Value(evaluationKey{}).(rulestore.Evaluation)
 }
 
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node

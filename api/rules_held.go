@@ -9,12 +9,12 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // withHeldRules adds the field "held" to the held rules in a response of Prometheus's handler for
 // /rules, which writes its JSON in one call.
-func withHeldRules(held map[rulegroups.HeldRule]rulegroups.Hold, next http.HandlerFunc) http.HandlerFunc {
+func withHeldRules(held map[rulestore.HeldRule]rulestore.Hold, next http.HandlerFunc) http.HandlerFunc {
 	return withPooledGzip(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Accept-Encoding")
 		next(heldRulesWriter{w, held}, r)
@@ -23,7 +23,7 @@ func withHeldRules(held map[rulegroups.HeldRule]rulegroups.Hold, next http.Handl
 
 type heldRulesWriter struct {
 	http.ResponseWriter
-	held map[rulegroups.HeldRule]rulegroups.Hold
+	held map[rulestore.HeldRule]rulestore.Hold
 }
 
 func (w heldRulesWriter) Write(p []byte) (int, error) {
@@ -36,7 +36,7 @@ func (w heldRulesWriter) Write(p []byte) (int, error) {
 }
 
 // markHeldRules returns a response with the field "held". It keeps the fields that it does not know.
-func markHeldRules(body []byte, held map[rulegroups.HeldRule]rulegroups.Hold) ([]byte, error) {
+func markHeldRules(body []byte, held map[rulestore.HeldRule]rulestore.Hold) ([]byte, error) {
 	var response struct {
 		Status string                     `json:"status"`
 		Data   map[string]json.RawMessage `json:"data"`
@@ -50,7 +50,7 @@ func markHeldRules(body []byte, held map[rulegroups.HeldRule]rulegroups.Hold) ([
 		return nil, err
 	}
 	for _, group := range groups {
-		var id rulegroups.HeldRule
+		var id rulestore.HeldRule
 		var rules []json.RawMessage
 		// Prometheus has encoded these fields with the same types.
 		_, _, _ = json.Unmarshal(group["file"], &id.File), json.Unmarshal(group["name"], &id.Group), json.Unmarshal(group["rules"], &rules)

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 func TestRulesListMarksHeldRules(t *testing.T) {
@@ -31,9 +31,9 @@ func TestRulesListMarksHeldRules(t *testing.T) {
 	plain := i.get("/api/v1/rules").text
 	require.Contains(t, plain, `"warnings"`)
 
-	ruler.held = map[rulegroups.HeldRule]rulegroups.Hold{
-		{File: file, Group: "g", Name: "a", Query: "x"}:     rulegroups.FullyHeld,
-		{File: file, Group: "g", Name: "B", Query: "x > 1"}: rulegroups.FullyHeld,
+	ruler.held = map[rulestore.HeldRule]rulestore.Hold{
+		{File: file, Group: "g", Name: "a", Query: "x"}:     rulestore.FullyHeld,
+		{File: file, Group: "g", Name: "B", Query: "x > 1"}: rulestore.FullyHeld,
 	}
 	want := strings.Replace(plain, `"type":"recording"`, `"type":"recording","held":"full"`, 1)
 	want = strings.Replace(want, `"type":"alerting"`, `"type":"alerting","held":"full"`, 1)

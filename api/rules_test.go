@@ -24,14 +24,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // fakeRuler holds real rules but does not evaluate them.
 type fakeRuler struct {
 	groups   []*rules.Group
 	err      error
-	held     map[rulegroups.HeldRule]rulegroups.Hold
+	held     map[rulestore.HeldRule]rulestore.Hold
 	awaiting int
 	sentAt   time.Time
 	sendErr  error
@@ -45,16 +45,16 @@ func (r *fakeRuler) RuleGroups() []*rules.Group {
 	return r.groups
 }
 
-func (r *fakeRuler) Evaluation(context.Context) (rulegroups.Evaluation, error) { return r, r.err }
-func (*fakeRuler) StoredGroups() []rulegroups.Status                           { return nil }
-func (r *fakeRuler) AwaitingEvaluation() int                                   { return r.awaiting }
-func (r *fakeRuler) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold        { return r.held }
-func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                      { return nil }
-func (r *fakeRuler) Alertmanagers() []*url.URL                                 { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
-func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                          { return nil }
+func (r *fakeRuler) Evaluation(context.Context) (rulestore.Evaluation, error) { return r, r.err }
+func (*fakeRuler) StoredGroups() []rulestore.Status                           { return nil }
+func (r *fakeRuler) AwaitingEvaluation() int                                  { return r.awaiting }
+func (r *fakeRuler) HeldRules() map[rulestore.HeldRule]rulestore.Hold         { return r.held }
+func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                     { return nil }
+func (r *fakeRuler) Alertmanagers() []*url.URL                                { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
+func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                         { return nil }
 
-func (r *fakeRuler) Deliveries() []rulegroups.Delivery {
-	return []rulegroups.Delivery{{URL: r.Alertmanagers()[0], At: r.sentAt, Err: r.sendErr}}
+func (r *fakeRuler) Deliveries() []rulestore.Delivery {
+	return []rulestore.Delivery{{URL: r.Alertmanagers()[0], At: r.sentAt, Err: r.sendErr}}
 }
 
 // follower is a single node that forwards its peer requests to another instance, its leader.

@@ -10,8 +10,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // headerStarting marks each response of Starting. Its value is a progress.Status in JSON.
@@ -33,7 +33,7 @@ type Starting struct {
 func (s *Starting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	prefix := s.Site.prefix()
 	rule, listed := ruleFor(r, prefix)
-	code := s.Access.decide(access.CallerFrom(r.Context()), rule, listed)
+	code := s.Access.decide(web.CallerFrom(r.Context()), rule, listed)
 	path, inPrefix := strings.CutPrefix(r.URL.Path, prefix)
 	if code == http.StatusOK && !inPrefix && !listed {
 		code = http.StatusNotFound

@@ -15,10 +15,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/timestamp"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // cardinalityParams are the parameters of /api/v1/status/tsdb that Prometheus lacks.
@@ -66,14 +66,14 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 }
 
 // countSeries takes turns with the queries, and has their timeout.
-func (a *API) countSeries(ctx context.Context, request cardinality.Request) (*cardinality.Status, error) {
+func (a *API) countSeries(ctx context.Context, request querier.CardinalityRequest) (*querier.CardinalityStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.cfg.Reads.Timeout, maxConsistencyWait))
 	defer cancel()
 	read := admission.FromContext(ctx)
 	defer read.ReleaseTurn()
 	ctx, task := a.schedule(ctx, read)
 	defer task.End()
-	status, err := cardinality.Count(ctx, a.cfg.FSM.Storage(), request)
+	status, err := querier.CountSeries(ctx, a.cfg.FSM.Storage(), request)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("the series could not be counted within --query.timeout: select fewer series or a shorter time range")
 		return nil, apiError{error: err, code: http.StatusGatewayTimeout}
@@ -83,13 +83,13 @@ func (a *API) countSeries(ctx context.Context, request cardinality.Request) (*ca
 
 // limitToLocalStorage shortens a range that extends beyond the samples on this node, because the
 // empty time would lower the rate of new series. It warns if older samples may have existed.
-func (a *API) limitToLocalStorage(r *cardinality.Request) (warnings []string) {
+func (a *API) limitToLocalStorage(r *querier.CardinalityRequest) (warnings []string) {
 	latest := max(a.cfg.FSM.MaxTime(), time.Now().UnixMilli())
 	r.Cutoff = a.cfg.FSM.Cutoff()
 	oldest := min(max(a.cfg.FSM.Storage().StartTime(), r.Cutoff), latest)
 	// The first uploaded block begins with the partition of the first sample.
 	uploaded := a.cfg.Oldest()
-	if uploaded < max(r.Cutoff, plan.Window(oldest, plan.Partition)*plan.Partition) {
+	if uploaded < max(r.Cutoff, compaction.Window(oldest, compaction.Partition)*compaction.Partition) {
 		r.Cutoff = oldest
 	}
 	if r.Start < r.Cutoff {
@@ -104,7 +104,7 @@ func (a *API) limitToLocalStorage(r *cardinality.Request) (warnings []string) {
 	return warnings
 }
 
-func (a *API) parseCardinality(r *http.Request) (out cardinality.Request, err error) {
+func (a *API) parseCardinality(r *http.Request) (out querier.CardinalityRequest, err error) {
 	for _, text := range r.Form["match[]"] {
 		matchers, err := a.cfg.Parser.ParseMetricSelector(text)
 		if err != nil {
@@ -119,8 +119,8 @@ func (a *API) parseCardinality(r *http.Request) (out cardinality.Request, err er
 			return out, fmt.Errorf("%s must be a number from 1 to %d", name, maxCardinalityLimit)
 		}
 	}
-	out.SortBy = cmp.Or(cardinality.Order(r.FormValue("sortBy")), cardinality.BySeries)
-	if !slices.Contains([]cardinality.Order{cardinality.BySeries, cardinality.ByChurn, cardinality.ByBytes}, out.SortBy) {
+	out.SortBy = cmp.Or(querier.Order(r.FormValue("sortBy")), querier.BySeries)
+	if !slices.Contains([]querier.Order{querier.BySeries, querier.ByChurn, querier.ByBytes}, out.SortBy) {
 		return out, errors.New("sortBy must be series, churn or bytes")
 	}
 	if r.FormValue("date") != "" {

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 const tsdbStatus = "/api/v1/status/tsdb?"
@@ -27,7 +27,7 @@ func TestCardinality(t *testing.T) {
 		t.Helper()
 		a := i.get(tsdbStatus + "focusLabel=job&" + params)
 		require.Equal(t, http.StatusOK, a.code, a.text)
-		var body struct{ Data cardinality.Status }
+		var body struct{ Data querier.CardinalityStatus }
 		require.NoError(t, json.Unmarshal([]byte(a.text), &body))
 		require.Empty(t, body.Data.Warnings)
 		var rows []string

@@ -16,11 +16,10 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/api/internal/targetlist"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
-// Scraper knows what the scrape manager does not know of the targets. See scraper.Scraper.
+// Scraper knows what the scrape manager does not know of the targets. See scrape.Scraper.
 type Scraper interface {
 	RecentTargets() map[string][]*scrape.Target
 	DiscoveredLabels(pool string) iter.Seq[labels.Labels]
@@ -75,8 +74,8 @@ func (a *API) targets(path string) http.HandlerFunc {
 type streamedList interface{ WriteJSON(*bufio.Writer) }
 
 var (
-	_ streamedList = (*targetlist.Targets)(nil)
-	_ streamedList = (*targetlist.Metadata)(nil)
+	_ streamedList = (*Targets)(nil)
+	_ streamedList = (*TargetMetadata)(nil)
 )
 
 func respondWithList(w http.ResponseWriter, list streamedList, warnings []string) {
@@ -94,15 +93,15 @@ func respondWithList(w http.ResponseWriter, list streamedList, warnings []string
 }
 
 func (a *API) listTargets(r *http.Request) (data any, warnings []string, err error) {
-	filter, err := targetlist.ParseFilter(r.URL.Query())
+	filter, err := ParseTargetFilter(r.URL.Query())
 	if err != nil {
 		return nil, nil, badData(err)
 	}
-	nodes, warnings, err := collect(a, r, func(id string) *targetlist.Targets { return targetlist.NewTargets(id, filter) })
+	nodes, warnings, err := collect(a, r, func(id string) *Targets { return NewTargets(id, filter) })
 	if err != nil {
 		return nil, nil, err
 	}
-	return targetlist.MergeTargets(nodes, a.keepDroppedTargets), warnings, nil
+	return MergeTargets(nodes, a.keepDroppedTargets), warnings, nil
 }
 
 func (a *API) keepDroppedTargets(pool string) uint {
@@ -118,11 +117,11 @@ func (a *API) listTargetMetadata(r *http.Request) (data any, warnings []string, 
 	if err != nil {
 		return nil, nil, badData(err)
 	}
-	nodes, warnings, err := collect(a, r, func(string) *targetlist.Metadata { return &targetlist.Metadata{Limit: limit} })
+	nodes, warnings, err := collect(a, r, func(string) *TargetMetadata { return &TargetMetadata{Limit: limit} })
 	if err != nil {
 		return nil, nil, err
 	}
-	return targetlist.MergeMetadata(nodes), warnings, nil
+	return MergeTargetMetadata(nodes), warnings, nil
 }
 
 // decoded is a collector for a single small response.

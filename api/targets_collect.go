@@ -14,9 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/deucaliondb/deucalion/api/internal/targetlist"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 var errSilentNode = errors.New("timed out waiting for its response")
@@ -30,7 +28,7 @@ type collector interface {
 // collect forwards a request for one of targetRoutes to all live nodes. It returns the collectors of
 // those that responded, this node first, and a warning for each of the others.
 func collect[C collector](a *API, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
-	task := scheduler.FromContext(r.Context())
+	task := admission.TaskFromContext(r.Context())
 	task.Release()
 	defer task.Yield(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
@@ -109,7 +107,7 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 func (c *collection) read(ctx context.Context, resp *http.Response, into collector) error {
 	ctx, task := c.api.schedule(ctx, admission.FromContext(ctx))
 	defer task.End()
-	responses := targetlist.Reader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
+	responses := FrameReader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
 	for {
 		status, body, err := responses.Next()
 		if err != nil || status == 0 {

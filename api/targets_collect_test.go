@@ -32,7 +32,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // simulateTargets runs f in simulated time. The scrape manager resolves the host name, so the

@@ -10,11 +10,9 @@ import (
 	"time"
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
-
-	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 )
 
-// headerTargetFrames asks a node for a response of targetlist.ContentType. Only 0.8.0 needs it.
+// headerTargetFrames asks a node for a response of FrameContentType. Only 0.8.0 needs it.
 const headerTargetFrames = "X-Deucalion-Target-Frames"
 
 // headerTargetMoves asks a node to add the targets that have just left it. 0.8.0 does not ask, because
@@ -24,13 +22,13 @@ const headerTargetMoves = "X-Deucalion-Target-Moves"
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
 type targetBatchKey struct{}
 
-var _ v1.TargetRetriever = (*targetlist.Batch)(nil)
+var _ v1.TargetRetriever = (*TargetBatch)(nil)
 
 // ownTargets serves one of targetRoutes to another node. stock has Prometheus's handlers.
 func (a *API) ownTargets(stock http.Handler) http.Handler {
 	return http.StripPrefix("/api/v1", a.whenReady(a.inTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
 		// The header goes out first, so that the caller can tell a busy node from a dead one.
-		w.Header().Set("Content-Type", targetlist.ContentType)
+		w.Header().Set("Content-Type", FrameContentType)
 		w.WriteHeader(http.StatusOK)
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(listTimeout)) // Fails only without a connection.
@@ -49,12 +47,12 @@ type targetStream struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	stock  http.Handler
-	frames targetlist.FrameWriter
+	frames FrameWriter
 	err    error
 }
 
 // sendBatches sends the response of Prometheus's handler for each batch.
-func (s *targetStream) sendBatches(batches []*targetlist.Batch) {
+func (s *targetStream) sendBatches(batches []*TargetBatch) {
 	for _, batch := range batches {
 		s.sendStock(batch)
 	}
@@ -91,39 +89,39 @@ func (a *API) sendOwnTargets(s *targetStream) {
 }
 
 func (a *API) sendTargetList(s *targetStream) {
-	filter, err := targetlist.ParseFilter(s.r.URL.Query())
+	filter, err := ParseTargetFilter(s.r.URL.Query())
 	if err != nil {
 		s.err = err
 		return
 	}
-	send := func(targets *targetlist.Batch) {
+	send := func(targets *TargetBatch) {
 		if filter.CountsOnly {
-			s.sendData(targetlist.States(targets, filter))
+			s.sendData(TargetStates(targets, filter))
 		} else {
-			s.sendBatches(targetlist.Split(targets, filter))
+			s.sendBatches(SplitTargets(targets, filter))
 		}
 	}
 	// The recent targets are read second, so that they include any that has left in between.
-	current := targetlist.Snapshot(a.cfg.Scraping)
-	former := targetlist.Former(current, a.cfg.Scraper.RecentTargets())
+	current := TargetSnapshot(a.cfg.Scraping)
+	former := FormerTargets(current, a.cfg.Scraper.RecentTargets())
 	if filter.CountsOnly {
-		s.sendData(targetlist.Count(current, filter))
-		s.sendData(targetlist.DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
+		s.sendData(CountTargets(current, filter))
+		s.sendData(DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
 	}
 	send(current)
 	if s.r.Header.Get(headerTargetMoves) != "" {
-		s.sendData(targetlist.FormerMarker)
+		s.sendData(FormerMarker)
 		send(former)
 	}
 }
 
 // splitTargetMetadata applies the selector and removes it from r, so that it is not parsed for each
 // batch. It returns nil if the selector is invalid, which Prometheus's handler then reports.
-func (a *API) splitTargetMetadata(r *http.Request) []*targetlist.Batch {
+func (a *API) splitTargetMetadata(r *http.Request) []*TargetBatch {
 	params := r.URL.Query()
 	allMetrics := params.Get("metric") == ""
 	if params.Get("match_target") == "" {
-		return targetlist.SplitMetadata(a.cfg.Scraping, nil, allMetrics)
+		return SplitTargetMetadata(a.cfg.Scraping, nil, allMetrics)
 	}
 	selector, err := a.cfg.Parser.ParseMetricSelector(params.Get("match_target"))
 	if err != nil {
@@ -131,5 +129,5 @@ func (a *API) splitTargetMetadata(r *http.Request) []*targetlist.Batch {
 	}
 	params.Del("match_target")
 	r.URL.RawQuery = params.Encode()
-	return targetlist.SplitMetadata(a.cfg.Scraping, selector, allMetrics)
+	return SplitTargetMetadata(a.cfg.Scraping, selector, allMetrics)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 const unknownSecretsWarning = "some labels are redacted and this node has not discovered the target, so rules on these labels may show a wrong result"

@@ -24,7 +24,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -67,8 +66,8 @@ func respondWith(texts map[string]string) http.HandlerFunc {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		w.Header().Set("Content-Type", targetlist.ContentType)
-		var frames targetlist.FrameWriter
+		w.Header().Set("Content-Type", api.FrameContentType)
+		var frames api.FrameWriter
 		frames.WriteHeader(http.StatusOK)
 		_, _ = io.WriteString(&frames, `{"status":"success","data":`+text+`}`)
 		_ = frames.Send(w)

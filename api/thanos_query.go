@@ -18,12 +18,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/deucaliondb/deucalion/api/internal/extlabels"
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/api/querypb"
+	"github.com/deucaliondb/deucalion/api/thanos"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (
@@ -83,7 +82,7 @@ func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
 		return status.Error(codes.InvalidArgument, "time is out of range")
 	}
 	at := r.GetTimeSeconds() * 1000
-	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *thanos.View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
 	})
 }
@@ -102,7 +101,7 @@ func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) e
 		return status.Errorf(codes.InvalidArgument, "query has more than %d steps: use a larger step", maxQuerySteps)
 	}
 	span := querystats.Range{Start: start * 1000, End: end * 1000, Step: step * 1000}
-	return s.serve(r, span, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, span, out, func(ctx context.Context, v *thanos.View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
 	})
 }
@@ -114,15 +113,15 @@ func fitsDuration(seconds int64) bool {
 }
 
 // viewFor validates r and returns the series that it queries.
-func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
-	if err := syntax.CheckExpansion(r.GetQuery()); err != nil {
+func (s queryServer) viewFor(r queryRequest) (*thanos.View, error) {
+	if err := query.CheckExpansion(r.GetQuery()); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	var replicaLabels []string
 	if r.GetEnableDedup() {
 		replicaLabels = r.GetReplicaLabels()
 	}
-	view := extlabels.NewView(s.cfg.Source, s.externalLabels(), replicaLabels)
+	view := thanos.NewView(s.cfg.Source, s.externalLabels(), replicaLabels)
 	timeout, lookback := r.GetTimeoutSeconds(), r.GetLookbackDeltaSeconds()
 	switch {
 	case len(r.GetStoreMatchers()) > 0, len(r.GetShardInfo()) > 0:
@@ -143,7 +142,7 @@ func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
 // serve admits, evaluates and responds to the query that newQuery creates.
 func (s queryServer) serve(
 	r queryRequest, span querystats.Range, out queryStream,
-	newQuery func(context.Context, *extlabels.View, promql.QueryOpts) (promql.Query, error),
+	newQuery func(context.Context, *thanos.View, promql.QueryOpts) (promql.Query, error),
 ) error {
 	ctx := out.Context()
 	call := ctx.Value(queryCallKey{}).(queryCall)
@@ -174,25 +173,25 @@ func (s queryServer) serve(
 	ctx, recorded := s.recordCall(ctx, call.request.URL.Path, r.GetQuery(), span, read)
 	defer recorded.End()
 	lookback := time.Duration(r.GetLookbackDeltaSeconds()) * time.Second
-	query, err := newQuery(ctx, view, promql.NewPrometheusQueryOpts(false, lookback, nil))
+	qry, err := newQuery(ctx, view, promql.NewPrometheusQueryOpts(false, lookback, nil))
 	if err != nil {
 		return queryStatus(cmp.Or(read.Err(), err), codes.InvalidArgument)
 	}
-	defer query.Close()
-	expr := query.Statement().(*parser.EvalStmt).Expr
+	defer qry.Close()
+	expr := qry.Statement().(*parser.EvalStmt).Expr
 	if t := expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
 	}
 	response := queryResponse{out: out, batchSize: r.GetResponseBatchSize()}
 	response.postponed = view.Postpone(expr)
-	result := query.Exec(resultcache.WithCacheable(ctx))
+	result := qry.Exec(query.WithCacheable(ctx))
 	if result.Err != nil {
 		return queryStatus(result.Err, codes.Aborted)
 	}
 	// The result's memory stays reserved while it is sent, so a slow client must not delay an abort.
 	stop := context.AfterFunc(ctx, call.disconnect)
 	defer stop()
-	return response.sendResult(query, result)
+	return response.sendResult(qry, result)
 }
 
 // queryStatus converts an error of the engine to a gRPC status, by default with the given code.

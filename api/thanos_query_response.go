@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/api/querypb"
 )
 
 // maxQueryWarnings is the limit of /api/v1.

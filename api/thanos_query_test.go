@@ -23,7 +23,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/storage"
+	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -33,31 +33,30 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 )
 
 // queryInstance is an instance with the planner, a result cache and a client of the Query API.
 type queryInstance struct {
 	*instance
-	*planner.Engine
+	*query.Engine
 	client   querypb.QueryClient
 	now      time.Time
 	external atomic.Value // labels.Labels
-	method   atomic.Value // planner.Method of the latest range query
+	method   atomic.Value // query.Method of the latest range query
 }
 
 // heldChanges reports untracked samples for the stored series "held", which has no other labels.
-type heldChanges struct{ *journal.Journal }
+type heldChanges struct{ *storage.Journal }
 
-func (heldChanges) Untracked(_ context.Context, _ *storage.SelectHints, ms []*labels.Matcher) bool {
+func (heldChanges) Untracked(_ context.Context, _ *promstorage.SelectHints, ms []*labels.Matcher) bool {
 	held := labels.FromStrings("__name__", "held")
 	return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(held.Get(m.Name)) })
 }
@@ -68,12 +67,12 @@ type observedQuery struct {
 }
 
 func (q observedQuery) Close() {
-	q.method.Store(planner.MethodOf(q.Query))
+	q.method.Store(query.MethodOf(q.Query))
 	q.Query.Close()
 }
 
 func (i *queryInstance) NewRangeQuery(
-	ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration,
+	ctx context.Context, data promstorage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration,
 ) (promql.Query, error) {
 	q, err := i.Engine.NewRangeQuery(ctx, data, o, text, start, end, step)
 	return observedQuery{q, &i.method}, err
@@ -86,10 +85,10 @@ func newQueryInstance(t *testing.T, changes ...func(*api.Config)) *queryInstance
 		for _, change := range changes {
 			change(c)
 		}
-		cache := resultcache.New(resultcache.Options{Source: heldChanges{c.FSM.Storage().Changes()}, MaxBytes: 1 << 20})
+		cache := query.NewCache(query.CacheOptions{Source: heldChanges{c.FSM.Storage().Changes()}, MaxBytes: 1 << 20})
 		o := engineOptions(c.Parser)
 		o.MaxSamples, o.Timeout = 1e6, time.Minute
-		i.Engine, c.Engine = planner.New(o, planner.Options{Budget: c.Budget, Cache: cache}), i
+		i.Engine, c.Engine = query.New(o, query.Options{Budget: c.Budget, Cache: cache}), i
 		c.PrometheusConfig = func() config.Config {
 			return config.Config{GlobalConfig: config.GlobalConfig{ExternalLabels: i.external.Load().(labels.Labels)}}
 		}
@@ -219,12 +218,12 @@ func TestQueryAPIMergesEqualSeries(t *testing.T) {
 		i.store(t, floats(at.Add(time.Second), float64(n+2), "__name__", "c_total", "replica", "b"))
 	}
 	i.store(t, floats(i.now, math.Float64frombits(value.StaleNaN), "__name__", "c_total", "replica", "c"))
-	for query, want := range map[string]string{"count_over_time(c_total[5m])": "20", "resets(c_total[5m])": "0", "c_total offset 1s + 0": "21"} {
-		for _, r := range []queryResult{i.instant(ctx, query, "replica"), i.lastMinute(ctx, query, "replica"), i.lastMinute(ctx, query, "replica")} {
-			require.Equal(t, []string{`{dc="x"} ` + want}, r.rows(t), query)
+	for qry, want := range map[string]string{"count_over_time(c_total[5m])": "20", "resets(c_total[5m])": "0", "c_total offset 1s + 0": "21"} {
+		for _, r := range []queryResult{i.instant(ctx, qry, "replica"), i.lastMinute(ctx, qry, "replica"), i.lastMinute(ctx, qry, "replica")} {
+			require.Equal(t, []string{`{dc="x"} ` + want}, r.rows(t), qry)
 			require.Empty(t, r.warnings)
 		}
-		require.NotEqual(t, planner.Cached, i.method.Load())
+		require.NotEqual(t, query.Cached, i.method.Load())
 	}
 	r := receiveResult(i.client.Query(ctx, &querypb.QueryRequest{Query: "c_total", TimeSeconds: i.now.Unix(), ReplicaLabels: []string{"replica"}}))
 	require.Len(t, r.rows(t), 2, "deduplication is off")
@@ -242,26 +241,26 @@ func TestQueryAPIMergesEqualSeries(t *testing.T) {
 func TestQueryAPIStreamsAndCaches(t *testing.T) {
 	i := newQueryInstance(t)
 	i.store(t, floats(i.now, 1, "__name__", "m", "r", "a"), floats(i.now, 1, "__name__", "held"))
-	const query = "sum(m)by(dc,r)"
+	const qry = "sum(m)by(dc,r)"
 	check := func(want string, replicaLabels ...string) {
 		t.Helper()
-		for _, method := range []planner.Method{planner.Streamed, planner.Cached} {
-			require.Equal(t, []string{want}, i.lastMinute(t.Context(), query, replicaLabels...).rows(t))
+		for _, method := range []query.Method{query.Streamed, query.Cached} {
+			require.Equal(t, []string{want}, i.lastMinute(t.Context(), qry, replicaLabels...).rows(t))
 			require.Equal(t, method, i.method.Load())
 		}
 	}
 	check(`{dc="x", r="a"} 1`)
 	check(`{dc="x"} 1`, "r")
-	direct := i.get(fmt.Sprintf("/api/v1/query_range?query=%s&start=%d&end=%d&step=10", query, i.now.Unix()-60, i.now.Unix()))
+	direct := i.get(fmt.Sprintf("/api/v1/query_range?query=%s&start=%d&end=%d&step=10", qry, i.now.Unix()-60, i.now.Unix()))
 	require.Contains(t, direct.text, `"metric":{"r":"a"}`)
 	i.external.Store(labels.FromStrings("dc", "y"))
 	check(`{dc="y", r="a"} 1`)
 	i.store(t, floats(i.now, 2, "__name__", "m", "n", "2", "r", "a"))
-	require.Equal(t, []string{`{dc="y", r="a"} 3`}, i.lastMinute(t.Context(), query).rows(t))
+	require.Equal(t, []string{`{dc="y", r="a"} 3`}, i.lastMinute(t.Context(), qry).rows(t))
 
 	for range 2 {
 		require.Len(t, i.lastMinute(t.Context(), `held{dc="y"}`).rows(t), 1)
-		require.Equal(t, planner.Streamed, i.method.Load())
+		require.Equal(t, query.Streamed, i.method.Load())
 	}
 }
 
@@ -343,22 +342,22 @@ func TestQueryAPIChargesExternalLabels(t *testing.T) {
 
 // faultySource warns, fails or panics, depending on the selected metric name.
 type faultySource struct {
-	storage.SampleAndChunkQueryable
+	promstorage.SampleAndChunkQueryable
 }
 
-type warningSet struct{ storage.SeriesSet }
+type warningSet struct{ promstorage.SeriesSet }
 
 func (warningSet) Warnings() annotations.Annotations {
 	return annotations.New().Add(errors.New("island mode"))
 }
 
-func (faultySource) Querier(_, _ int64) (storage.Querier, error) {
-	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+func (faultySource) Querier(_, _ int64) (promstorage.Querier, error) {
+	return &promstorage.MockQuerier{SelectMockFunction: func(_ bool, _ *promstorage.SelectHints, ms ...*labels.Matcher) promstorage.SeriesSet {
 		switch ms[0].Value {
 		case "warns":
-			return warningSet{storage.EmptySeriesSet()}
+			return warningSet{promstorage.EmptySeriesSet()}
 		case "fails":
-			return storage.ErrSeriesSet(admission.AbortIncomplete(context.Background(), errors.New("bucket is down"), true))
+			return promstorage.ErrSeriesSet(admission.AbortIncomplete(context.Background(), errors.New("bucket is down"), true))
 		}
 		panic("storage")
 	}}, nil

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/api/internal/sidecarpb"
+	"github.com/deucaliondb/deucalion/api/sidecarpb"
 )
 
 // finalError returns the error with which a stream ends, which is io.EOF after a success.

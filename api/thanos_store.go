@@ -22,14 +22,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/deucaliondb/deucalion/api/internal/extlabels"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/api/thanos"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // storeServer implements the Thanos Store API, so that Thanos Query can read from the cluster
@@ -116,7 +115,7 @@ func pbLabels(ls labels.Labels) (out []*storepb.Label) {
 }
 
 func parseStoreMatchers(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
-	var limits syntax.Matchers
+	var limits query.Matchers
 	for _, m := range in {
 		typ := labels.MatchType(m.GetType()) // The enum values are equal.
 		if err := limits.Add(typ, m.GetValue()); err != nil {
@@ -150,7 +149,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	defer done(&err)
 	external := s.externalLabels()
-	stored, canMatch := extlabels.Matchers(ms, external)
+	stored, canMatch := thanos.Matchers(ms, external)
 	if !canMatch {
 		return nil
 	}
@@ -159,13 +158,13 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	hints := &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}
 	if r.GetSkipChunks() {
-		ctx, hints.Func = selectopts.WithLabelsOnly(ctx), "series"
+		ctx, hints.Func = seriesutil.WithLabelsOnly(ctx), "series"
 	}
 	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
 	}
-	q = view.CompatibleChunks(q, func(context.Context) bool { return true })
+	q = querier.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
 	var all []relabeledSeries
 	s.cfg.Usage.RecordSelect(hints.Start, hints, stored)
@@ -180,7 +179,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
-	scheduler.FromContext(ctx).Release() // The client may be slow.
+	admission.TaskFromContext(ctx).Release() // The client may be slow.
 	for _, x := range all {
 		if ctx.Err() != nil {
 			return admissionStatus(context.Cause(ctx))
@@ -282,7 +281,7 @@ func (s *storeServer) labels(
 		return nil, err
 	}
 	var out []string
-	if stored, canMatch := extlabels.Matchers(ms, s.externalLabels()); canMatch {
+	if stored, canMatch := thanos.Matchers(ms, s.externalLabels()); canMatch {
 		out, err = get(ctx, q, stored)
 	}
 	slices.Sort(out)

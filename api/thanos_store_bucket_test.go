@@ -18,12 +18,11 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/history/store"
 )
 
 // uploadSeries uploads a block with one series at the start of 1970, and returns its catalog.
-func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels, samples int) catalog.Catalog {
+func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels, samples int) bucket.Catalog {
 	logger := slog.New(slog.DiscardHandler)
 	dir, err := tsdb.CreateBlock([]storage.Series{storage.NewListSeries(ls, chunks.GenerateSamples(1, samples))}, t.TempDir(), 0, logger)
 	require.NoError(t, err)
@@ -33,21 +32,21 @@ func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels, samples int
 	require.NoError(t, block.Close())
 	uploaded, err := bucket.Upload(t.Context(), b, dir, bucket.Meta{BlockMeta: m}, m.MaxTime)
 	require.NoError(t, err)
-	var entry catalog.Block
+	var entry bucket.Block
 	entry.ULID, entry.MinTime, entry.MaxTime = uploaded.ULID, m.MinTime, m.MaxTime
 	entry.Sizes, err = uploaded.Sizes(t.Context(), b)
 	require.NoError(t, err)
-	return catalog.Catalog{Kept: m.MaxTime, Cutoff: m.MaxTime, Blocks: []catalog.Block{entry}}
+	return bucket.Catalog{Kept: m.MaxTime, Cutoff: m.MaxTime, Blocks: []bucket.Block{entry}}
 }
 
-func newInstanceWithBucket(t *testing.T, b objstore.Bucket, uploaded catalog.Catalog) *instance {
-	store, err := cold.Open(cold.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
+func newInstanceWithBucket(t *testing.T, b objstore.Bucket, uploaded bucket.Catalog) *instance {
+	st, err := store.Open(store.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, store.Close()) })
+	t.Cleanup(func() { require.NoError(t, st.Close()) })
 	return newInstance(t, func(c *api.Config) {
-		c.Exact = &cold.Samples{
-			SampleAndChunkQueryable: c.Exact, Store: store, Exact: true,
-			Catalog: func() (catalog.Catalog, error) { return uploaded, nil },
+		c.Exact = &store.Samples{
+			SampleAndChunkQueryable: c.Exact, Store: st, Exact: true,
+			Catalog: func() (bucket.Catalog, error) { return uploaded, nil },
 		}
 	})
 }

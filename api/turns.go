@@ -12,8 +12,7 @@ import (
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 const (
@@ -58,7 +57,7 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 type turnWriter struct {
 	http.ResponseWriter
 	ctx      context.Context
-	task     *scheduler.Task // May be nil.
+	task     *admission.Task // May be nil.
 	prepared func()
 }
 

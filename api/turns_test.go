@@ -16,18 +16,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
 )
 
-func withOneCPU(c *api.Config) *planner.Engine {
-	engine := planner.New(engineOptions(c.Parser), planner.Options{Budget: c.Budget, CPUs: func() int { return 1 }})
+func withOneCPU(c *api.Config) *query.Engine {
+	engine := query.New(engineOptions(c.Parser), query.Options{Budget: c.Budget, CPUs: func() int { return 1 }})
 	c.Engine = engine
 	return engine
 }
 
 func TestListsTakeTurnsWithQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var engine *planner.Engine
+		var engine *query.Engine
 		i := newInstance(t, func(c *api.Config) { engine = withOneCPU(c) })
 		for _, path := range []string{"/api/v1/targets", "/api/v1/targets/metadata", "/api/v1/rules", "/api/v1/alerts"} {
 			ctx, query := engine.Schedule(t.Context(), nil)

@@ -29,7 +29,7 @@ const localReadsNotice = "This node has no quorum, and serves local reads."
 // thus for gRPC, the server turns "Connection: close" into a GOAWAY frame.
 //
 // An island keeps its clients, because there may be no better node. Those that it cannot answer get
-// status 503, after which package httpserver closes the connection.
+// status 503, after which package web closes the connection.
 func (a *API) closeWhileUnready(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if readiness(a.cluster) == nil {
@@ -44,7 +44,7 @@ func (a *API) closeWhileUnready(next http.Handler) http.Handler {
 }
 
 // closeIfUnavailable ends the connection of a gRPC call that another node may be able to serve. The
-// HTTP status of such a call is 200, so package httpserver cannot tell.
+// HTTP status of such a call is 200, so package web cannot tell.
 func closeIfUnavailable(ctx context.Context, err error) {
 	if status.Code(err) == codes.Unavailable {
 		_ = grpc.SetHeader(ctx, metadata.Pairs("connection", "close")) // It fails once a stream has begun.

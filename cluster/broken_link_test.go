@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 // startLinkedCluster returns a cluster whose nodes no longer count as just started.

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 func (n *testNode) isUnchecked() bool {
@@ -57,7 +57,7 @@ func TestCatchUpIsChecked(t *testing.T) {
 		l.requireCaughtUp(t)
 		n.waitChecked()
 		require.Equal(t, 2.0, n.metric("deucalion_cluster_digests_total"))
-		require.Equal(t, digest.Equal, l.other.awaitStatus(n.ID()).Result)
+		require.Equal(t, consistency.Equal, l.other.awaitStatus(n.ID()).Result)
 		const partition = fillSeries * fillSamples
 		require.InDelta(t, l.missing*partition+partition/2, n.metric("deucalion_fsm_digest_samples_total"), fillSeries)
 	})

@@ -16,10 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 func TestCatchUpFetchesOnlyMissingFiles(t *testing.T) {
@@ -91,7 +91,7 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		n, total := l.behind, l.leader.offered()
 		n.wipe()
 		n.start()
-		var st *snapshots.Progress
+		var st *snapshotstore.Progress
 		n.eventually("half of the snapshot is fetched", func() bool {
 			st = n.CatchUp()
 			// By now, the leader's offers have been failing for longer than a heartbeat timeout.
@@ -102,7 +102,7 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		require.Equal(t, l.leader.ID(), st.Source)
 		require.NotEmpty(t, st.Started)
 		for _, s := range l.other.Nodes(t.Context()) {
-			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshots.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
+			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshotstore.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
 		require.ErrorContains(t, n.Ready(), "fetching a snapshot from node "+l.leader.ID())
 		require.Regexp(t, `\d+ KiB of \d+ KiB done`, n.Ready().Error())
@@ -434,7 +434,7 @@ func TestCatchUpNeedsDiskSpace(t *testing.T) {
 	})
 }
 
-// On a full disk, snapshots.Open deletes a partial download, because the FSM is opened before the
+// On a full disk, snapshotstore.Open deletes a partial download, because the FSM is opened before the
 // node and needs disk space.
 func TestOpenSnapshotsDropsWhatFillsTheDisk(t *testing.T) {
 	dir := t.TempDir()
@@ -442,7 +442,7 @@ func TestOpenSnapshotsDropsWhatFillsTheDisk(t *testing.T) {
 	incoming := filepath.Join(dir, "snapshots-raft", "incoming")
 	require.NoError(t, os.MkdirAll(filepath.Join(incoming, "blocks"), 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(incoming, "blocks", "x"), make([]byte, 4<<20), 0o644))
-	_, err := snapshots.Open(dir, testLogger(t, "n"))
+	_, err := snapshotstore.Open(dir, testLogger(t, "n"))
 	require.NoError(t, err)
 	require.NoDirExists(t, incoming)
 }

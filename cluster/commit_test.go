@@ -19,10 +19,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 // syncs returns the number of writes to the node's log.
@@ -115,7 +114,7 @@ func TestScrapesShareSyncs(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), 25*time.Millisecond, "a large scrape")
 
-		time.Sleep(tick.Until(time.Second) + 100*time.Millisecond)
+		time.Sleep(timeutil.Until(time.Second) + 100*time.Millisecond)
 		before := leader.syncs()
 		var scrapes sync.WaitGroup
 		for i := range targets {
@@ -152,7 +151,7 @@ func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 		}
 		time.Sleep(5 * time.Millisecond)
 		writers.Go(func() { assert.Less(t, write(t.Context(), -2, 1), before+backlog/2) })
-		index := write(urgent.WithContext(t.Context()), backlog, large)
+		index := write(entry.WithUrgency(t.Context()), backlog, large)
 		writers.Wait()
 		require.Less(t, index, before+backlog/2)
 		require.Equal(t, backlog+3, leader.samples())
@@ -184,12 +183,12 @@ func TestUrgentWritesHaveSeparateInflightLimit(t *testing.T) {
 		flooded := make(chan error)
 		go func() { flooded <- flood(t.Context(), backlog) }()
 		time.Sleep(5 * time.Millisecond)
-		index, err := leader.write(urgent.WithContext(t.Context()), 1)
+		index, err := leader.write(entry.WithUrgency(t.Context()), 1)
 		require.ErrorIs(t, <-flooded, cluster.ErrOverloaded)
 		require.NoError(t, err)
 		require.Less(t, index, before+backlog/10)
 
-		require.ErrorIs(t, flood(urgent.WithContext(t.Context()), 2*backlog), cluster.ErrOverloaded)
+		require.ErrorIs(t, flood(entry.WithUrgency(t.Context()), 2*backlog), cluster.ErrOverloaded)
 	})
 }
 

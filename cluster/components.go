@@ -6,13 +6,12 @@ package cluster
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/failover"
-	"github.com/deucaliondb/deucalion/cluster/internal/membership"
-	"github.com/deucaliondb/deucalion/cluster/internal/metric"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/request"
-	"github.com/deucaliondb/deucalion/cluster/internal/settings"
-	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
+	"github.com/deucaliondb/deucalion/cluster/failover"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/membership"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/replication"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
 // This file gives each component its dependencies. It contains no other logic.
@@ -20,7 +19,7 @@ import (
 func (n *Node) openLog(isNew bool) (err error) {
 	c := &n.cfg
 	hasPeers := len(c.Peers) > 0 || c.Siblings != nil
-	n.log, err = upkeep.OpenLog(upkeep.LogConfig{
+	n.log, err = maintenance.OpenLog(maintenance.LogConfig{
 		ID: n.id, IsNew: isNew, ExpectsPeers: hasPeers && c.BootstrapExpect > 1, Dir: c.Dir, RaftDir: n.raftDir(),
 		LogStore: c.LogStore, LogSegmentBytes: c.LogSegmentBytes, LogWriteTimeout: c.LogWriteTimeout,
 		UnshippedLogBytes: c.UnshippedLogBytes, KeepForEndpoints: !c.unshippedLogSet, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
@@ -63,7 +62,7 @@ func (n *Node) listen() (err error) {
 // buildComponents creates the remaining components in dependency order. The log and the listener must
 // be open. No component runs until Start.
 func (n *Node) buildComponents(directoryID string, place membership.Placement) {
-	usageFailures := metric.Counter(n.cfg.Registerer, "deucalion_disk_usage_failures_total",
+	usageFailures := raftnode.Counter(n.cfg.Registerer, "deucalion_disk_usage_failures_total",
 		"Measurements of deucalion_disk_usage_bytes that could not examine every file, and failures to read or write the recorded size of the volume.")
 	n.buildRequestPath()
 	n.buildSettings(directoryID, usageFailures)
@@ -74,7 +73,7 @@ func (n *Node) buildComponents(directoryID string, place membership.Placement) {
 
 func (n *Node) buildRequestPath() {
 	c := &n.cfg
-	n.progress = request.NewProgress(request.ProgressConfig{
+	n.progress = replication.NewProgress(replication.ProgressConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Log: n.log.Stores(), Life: n.life, Peers: n.peers,
 		Freshness: n.freshness, Logger: n.logger,
 	})
@@ -92,7 +91,7 @@ func (n *Node) buildRequestPath() {
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Clock: n.clock, Disk: n.disk,
 		Recovery: n.recovery, Conditions: n.conditions, Received: n.progress.ObserveReports,
 	})
-	n.requests = request.New(request.Config{
+	n.requests = replication.New(replication.Config{
 		ID: n.id, Dir: c.Dir, Timeouts: n.timeouts(), MaxInFlightBytes: c.MaxInFlightBytes, MaxStaleness: c.MaxStaleness,
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Progress: n.progress,
 		Recovery: n.recovery, Space: n.log.Space, Logger: n.logger, Registerer: c.Registerer,
@@ -114,7 +113,7 @@ func (n *Node) buildSettings(directoryID string, usageFailures prometheus.Counte
 
 func (n *Node) buildUpkeep(usageFailures prometheus.Counter) {
 	c := &n.cfg
-	n.upkeep = upkeep.New(upkeep.Config{
+	n.upkeep = maintenance.New(maintenance.Config{
 		ID: n.id, Started: n.started, Dir: c.Dir, RaftDir: n.raftDir(), MinFree: c.MinFree,
 		LogSegmentBytes: int64(c.LogSegmentBytes), TrailingLogBytes: c.TrailingLogBytes,
 		SnapshotLogBytes: c.SnapshotLogBytes, SnapshotEntries: c.SnapshotEntries, SnapshotAge: c.SnapshotAge,

@@ -15,28 +15,28 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
-	"github.com/deucaliondb/deucalion/cluster/internal/membership"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/request"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/replication"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // MaxEntryBytes is the maximum size of a log entry. It is half of raft-wal's limit of 64 MiB, which
 // leaves ample space for framing.
-const MaxEntryBytes = request.MaxEntryBytes
+const MaxEntryBytes = replication.MaxEntryBytes
 
 // DefaultElectionTimeout is the default of Config.ElectionTimeout. A silent leader is replaced after
 // this time, and one that cannot commit after 1.5 times as long. Both must fit into the default
 // staleness limit of 10 s.
 const DefaultElectionTimeout = 5 * time.Second
 
-// commitTimeout is how soon an idle follower learns that an entry is committed. Package raftnet
+// commitTimeout is how soon an idle follower learns that an entry is committed. Package raftnode
 // pauses the empty messages that it triggers once the follower is up to date.
 const commitTimeout = 10 * time.Millisecond
 
@@ -64,7 +64,7 @@ type Config struct {
 	// Credentials returns the TLS credentials for a node ID. A node without them admits no other
 	// node, and listens on loopback by default. Open then fails if the node expects peers, or is a
 	// member of a larger cluster.
-	Credentials func(id string) (*wire.Credentials, error)
+	Credentials func(id string) (*transport.Credentials, error)
 	keyless     bool // Whether Credentials was nil before withDefaults.
 	// Peers lists other nodes as host:port. Every address that a name resolves to is tried, and
 	// attempts are repeated indefinitely.
@@ -129,7 +129,7 @@ type Config struct {
 	//
 	// Lower values shorten the replay after a crash and cost more disk writes. A jitter of 25%
 	// keeps nodes from taking snapshots at the same time. The byte limit grows with the number of
-	// series; see logBytesPerSeries in package upkeep.
+	// series; see logBytesPerSeries in package maintenance.
 	SnapshotLogBytes, SnapshotEntries int64
 	SnapshotAge                       time.Duration
 	// TrailingLogBytes is how much log is kept before a snapshot for slow followers. It is converted
@@ -221,8 +221,8 @@ func (c Config) withDefaults() (Config, error) {
 		if c.ExpectsPeers() {
 			return c, errors.New("a node with peers needs credentials; set Credentials to a function that calls wire.KeyFileCredentials")
 		}
-		c.Credentials, c.keyless = wire.RandomCredentials, true
-		c.ListenAddress = cmp.Or(c.ListenAddress, defaults.SingleNodeAddress)
+		c.Credentials, c.keyless = transport.RandomCredentials, true
+		c.ListenAddress = cmp.Or(c.ListenAddress, config.SingleNodeAddress)
 	}
 	c.ListenAddress = cmp.Or(c.ListenAddress, "0.0.0.0:9190")
 	c.LogStore = cmp.Or(c.LogStore, raftlog.WAL)
@@ -253,7 +253,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Hooks.Room = durable.DiskSpace
 	}
 	if c.Hooks.Network == nil {
-		c.Hooks.Network = wire.TCP{}
+		c.Hooks.Network = transport.TCP{}
 	}
 	c.Hooks.CommitTimeout = cmp.Or(c.Hooks.CommitTimeout, commitTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -268,7 +268,7 @@ func (c Config) withDefaults() (Config, error) {
 // Hooks let tests intercept a node's access to the network and the disk. Production code uses the
 // zero value.
 type Hooks struct {
-	Network wire.Network
+	Network transport.Network
 	// Room replaces durable.DiskSpace, which returns the free and the total disk space.
 	Room func(dir string) (free, total int64, err error)
 	// LogFiles is the file system of the WAL. BeforeWrite runs before each write of the log, the

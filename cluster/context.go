@@ -7,13 +7,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Sleep waits until d has passed or ctx is done.
 func Sleep(ctx context.Context, d time.Duration) {
-	tick.Sleep(ctx, d)
+	timeutil.Sleep(ctx, d)
 }
 
 // WithTerm returns a context for which TermOf returns term. Use it to serve a request from the

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -32,7 +32,7 @@ func (n *testNode) fileCopy() *testNode {
 
 func (n *testNode) requireRefusal(text string) {
 	n.t.Helper()
-	s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+	s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(n.t, err)
 	f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
 	require.NoError(n.t, err)

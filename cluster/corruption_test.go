@@ -20,10 +20,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -130,7 +130,7 @@ func testTwoDivergedNodes(t *testing.T, later time.Duration) {
 		index := leader.put("m", 1000, 1).Index
 		for _, n := range others {
 			require.NoError(t, n.fsm.Wait(t.Context(), index))
-			require.NoError(t, snapshots.DropAfter(n.cfg.Dir, 0))
+			require.NoError(t, snapshotstore.DropAfter(n.cfg.Dir, 0))
 		}
 		for _, n := range others {
 			n.fsm.Diverged()

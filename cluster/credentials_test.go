@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/statefulset"
+	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 )
 
 func TestConfigWithoutCredentials(t *testing.T) {
@@ -18,7 +18,7 @@ func TestConfigWithoutCredentials(t *testing.T) {
 	}
 	for name, c := range map[string]Config{
 		"peers":       {Peers: []string{"127.0.0.1:9192"}, ListenAddress: "127.0.0.1:9190"},
-		"siblings":    {Siblings: &statefulset.Set{}},
+		"siblings":    {Siblings: &kubernetes.Set{}},
 		"three nodes": {BootstrapExpect: 3},
 	} {
 		_, err := complete(c)

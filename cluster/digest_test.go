@@ -26,16 +26,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 var everything = []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}}
 
-func (n *testNode) digest(ranges []entry.TimeRange) *digest.Report {
+func (n *testNode) digest(ranges []entry.TimeRange) *consistency.Report {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 60*time.Second)
 	defer cancel()
@@ -46,20 +46,20 @@ func (n *testNode) digest(ranges []entry.TimeRange) *digest.Report {
 
 // digestOfAll repeats a consistency check until every member has a result. The others may not know
 // yet that a node is back, or the node may still be computing a digest that it missed.
-func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *digest.Report) {
+func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *consistency.Report) {
 	n.t.Helper()
 	n.eventually("all members return a digest", func() bool {
 		r = n.digest(ranges)
-		return !slices.ContainsFunc(r.Nodes, func(d digest.Node) bool { return d.Result == nil || d.Result.Err != "" })
+		return !slices.ContainsFunc(r.Nodes, func(d consistency.Node) bool { return d.Result == nil || d.Result.Err != "" })
 	})
 	return r
 }
 
 // statusOf returns the digest status field of node id as n sees it, or nil if it is not present.
-func (n *testNode) statusOf(id string) *digest.Status {
+func (n *testNode) statusOf(id string) *consistency.Status {
 	for _, s := range n.Nodes(n.t.Context()) {
 		if s.ID == id {
-			return attribute.NewField[*digest.Status]("digest").Get(s).Or(nil)
+			return attribute.NewField[*consistency.Status]("digest").Get(s).Or(nil)
 		}
 	}
 	return nil
@@ -67,7 +67,7 @@ func (n *testNode) statusOf(id string) *digest.Status {
 
 // awaitStatus retries statusOf until there is a result, because a node on a busy machine may not
 // respond in time.
-func (n *testNode) awaitStatus(id string) (s *digest.Status) {
+func (n *testNode) awaitStatus(id string) (s *consistency.Status) {
 	n.t.Helper()
 	n.eventually("there is a digest status for "+id, func() bool { s = n.statusOf(id); return s != nil })
 	return s
@@ -82,7 +82,7 @@ func TestDigestFindsOneChangedValue(t *testing.T) {
 		nodes[0].writeMany(0, 40)
 		for _, n := range nodes {
 			r := n.digest(everything)
-			require.Equal(t, digest.Equal, r.Result, "%+v", r)
+			require.Equal(t, consistency.Equal, r.Result, "%+v", r)
 			require.Len(t, r.Nodes, 3)
 			require.EqualValues(t, 40, r.Nodes[0].Result.Ranges[0].Samples)
 		}
@@ -96,30 +96,30 @@ func TestDigestFindsOneChangedValue(t *testing.T) {
 		bad.waitCount(40)
 
 		r := good.digestOfAll(everything)
-		require.Equal(t, digest.Mismatch, r.Result, "%+v %+v %+v", *r.Nodes[0].Result, *r.Nodes[1].Result, *r.Nodes[2].Result)
+		require.Equal(t, consistency.Mismatch, r.Result, "%+v %+v %+v", *r.Nodes[0].Result, *r.Nodes[1].Result, *r.Nodes[2].Result)
 		require.Equal(t, []string{bad.ID()}, r.Differing)
 		for _, n := range nodes {
 			s := leader.awaitStatus(n.ID())
 			require.Equal(t, r.Index, s.Index)
-			require.Equal(t, digest.Mismatch, s.Result)
+			require.Equal(t, consistency.Mismatch, s.Result)
 			require.Equal(t, n == bad, s.Differing)
 			require.EqualValues(t, 1, n.metric("deucalion_cluster_digest_mismatch"), n.ID())
 		}
-		require.Equal(t, digest.Equal, good.digest([]entry.TimeRange{{Mint: 0, Maxt: 1_000_016}}).Result, "the other samples must be unchanged")
+		require.Equal(t, consistency.Equal, good.digest([]entry.TimeRange{{Mint: 0, Maxt: 1_000_016}}).Result, "the other samples must be unchanged")
 		require.EqualValues(t, 1, good.metric("deucalion_cluster_digest_mismatch"), "a check of another range must not clear the mismatch")
-		require.Equal(t, digest.Equal, leader.awaitStatus(bad.ID()).Result)
+		require.Equal(t, consistency.Equal, leader.awaitStatus(bad.ID()).Result)
 
 		// A chunk with a wrong checksum is reported as an error, not as a mismatch.
 		corruptChunks(t, bad.cfg.Dir)
 		r = leader.digest(everything)
-		require.Equal(t, digest.Failed, r.Result)
+		require.Equal(t, consistency.Failed, r.Result)
 		require.Empty(t, r.Differing)
 		require.True(t, leader.awaitStatus(bad.ID()).Differing)
 		require.False(t, leader.awaitStatus(good.ID()).Differing)
 
 		bad.crash()
 		r = leader.digest(everything)
-		require.Equal(t, digest.Incomplete, r.Result)
+		require.Equal(t, consistency.Incomplete, r.Result)
 		require.EqualValues(t, 1, leader.metric("deucalion_cluster_digest_mismatch"), "an incomplete check must not clear the mismatch")
 
 		restartFromSnapshots(leader, good)
@@ -281,7 +281,7 @@ func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 		for _, n := range nodes {
 			n.eventually("the scheduled check finds equal data", func() bool {
 				s := n.statusOf(n.ID())
-				return s != nil && s.Result == digest.Equal
+				return s != nil && s.Result == consistency.Equal
 			})
 			require.Zero(t, n.metric("deucalion_cluster_digest_mismatch"))
 		}
@@ -300,7 +300,7 @@ func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 			})
 			n.eventually("only the changed node is marked as differing", func() bool {
 				s := leader.statusOf(n.ID())
-				return s != nil && s.Result == digest.Mismatch && s.Differing == (n == bad)
+				return s != nil && s.Result == consistency.Mismatch && s.Differing == (n == bad)
 			})
 		}
 		bad.eventually("the changed node logs the mismatch", func() bool { return bytes.Contains([]byte(log.String()), []byte("differ")) })
@@ -343,7 +343,7 @@ func TestScheduledDigestHashesOnlyChanges(t *testing.T) {
 				index, _ := n.fsm.Applied()
 				n.eventually("another check passes", func() bool {
 					s := n.statusOf(n.ID())
-					return s != nil && s.Index > index && s.Result == digest.Equal
+					return s != nil && s.Index > index && s.Result == consistency.Equal
 				})
 			}
 			require.Zero(t, n.metric("deucalion_cluster_digest_backlog_seconds"))

@@ -43,7 +43,7 @@
 //	flow       batching and admission control for proposals and reads
 //	diskspace  monitoring of free disk space
 //
-// Package survivor implements forced recovery after a permanent loss of quorum.
+// Package recovery implements forced recovery after a permanent loss of quorum.
 //
 // # Extension points
 //

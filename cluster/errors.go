@@ -6,9 +6,9 @@ package cluster
 import (
 	"errors"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
 // Errors that callers can match with errors.Is.

@@ -8,8 +8,8 @@ import (
 	"net"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -69,14 +69,14 @@ func (n *Node) HoldTransfer(on bool) {
 func (n *Node) ListenAddress() string { return n.network.Listener().Addr().String() }
 
 // CatchUp returns the progress of the node's snapshot catch-up, or nil if none is running.
-func (n *Node) CatchUp() *snapshots.Progress { return n.upkeep.CatchUp() }
+func (n *Node) CatchUp() *snapshotstore.Progress { return n.upkeep.CatchUp() }
 
 // LeadingTerm returns the current term and whether the node is its leader.
 func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.LeadingTerm() }
 
 // Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {
-	_, err := wire.CallJSON[struct{}](context.Background(), n.Calls(), n.id, "reserve",
+	_, err := transport.CallJSON[struct{}](context.Background(), n.Calls(), n.id, "reserve",
 		map[string]any{"for": from, "expect": len(group), "group": group, "form": form})
 	return err
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // grayFaults makes single nodes slow or unreachable.
@@ -37,7 +37,7 @@ func (f *grayFaults) closeInbound(address string) {
 
 // firewalled is a network whose existing connections survive a block.
 type firewalled struct {
-	wire.Network
+	transport.Network
 	faults *grayFaults
 }
 

@@ -13,14 +13,14 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/survivor"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
 )
 
 // openSurvivor inspects the node's data directory, as "deucalion recover" does before it asks for
 // confirmation.
-func openSurvivor(t testing.TB, n *testNode) *survivor.DataDir {
+func openSurvivor(t testing.TB, n *testNode) *recovery.DataDir {
 	t.Helper()
-	r, err := survivor.Open(n.cfg.Dir, n.cfg.Logger)
+	r, err := recovery.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = r.Close() })
 	return r

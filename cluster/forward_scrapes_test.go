@@ -16,10 +16,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 // startScraping returns a cluster that knows one series of each target, just after a beat.
@@ -28,7 +27,7 @@ func startScraping(t *sim, targets int) (leader *testNode, followers []*testNode
 	for i := range targets {
 		leader.scrapeTarget(i, 1, 1_000_000)
 	}
-	time.Sleep(5*time.Second + tick.Until(time.Second) + 100*time.Millisecond)
+	time.Sleep(5*time.Second + timeutil.Until(time.Second) + 100*time.Millisecond)
 	return leader, followers
 }
 
@@ -54,7 +53,7 @@ func TestBadEntryFailsNoOtherScrape(t *testing.T) {
 		leader, followers := startScraping(t, 1)
 		var scrapes sync.WaitGroup
 		scrapes.Go(func() { followers[0].scrapeTarget(0, 1, 1_015_000) })
-		_, err := followers[0].Propose(beat.WithSchedule(t.Context(), beat.For(time.Now(), time.Minute)), []byte("bad"))
+		_, err := followers[0].Propose(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), []byte("bad"))
 		scrapes.Wait()
 		require.ErrorIs(t, err, cluster.ErrBadEntry)
 		require.Equal(t, 2, leader.samples())
@@ -64,7 +63,7 @@ func TestBadEntryFailsNoOtherScrape(t *testing.T) {
 func TestCanceledScrapeIsNotForwarded(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := startScraping(t, 0)
-		ctx, cancel := context.WithTimeout(beat.WithSchedule(t.Context(), beat.For(time.Now(), time.Minute)), time.Second/2)
+		ctx, cancel := context.WithTimeout(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), time.Second/2)
 		defer cancel()
 		_, err := followers[0].write(ctx, 0)
 		require.Error(t, err)
@@ -92,13 +91,13 @@ func TestRuleGroupsShareSyncs(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, _ := startScraping(t, 0)
 		const groups = 20
-		w := beat.Writer{Among: &beat.Writers{}, Deadline: time.Now().Add(time.Second)}
+		w := entry.Writer{Among: &entry.Writers{}, Deadline: time.Now().Add(time.Second)}
 		w.Among.Add(groups)
 		before := leader.syncs()
 		var commits sync.WaitGroup
 		for i := range groups {
 			commits.Go(func() {
-				_, err := leader.write(beat.WithWriter(t.Context(), w), i)
+				_, err := leader.write(entry.WithWriter(t.Context(), w), i)
 				assert.NoError(t, err)
 			})
 			time.Sleep(3 * time.Millisecond)
@@ -114,7 +113,7 @@ func (n *testNode) writeOnBeat(target int) error {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m", "target", strconv.Itoa(target), "i", "0"))
 	b.Add(storage.Sample{T: 1_015_000, V: 1})
-	_, err := b.Commit(beat.WithOffer(n.t.Context(), beat.For(time.Now(), 15*time.Second)), n)
+	_, err := b.Commit(entry.WithOffer(n.t.Context(), entry.ScheduleFor(time.Now(), 15*time.Second)), n)
 	return err
 }
 

@@ -21,9 +21,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -174,13 +174,13 @@ func TestFailedNodeKeepsNoConnections(t *testing.T) {
 		n.waitReady()
 		_, err := n.ProposeUnchecked(t.Context(), []byte("no entry at all"))
 		require.ErrorIs(t, err, cluster.ErrFSMFailed)
-		credentials, err := wire.InsecureCredentials("n1")
+		credentials, err := transport.InsecureCredentials("n1")
 		require.NoError(t, err)
-		other, err := wire.Open(wire.Config{Address: "127.0.0.1:0", ID: "n1", Network: t.net.Host("n1", "127.0.0.1"), Credentials: credentials, Refused: func(net.Addr, error) {}})
+		other, err := transport.Open(transport.Config{Address: "127.0.0.1:0", ID: "n1", Network: t.net.Host("n1", "127.0.0.1"), Credentials: credentials, Refused: func(net.Addr, error) {}})
 		require.NoError(t, err)
 		defer other.Close()
 		for range 20 {
-			c, err := other.Dial(t.Context(), wire.Raft, "n0", n.Address())
+			c, err := other.Dial(t.Context(), transport.Raft, "n0", n.Address())
 			require.NoError(t, err)
 			_, _ = c.Write([]byte{0, 0x80}) // An empty AppendEntries request.
 			_ = c.Close()                   // The node may have closed the connection already.

@@ -20,11 +20,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/retention"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -42,7 +42,7 @@ type testNode struct {
 	proxy   *proxy // If not nil, other nodes reach this one through the proxy.
 
 	*imports.Importer
-	*digest.Comparer
+	*consistency.Comparer
 
 	beforeStart func() // Runs between Open and Start. May be nil.
 }
@@ -76,7 +76,7 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 		cfg.ListenAddress = "127.0.0.1:0"
 	}
 	if cfg.Credentials == nil {
-		cfg.Credentials = wire.InsecureCredentials
+		cfg.Credentials = transport.InsecureCredentials
 	}
 	if t.net != nil {
 		ip, _, err := net.SplitHostPort(cfg.ListenAddress)
@@ -105,7 +105,7 @@ func startNodeWith(t *sim, cfg cluster.Config, level uint32, so storage.Options,
 
 func (n *testNode) start() {
 	n.t.Helper()
-	s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+	s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(n.t, err)
 	n.cfg.Registerer = prometheus.NewRegistry()
 	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Logger: n.cfg.Logger, Storage: n.storage, Level: n.level, Registerer: n.cfg.Registerer}, "")
@@ -127,7 +127,7 @@ func (n *testNode) start() {
 	if interval == 0 {
 		interval = -1
 	}
-	n.Comparer = digest.New(digest.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
+	n.Comparer = consistency.New(consistency.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
 	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
 	if n.beforeStart != nil {
 		n.beforeStart()

@@ -13,13 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // countingNetwork counts the writes to the connections that a node has opened.
 type countingNetwork struct {
-	wire.Network
+	transport.Network
 	writes *atomic.Int64
 }
 

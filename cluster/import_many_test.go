@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 func TestImportOfManyBlocks(t *testing.T) {
@@ -36,7 +36,7 @@ func TestImportOfManyBlocks(t *testing.T) {
 				func() storage.SeriesSet { return &oneSeries{SeriesSet: storage.EmptySeriesSet(), series: series} })
 			require.NoError(t, err)
 		}
-		const count, start = plan.MaxNewBlocks / 2, 1_000_009 // The first sample has expired.
+		const count, start = compaction.MaxNewBlocks / 2, 1_000_009 // The first sample has expired.
 		for i := range int64(count + 1) {
 			write(start+2*i, 1)
 			write(start+2*i, 2)

@@ -19,11 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/hatest"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/test/testkit/hatest"
 )
 
 var (
@@ -98,7 +98,7 @@ func TestImportPairConcurrently(t *testing.T) {
 		hatest.RequireSameResults(t, healthy, nodes[2].fsm, pairQueried, hatest.Queries)
 		report, err := nodes[0].Digest(t.Context(), []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}})
 		require.NoError(t, err)
-		require.Equal(t, digest.Equal, report.Result)
+		require.Equal(t, consistency.Equal, report.Result)
 	})
 }
 

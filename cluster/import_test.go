@@ -23,9 +23,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -120,7 +120,7 @@ func TestImport(t *testing.T) {
 		require.EqualValues(t, 20, again.Duplicates, "a repeated import must add nothing")
 		report, err := rest[1].Digest(t.Context(), []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}})
 		require.NoError(t, err)
-		require.Equal(t, digest.Equal, report.Result)
+		require.Equal(t, consistency.Equal, report.Result)
 	})
 }
 
@@ -415,7 +415,7 @@ func TestImportTidied(t *testing.T) {
 				return n.FirstLogIndex() > r.Index
 			})
 		}
-		from := files.Source{From: rest[0].Calls(), Node: leader.ID(), Kind: "import", ID: filepath.Base(leader.importDirs()[0])}
+		from := transport.FileSource{From: rest[0].Calls(), Node: leader.ID(), Kind: "import", ID: filepath.Base(leader.importDirs()[0])}
 		require.NoError(t, from.Touch(t.Context(), r.Blocks[0].ULID+"/index", 0))
 		time.Sleep(2 * time.Minute)
 		require.Len(t, leader.importDirs(), 1, "recently fetched files must be kept")

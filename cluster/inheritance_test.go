@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/config/inherit"
 )
 
 // startGrown starts a single-node cluster, to which the nodes for the other settings are added at once.
@@ -223,7 +223,7 @@ func TestNodesThatPredateTheBucketVoteOnIt(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		require.True(t, nodes[0].voted().Bucket)
-		require.False(t, nodes[0].Agreement().View().Inherits("n1", inherit.BucketIdentity, inherit.BucketFlag))
+		require.False(t, nodes[0].Agreement().View().Inherits("n1", rollout.BucketIdentity, rollout.BucketFlag))
 	})
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -32,12 +32,12 @@ func TestLevels(t *testing.T) {
 		_, err := old.ConfirmUpgrade(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, entry.Level, old.clusterLevel())
-		require.Equal(t, digest.Equal, leader.digestOfAll(everything).Result)
+		require.Equal(t, consistency.Equal, leader.digestOfAll(everything).Result)
 		require.NoError(t, old.Snapshot(t.Context()))
 		old.stop()
 
 		// After a downgrade, the node cannot open its snapshot.
-		s, err := snapshots.Open(old.cfg.Dir, old.cfg.Logger)
+		s, err := snapshotstore.Open(old.cfg.Dir, old.cfg.Logger)
 		require.NoError(t, err)
 		from, ok := s.Latest()
 		require.True(t, ok)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 func TestLongPollLastsWhileTheOtherNodeProgresses(t *testing.T) {
@@ -19,7 +19,7 @@ func TestLongPollLastsWhileTheOtherNodeProgresses(t *testing.T) {
 		nodes := startCluster(t, nil)
 		background, worker := progress.Track(t.Context())
 		step := progress.Begin(background, "Rewriting", 0, "blocks")
-		wire.HandleLongPoll(nodes[1].Calls(), "slow", func(ctx context.Context, _ struct{}) (struct{}, error) {
+		transport.HandleLongPoll(nodes[1].Calls(), "slow", func(ctx context.Context, _ struct{}) (struct{}, error) {
 			defer progress.Follow(ctx, worker)()
 			<-ctx.Done()
 			return struct{}{}, ctx.Err()
@@ -28,7 +28,7 @@ func TestLongPollLastsWhileTheOtherNodeProgresses(t *testing.T) {
 		defer cancel()
 		ended := make(chan error, 1)
 		go func() {
-			_, err := wire.LongPoll[struct{}](ctx, nodes[0].Calls(), nodes[0].Alive, nodes[1].ID(), "slow", struct{}{})
+			_, err := transport.LongPoll[struct{}](ctx, nodes[0].Calls(), nodes[0].Alive, nodes[1].ID(), "slow", struct{}{})
 			ended <- err
 		}()
 		time.Sleep(time.Second)

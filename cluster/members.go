@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // Member is a live member of the cluster.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
@@ -77,7 +77,7 @@ func requireEqualData(t testing.TB, n *testNode, members int) {
 	defer cancel()
 	r, err := n.Digest(ctx, nil)
 	require.NoError(t, err)
-	require.Equal(t, digest.Equal, r.Result, "%+v", r)
+	require.Equal(t, consistency.Equal, r.Result, "%+v", r)
 	require.Len(t, r.Nodes, members)
 }
 
@@ -337,7 +337,7 @@ func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 		res, err := a.Propose(t.Context(), entry.EncodeDigest(entry.Digest{ID: "digest", Hurry: true}))
 		require.NoError(t, err)
 
-		failed, report := make(chan error, 1), make(chan *digest.Report, 1)
+		failed, report := make(chan error, 1), make(chan *consistency.Report, 1)
 		go func() {
 			_, err := b.AwaitAll(t.Context(), res.Index, "no such task")
 			failed <- err

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 func TestAskPeer(t *testing.T) {
@@ -23,7 +23,7 @@ func TestAskPeer(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		_, err := nodes[0].AskPeer(ctx, "n1", http.MethodGet, "/x", nil, nil)
-		require.ErrorIs(t, err, wire.ErrNoHandler)
+		require.ErrorIs(t, err, transport.ErrNoHandler)
 		nodes[1].HandlePeers("/api/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusTeapot)
 			body, _ := io.ReadAll(r.Body)

@@ -10,22 +10,21 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/failover"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/internal/failover"
-	"github.com/deucaliondb/deucalion/cluster/internal/membership"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/request"
-	"github.com/deucaliondb/deucalion/cluster/internal/settings"
-	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
-	"github.com/deucaliondb/deucalion/cluster/machine"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/recovery"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/rejoin"
+	"github.com/deucaliondb/deucalion/cluster/replication"
+	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // Node is this process's member of the cluster. Open creates it, the layers above then register
@@ -41,12 +40,12 @@ type Node struct {
 
 	// Local state, which the components share.
 	fsm           *fsm.FSM
-	machine       *machine.Machine // Adapts fsm to Raft.
-	log           *upkeep.Log
+	machine       *raftnode.Machine // Adapts fsm to Raft.
+	log           *maintenance.Log
 	logReader     *raftlog.Reader
-	snapshots     *snapshots.Store
-	disk          *diskspace.Disk
-	recovery      *recovery.State
+	snapshots     *snapshotstore.Store
+	disk          *disk.Monitor
+	recovery      *rejoin.State
 	freshness     *flow.Freshness
 	conditions    *health.Tracker
 	clock         *peers.Clock
@@ -64,10 +63,10 @@ type Node struct {
 	status     *raftnode.Reporter
 
 	// The other components.
-	progress   *request.Progress
-	requests   *request.Path
+	progress   *replication.Progress
+	requests   *replication.Path
 	settings   *settings.Manager
-	upkeep     *upkeep.Manager
+	upkeep     *maintenance.Manager
 	failover   *failover.Manager
 	membership *membership.Manager
 

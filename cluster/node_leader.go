@@ -6,7 +6,7 @@ package cluster
 import (
 	"context"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
 // Leader returns the ID of the leader as this node knows it. The information is at most one

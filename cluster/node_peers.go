@@ -9,10 +9,9 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/deucaliondb/deucalion/cluster/files"
-	"github.com/deucaliondb/deucalion/cluster/internal/membership"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // Address returns the advertised address of this node. Other nodes dial it and may list it as a
@@ -20,7 +19,7 @@ import (
 func (n *Node) Address() string { return n.network.Advertised().Current() }
 
 // Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
-func (n *Node) Calls() *wire.RPC { return n.network.Calls() }
+func (n *Node) Calls() *transport.RPC { return n.network.Calls() }
 
 // HandlePeers registers h for the requests that other nodes send with AskPeer. The pattern has the
 // syntax of http.ServeMux. Only cluster members can reach h, which sees the path and the query that
@@ -28,7 +27,7 @@ func (n *Node) Calls() *wire.RPC { return n.network.Calls() }
 func (n *Node) HandlePeers(pattern string, h http.Handler) { n.network.Calls().HandleHTTP(pattern, h) }
 
 // AskPeer sends an HTTP request to a handler that node id registered with HandlePeers. See
-// wire.RPC.Do.
+// transport.RPC.Do.
 func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	return n.network.Calls().Do(ctx, id, method, uri, header, body)
 }
@@ -99,9 +98,9 @@ func (n *Node) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.SuspendPeer(ctx, id)
 }
 
-// ServeFiles lets other nodes fetch files of the given kind; see package files. It must be called
+// ServeFiles lets other nodes fetch files of the given kind; see package transport. It must be called
 // before Start.
-func (n *Node) ServeFiles(name string, k files.Kind) { n.upkeep.ServeFiles(name, k) }
+func (n *Node) ServeFiles(name string, k transport.FileKind) { n.upkeep.ServeFiles(name, k) }
 
 // RecentlyFetched reports whether another node is fetching the given set of files, or did so
 // recently.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // Propose replicates entry and returns when it is committed and applied on the leader. It can be

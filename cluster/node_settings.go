@@ -9,11 +9,11 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/settings"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
 // HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
@@ -68,7 +68,7 @@ func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
 
 // Volume describes the file system of the data directory, at the largest size that it has had. It is
 // only for use within this module.
-func (n *Node) Volume() blockspace.Volume { return n.settings.Volume() }
+func (n *Node) Volume() disk.Volume { return n.settings.Volume() }
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {

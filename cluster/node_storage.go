@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 )
 
 // AppliedEntry returns the log entry at index, which this node must have applied. The caller must
@@ -58,7 +58,7 @@ func (n *Node) DiskWarning() string { return n.upkeep.DiskWarning() }
 
 // SetImports lets the node delete the files of imports whose blocks have been replaced. Package
 // imports calls it before Start.
-func (n *Node) SetImports(imports reclaim.Imports) { n.upkeep.SetImports(imports) }
+func (n *Node) SetImports(imports disk.Imports) { n.upkeep.SetImports(imports) }
 
 // SetOldestNotUploaded lets the node report the disk space of the blocks that await upload. oldest
 // returns math.MaxInt64 without a bucket. It must be called before Start.

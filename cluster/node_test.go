@@ -15,7 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/simdisk"
+	"github.com/deucaliondb/deucalion/test/testkit/simdisk"
 )
 
 // A single node must be ready before an election timeout would have expired, which takes a second.

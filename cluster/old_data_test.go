@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -111,7 +111,7 @@ func TestTermOnOldDataBeginsWithItsSettings(t *testing.T) {
 
 // open returns the result of opening the node's directory with this version.
 func (n *testNode) open() error {
-	s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+	s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(n.t, err)
 	f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
 	require.NoError(n.t, err)

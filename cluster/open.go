@@ -8,22 +8,19 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
-	"github.com/deucaliondb/deucalion/cluster/internal/membership"
-	"github.com/deucaliondb/deucalion/cluster/internal/metric"
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
-	"github.com/deucaliondb/deucalion/cluster/machine"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/recovery"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/rejoin"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // Open opens the Raft state in the data directory and starts to listen. The node does not take part
@@ -31,7 +28,7 @@ import (
 //
 // f must have been restored with s.Restore, and from now on only Raft may apply entries to it. The
 // caller still owns f and closes it after Shutdown.
-func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
+func Open(cfg Config, f *fsm.FSM, s *snapshotstore.Store) (_ *Node, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -42,17 +39,17 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err := durable.MkdirPrivate(dir); err != nil {
 		return nil, err
 	}
-	isNew := identity.IsNew(dir)
+	isNew := gossip.IsNewNode(dir)
 	// Open the recovery state before the node ID is written. After a crash between the two steps,
 	// the directory still counts as new.
-	recoveryState, err := recovery.Open(dir, isNew, cfg.Logger)
+	recoveryState, err := rejoin.Open(dir, isNew, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
 	if err := membership.CheckTrialID(cfg.Dir, cfg.NodeID, cfg.BootstrapExpect); err != nil {
 		return nil, err
 	}
-	id, err := identity.Node(dir, cfg.NodeID, cfg.Logger)
+	id, err := gossip.NodeID(dir, cfg.NodeID, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +94,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 }
 
 // newNode returns a Node with the parts that need neither the log nor the listener.
-func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.State) *Node {
+func newNode(cfg Config, id string, f *fsm.FSM, s *snapshotstore.Store, r *rejoin.State) *Node {
 	n := &Node{
 		cfg:        cfg,
 		id:         id,
@@ -105,7 +102,7 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 		logger:     cfg.Logger,
 		fsm:        f,
 		snapshots:  s,
-		disk:       diskspace.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
+		disk:       disk.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
 		recovery:   r,
 		freshness:  flow.NewFreshness(f),
 		conditions: health.NewTracker(cfg.Logger, cfg.Registerer),
@@ -119,24 +116,24 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	persisting, _ := progress.Track(context.Background()) // For those who wait for a snapshot.
 	persisting, cancel := context.WithCancel(persisting)
 	n.cancelPersist = cancel
-	n.machine = &machine.Machine{
+	n.machine = &raftnode.Machine{
 		FSM:           f,
 		Persisting:    persisting,
 		AfterApply:    cfg.Hooks.AfterApply,
 		BeforeRestore: cfg.Hooks.BeforeRestore,
-		Named:         func(clusterID string) error { return identity.SaveCluster(n.raftDir(), clusterID) },
+		Named:         func(clusterID string) error { return gossip.SaveClusterID(n.raftDir(), clusterID) },
 		Cluster:       n.identity.Persisted(),
-		Installs: metric.Counter(cfg.Registerer, "deucalion_raft_snapshot_installs_total",
+		Installs: raftnode.Counter(cfg.Registerer, "deucalion_raft_snapshot_installs_total",
 			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): if a quorum of the others is intact, move the data directory aside and let the node rejoin."),
 	}
 	return n
 }
 
-// CheckRebuild must be called before snapshots.Open, which deletes the data of a node that has exited
+// CheckRebuild must be called before snapshotstore.Open, which deletes the data of a node that has exited
 // because its outdated data left no space for a catch-up. It asks the other voters again, and cancels
 // the deletion unless they can still replace the data. The node then tries again when they can.
 func CheckRebuild(cfg Config) error {
-	grounds, requested, err := rebuild.Requested(cfg.Dir)
+	grounds, requested, err := snapshotstore.RebuildRequested(cfg.Dir)
 	if err != nil || !requested {
 		return err
 	}
@@ -144,5 +141,5 @@ func CheckRebuild(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	return upkeep.ConfirmRebuild(cfg.Dir, grounds, cfg.dialer(), peers.NewClock(cfg.Now), cfg.Logger)
+	return maintenance.ConfirmRebuild(cfg.Dir, grounds, cfg.dialer(), peers.NewClock(cfg.Now), cfg.Logger)
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // If the newest snapshot is corrupt, the node replays the log from the older one.
@@ -28,7 +28,7 @@ func TestCorruptSnapshot(t *testing.T) {
 			require.NoError(t, n.Snapshot(t.Context()))
 		}
 		n.crash()
-		s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+		s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 		require.NoError(t, err)
 		latest, ok := s.Latest()
 		require.True(t, ok)
@@ -48,7 +48,7 @@ func TestCorruptSnapshot(t *testing.T) {
 		// Without any snapshot, the log does not reach back far enough. The node must fail to start
 		// rather than lose data.
 		require.NoError(t, os.RemoveAll(filepath.Join(n.cfg.Dir, "snapshots-raft")))
-		s, err = snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+		s, err = snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 		require.NoError(t, err)
 		f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
 		require.NoError(t, err)
@@ -70,7 +70,7 @@ func TestInvalidEntryAndConfig(t *testing.T) {
 			cfg := n.cfg
 			cfg.Registerer = prometheus.NewRegistry()
 			change(&cfg)
-			s, err := snapshots.Open(cfg.Dir, cfg.Logger)
+			s, err := snapshotstore.Open(cfg.Dir, cfg.Logger)
 			require.NoError(t, err)
 			f, err := fsm.Open(fsm.Options{Dir: t.TempDir()}, "")
 			require.NoError(t, err)

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 const electionTimeout = cluster.DefaultElectionTimeout
@@ -41,7 +41,7 @@ type slowCluster struct {
 // lossyNetwork drops all that a connection sends from its first large write on, as a path with too
 // small an MTU does.
 type lossyNetwork struct {
-	wire.Network
+	transport.Network
 	drops func() bool
 }
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 // proxy sits in front of a node's cluster port and injects network faults. It distinguishes RPC
@@ -70,8 +70,8 @@ func (p *proxy) serve(c net.Conn) {
 	if err != nil {
 		return
 	}
-	calls := bytes.Contains(first[:n], []byte(wire.HTTP))
-	if bytes.Contains(first[:n], []byte(wire.Raft)) && p.rejectRaft.Load() {
+	calls := bytes.Contains(first[:n], []byte(transport.HTTP))
+	if bytes.Contains(first[:n], []byte(transport.Raft)) && p.rejectRaft.Load() {
 		return
 	}
 	s, err := p.host.Dial(context.Background(), *to)

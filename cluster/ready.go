@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
 // ErrLagging means that a node is not ready only because it applies the log too slowly. It is in

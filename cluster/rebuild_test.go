@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -36,10 +36,10 @@ func TestCatchUpBesideOutdatedData(t *testing.T) {
 		var size atomic.Int64
 		var exits atomic.Bool
 		dir := n.cfg.Dir
-		require.Less(t, rebuild.FreeableBytes(dir), l.leader.offered())
+		require.Less(t, snapshotstore.FreeableBytes(dir), l.leader.offered())
 		size.Store(l.leader.offered() - 1)
-		n.cfg.Hooks.Room = fakeDiskSpace(func() int64 { return max(0, size.Load()-rebuild.FreeableBytes(dir)) })
-		n.cfg.OnFatal = func(err error) { exits.Store(errors.Is(err, rebuild.ErrRequested)) }
+		n.cfg.Hooks.Room = fakeDiskSpace(func() int64 { return max(0, size.Load()-snapshotstore.FreeableBytes(dir)) })
+		n.cfg.OnFatal = func(err error) { exits.Store(errors.Is(err, snapshotstore.ErrRebuildRequested)) }
 		n.start()
 		time.Sleep(time.Minute)
 		require.False(t, exits.Load(), "the snapshot would not fit on the empty disk either")

@@ -16,10 +16,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const shortWait = time.Second // For Config.RecoveryWait.
@@ -363,7 +363,7 @@ func TestNoRepairOnSingleNode(t *testing.T) {
 				n.writeMany(0, 20)
 				n.crash()
 				n.flip(file, 0.02)
-				s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+				s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 				require.NoError(t, err)
 				f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
 				require.NoError(t, err)

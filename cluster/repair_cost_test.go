@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -45,12 +45,12 @@ func measureRepair(t *testing.T, oldBlocks int) (read, blockBytes int64) {
 		require.NoError(t, file.Close())
 
 		var verified atomic.Int64
-		fault.OnRead.Store(new(func(path string, bytes int) {
+		failpoint.OnRead.Store(new(func(path string, bytes int) {
 			if filepath.Base(path) == "index" || filepath.Base(filepath.Dir(path)) == "chunks" {
 				verified.Add(int64(bytes))
 			}
 		}))
-		defer fault.OnRead.Store(nil)
+		defer failpoint.OnRead.Store(nil)
 		_, err = n.dump(labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
 		require.ErrorContains(t, err, "checksum")
 		<-exited

@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -41,7 +41,7 @@ func fillSnapshots(t *sim, nodes ...*testNode) {
 // snapshot.
 func (n *testNode) loseMemtables() {
 	n.crash()
-	store, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+	store, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(n.t, err)
 	log, err := raftlog.Open(raftlog.Options{
 		Dir: filepath.Join(n.cfg.Dir, "raft"), Kind: n.cfg.LogStore, SegmentBytes: 64 << 10, KeepFrom: store.Oldest,
@@ -99,7 +99,7 @@ func TestBothSnapshotsLostOnAllNodes(t *testing.T) {
 				for range 4 {
 					requireWaiting(t, nodes)
 					// This makes the next start quarantine the empty log too.
-					require.NoError(t, snapshots.DropAfter(left.cfg.Dir, 1000))
+					require.NoError(t, snapshotstore.DropAfter(left.cfg.Dir, 1000))
 				}
 				require.Len(t, left.glob("snapshots-raft/*.damaged"), 3)
 				recoverNode(t, left)
@@ -142,7 +142,7 @@ func TestCorruptSingleNodeNeverStartsEmpty(t *testing.T) {
 		n.loseMemtables()
 		require.NoError(t, os.RemoveAll(filepath.Join(n.cfg.Dir, "raft")))
 		for range 3 {
-			s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+			s, err := snapshotstore.Open(n.cfg.Dir, n.cfg.Logger)
 			require.NoError(t, err)
 			f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
 			require.NoError(t, err)

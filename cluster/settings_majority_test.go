@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -170,11 +170,11 @@ func TestWrongSettingsAfterRestartWithVoterDown(t *testing.T) {
 // agreedRetention returns the shortest age at which a majority of all voters would drop samples.
 func (n *testNode) agreedRetention() time.Duration {
 	votes := n.RetentionVotes(n.t.Context())
-	var values []settingsvote.Values
+	var values []settings.Values
 	for _, v := range votes {
 		if v.Known {
-			values = append(values, settingsvote.Values{RetentionTime: v.Retention.Time})
+			values = append(values, settings.Values{RetentionTime: v.Retention.Time})
 		}
 	}
-	return settingsvote.TallyRetention(len(votes), values).Time.Age()
+	return settings.TallyRetention(len(votes), values).Time.Age()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 // sim is a test whose nodes run on a simulated network in simulated time, so waiting costs nothing.
@@ -20,7 +20,7 @@ type sim struct {
 	*testing.T
 	net *simnet.Net // If nil, the nodes use TCP and real time.
 
-	// See digest.Options.Interval. 0 disables scheduled checks.
+	// See consistency.Options.Interval. 0 disables scheduled checks.
 	digests   time.Duration
 	retention func(node string) (time.Duration, int64) // See retention.Limits. Nil means no limit.
 	hooks     func(node string, h *cluster.Hooks)      // If not nil, adjusts the hooks of each new node.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
 // Timeouts for the steps of a graceful shutdown. If a step times out, the shutdown continues with
@@ -94,7 +94,7 @@ func (n *Node) stopRaft(ctx context.Context) error {
 	// Raft waits for the running snapshot and for Apply, and both may be waiting for a long flush.
 	n.cancelPersist()
 	n.fsm.Interrupt()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftnet.RPCTimeout(n.cfg.ElectionTimeout)+raftShutdownGrace)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftnode.RPCTimeout(n.cfg.ElectionTimeout)+raftShutdownGrace)
 	defer cancel()
 	defer n.raft.MarkStopped()
 	if err := n.raft.Await(ctx, n.raft.Shutdown()); err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 func (n *testNode) takeUserSnapshot(name string) (away []string) {
@@ -100,7 +100,7 @@ func TestAwaitAllSkipsNodeThatIsCatchingUp(t *testing.T) {
 		report, err := l.other.Digest(ctx, nil)
 		require.NoError(t, err)
 		require.NoError(t, ctx.Err(), "a restore must not wait for the download either")
-		require.Equal(t, digest.Incomplete, report.Result)
+		require.Equal(t, consistency.Incomplete, report.Result)
 		require.True(t, l.other.Alive(l.behind.ID()))
 		require.NotNil(t, l.behind.CatchUp(), "the download must still be running")
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // maxRequestIDs is the number of recent delete and import IDs that are kept to detect retries.

@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/record"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -26,9 +26,9 @@ type appendOp struct {
 	legacy legacyRules
 	app    storage.Appender
 	result *Result
-	owner  *table.Owner    // Owner of the entry's series, or nil.
-	pos    uint32          // Position of the next sample in the entry.
-	known  []*table.Series // Series of the samples in entry.Append.Known, by position.
+	owner  *seriestable.Owner    // Owner of the entry's series, or nil.
+	pos    uint32                // Position of the next sample in the entry.
+	known  []*seriestable.Series // Series of the samples in entry.Append.Known, by position.
 	fresh  []freshSeries
 	gap    storage.Gap // Stays valid, because storage shows no new samples before the commit.
 
@@ -37,12 +37,12 @@ type appendOp struct {
 	loneMarkers   []byte    // The series that stale markers have created. See kv.LoneMarkers.
 	outOfOrder    []uint64  // The series that have received an out-of-order sample.
 
-	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
+	sender      dedup.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
-	page        *table.Page // The page that storeNewest has used last.
-	tookOver    bool        // Whether a series has changed its replica or ended.
-	forgottenTo int64       // See FSM.forgottenTo. Only set if there is a sender.
-	sentTo      int64       // The newest timestamp that any replica has sent.
+	page        *seriestable.Page // The page that storeNewest has used last.
+	tookOver    bool              // Whether a series has changed its replica or ended.
+	forgottenTo int64             // See FSM.forgottenTo. Only set if there is a sender.
+	sentTo      int64             // The newest timestamp that any replica has sent.
 
 	// These timestamps, by series ID, describe samples that storage shows only after the commit.
 	releasedFrom map[uint64]int64 // See isReleased.
@@ -52,9 +52,9 @@ type appendOp struct {
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
 // first accepted sample, so a rejected sample never creates a series.
 type freshSeries struct {
-	table.Hashed
-	s       *table.Series // Nil until the series is in the series table.
-	invalid bool          // The labels cannot be stored.
+	seriestable.Hashed
+	s       *seriestable.Series // Nil until the series is in the series table.
+	invalid bool                // The labels cannot be stored.
 }
 
 // applyAppend applies the samples, exemplars, metadata and key-value changes of an entry. It
@@ -155,7 +155,7 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 
 // resolve returns the series of each sample in s, by position. ok is false if a series ID is no
 // longer in the table. The result is valid until the next call.
-func (f *FSM) resolve(s *entry.Samples) (out []*table.Series, ok bool) {
+func (f *FSM) resolve(s *entry.Samples) (out []*seriestable.Series, ok bool) {
 	out = f.resolveBuf[:0]
 	t := f.table.Load()
 	for ref := range s.All() {
@@ -176,7 +176,7 @@ func (f *FSM) resolve(s *entry.Samples) (out []*table.Series, ok bool) {
 // pendingSample is a sample of an entry that has not been accepted or rejected yet.
 type pendingSample struct {
 	pos   uint32
-	s     *table.Series
+	s     *seriestable.Series
 	fresh *freshSeries // Set if s is nil.
 	x     storage.Sample
 }
@@ -197,7 +197,7 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 	}
 	mixed := e.Mixed()
 	var all []pendingSample
-	next := func(s *table.Series, fresh *freshSeries, x storage.Sample) error {
+	next := func(s *seriestable.Series, fresh *freshSeries, x storage.Sample) error {
 		u := pendingSample{a.pos, s, fresh, x}
 		a.pos++
 		if mixed {
@@ -258,7 +258,7 @@ func (a *appendOp) applySample(u pendingSample) error {
 }
 
 // admit stores or rejects a valid sample that was not deduplicated. s is nil for a new series.
-func (a *appendOp) admit(u pendingSample, s *table.Series) error {
+func (a *appendOp) admit(u pendingSample, s *seriestable.Series) error {
 	if a.scrape != nil && u.x.IsStale() {
 		if due, err := a.isMarkerDue(u, s); !due || err != nil {
 			a.result.skipped = append(a.result.skipped, u.pos)
@@ -307,7 +307,7 @@ func (a *appendOp) reject(u pendingSample, r Reason) {
 
 // storeSample stores an admitted sample. by is the HA replica that sent it, or 0 for any other
 // sender.
-func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
+func (a *appendOp) storeSample(s *seriestable.Series, lastT int64, x storage.Sample, by dedup.Replica) {
 	kind := s.Kind()
 	x = typedStaleMarker(x, kind)
 	a.app.Append(s.Ref(), s.Labels, x)
@@ -375,27 +375,27 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	}
 }
 
-func kindOf(x storage.Sample) table.Kind {
+func kindOf(x storage.Sample) seriestable.Kind {
 	switch {
 	case x.H != nil:
-		return table.Histogram
+		return seriestable.Histogram
 	case x.FH != nil:
-		return table.FloatHistogram
+		return seriestable.FloatHistogram
 	default:
-		return table.Float
+		return seriestable.Float
 	}
 }
 
 // typedStaleMarker converts a float stale marker to the sample type k of its series. It returns
 // other samples unchanged.
-func typedStaleMarker(x storage.Sample, k table.Kind) storage.Sample {
+func typedStaleMarker(x storage.Sample, k seriestable.Kind) storage.Sample {
 	if x.H != nil || x.FH != nil || !value.IsStaleNaN(x.V) {
 		return x
 	}
 	switch k {
-	case table.Histogram:
+	case seriestable.Histogram:
 		return storage.Sample{ST: x.ST, T: x.T, H: &histogram.Histogram{Sum: x.V}}
-	case table.FloatHistogram:
+	case seriestable.FloatHistogram:
 		return storage.Sample{ST: x.ST, T: x.T, FH: &histogram.FloatHistogram{Sum: x.V}}
 	default:
 		return x

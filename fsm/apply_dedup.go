@@ -8,10 +8,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/refusals"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -22,15 +21,15 @@ type dedupResult struct {
 	// released counts the samples that were held earlier and have now been stored. extras lists them
 	// if a LogReader needs them.
 	released  int
-	extras    []refusals.ExtraSample
+	extras    []ExtraSample
 	deferred  int // Number of held samples that are from the elected replica, and so are no copies.
 	secondary int // Number of samples whose series a replica with a lower number also sends.
 }
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
-func (f *FSM) Replicas() []pairs.ReplicaInfo {
+func (f *FSM) Replicas() []dedup.ReplicaInfo {
 	all, _ := f.table.Load().Senders.List()
-	return slices.DeleteFunc(all, func(k pairs.ReplicaInfo) bool { return k.Newest == storage.NoTime })
+	return slices.DeleteFunc(all, func(k dedup.ReplicaInfo) bool { return k.Newest == storage.NoTime })
 }
 
 // registerSender records which HA replica sent the entry.
@@ -43,7 +42,7 @@ func (a *appendOp) registerSender(e *entry.Append) {
 // recordExtra records that a sample from an earlier entry was stored.
 func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
 	if a.dedup.released++; a.f.releases.wanted.Load() {
-		a.dedup.extras = append(a.dedup.extras, refusals.ExtraSample{Series: id, Sample: x})
+		a.dedup.extras = append(a.dedup.extras, ExtraSample{Series: id, Sample: x})
 	}
 }
 
@@ -59,7 +58,7 @@ func (a *appendOp) recordStandby(replica string) {
 
 // deduplicateForgotten reports whether a replica's sample is dropped because the other replica had
 // covered the same scrape before the series was forgotten. s is nil if the series has not returned.
-func (a *appendOp) deduplicateForgotten(u pendingSample, s *table.Series) (bool, error) {
+func (a *appendOp) deduplicateForgotten(u pendingSample, s *seriestable.Series) (bool, error) {
 	var ls labels.Labels
 	switch {
 	case u.x.T < a.f.minValidTime, s != nil && u.x.T <= s.LastT().Load():
@@ -77,7 +76,7 @@ func (a *appendOp) deduplicateForgotten(u pendingSample, s *table.Series) (bool,
 }
 
 // updatePair updates the deduplication state of a series after x was stored as its newest sample.
-func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by pairs.Replica) {
+func (a *appendOp) updatePair(s *seriestable.Series, lastT int64, x storage.Sample, by dedup.Replica) {
 	if !a.legacy.electsPerSeries && by != 0 {
 		return // The election has released the sample.
 	}
@@ -88,7 +87,7 @@ func (a *appendOp) updatePair(s *table.Series, lastT int64, x storage.Sample, by
 	}
 	before := p.Holder
 	if by == 0 { // A sender that is not an HA replica also writes this series.
-		*p = pairs.Pair{}
+		*p = dedup.Pair{}
 	} else {
 		p.Stored(x, by, lastT)
 	}
@@ -102,7 +101,7 @@ func (f *FSM) dropStandbySamples(d storage.Deletion) {
 	elections.Lock()
 	elections.Delete(d)
 	elections.Unlock()
-	f.table.Load().ChangePairs(func(ls labels.Labels, p *pairs.Pair) bool {
+	f.table.Load().ChangePairs(func(ls labels.Labels, p *dedup.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
-	}, func(p *pairs.Pair) { p.Spare = pairs.StandbySample{} })
+	}, func(p *dedup.Pair) { p.Spare = dedup.StandbySample{} })
 }

@@ -9,19 +9,18 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/election"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/dedup"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// This file carries out the decisions of package election. Its functions run with the lock of the
+// This file carries out the decisions of package dedup. Its functions run with the lock of the
 // tracker held.
 
 // elect deduplicates a valid sample from an HA replica. s is nil for a new series.
-func (a *appendOp) elect(u pendingSample, s *table.Series) error {
+func (a *appendOp) elect(u pendingSample, s *seriestable.Series) error {
 	t := a.f.table.Load()
-	var m *election.Member
+	var m *dedup.Member
 	switch {
 	case u.x.T < a.f.minValidTime && (s == nil || u.x.T > s.LastT().Load()):
 		return a.admit(u, s) // Reject it now, so that the response reports it.
@@ -39,7 +38,7 @@ func (a *appendOp) elect(u pendingSample, s *table.Series) error {
 	return a.carryOut(u, m, verdict, released)
 }
 
-func (a *appendOp) observe(m *election.Member, x storage.Sample) (election.Verdict, []election.Release) {
+func (a *appendOp) observe(m *dedup.Member, x storage.Sample) (dedup.Verdict, []dedup.Release) {
 	if m.HasLowerReplica(a.sender.Replica) {
 		a.dedup.secondary++
 	}
@@ -51,7 +50,7 @@ const prefetchBatch = 64
 
 // prefetchMembers loads the deduplication state for at most prefetchBatch samples into the cache.
 func (a *appendOp) prefetchMembers(xs []record.RefSample) {
-	var slots [prefetchBatch]*election.Slot
+	var slots [prefetchBatch]*dedup.Slot
 	for i := range xs {
 		id := uint64(xs[i].Ref)
 		if !a.page.Has(id) {
@@ -59,16 +58,16 @@ func (a *appendOp) prefetchMembers(xs []record.RefSample) {
 		}
 		slots[i] = a.page.Slot(id)
 	}
-	runtime.KeepAlive(election.Prefetch(slots[:]))
+	runtime.KeepAlive(dedup.Prefetch(slots[:]))
 }
 
 // tryElectedFloat is like tryFloat for a sample from an HA replica.
-func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+func (a *appendOp) tryElectedFloat(p *seriestable.Page, id uint64, x *record.RefSample) (done bool, err error) {
 	if x.T < a.f.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
 		return false, nil
 	}
 	if slot := p.Slot(id); x.ST == 0 {
-		if step := slot.Observe(x.T, x.V, a.sender.Replica, a.f.maxT.Load(), a.sentTo); step != election.Unsteady {
+		if step := slot.Observe(x.T, x.V, a.sender.Replica, a.f.maxT.Load(), a.sentTo); step != dedup.Unsteady {
 			return true, a.carryOutStep(slot, step, x.T)
 		}
 	}
@@ -78,7 +77,7 @@ func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample
 	}
 	sample := storage.Sample{ST: x.ST, T: x.T, V: x.V}
 	verdict, released := a.observe(m, sample)
-	if verdict == election.Standby && len(released) == 0 {
+	if verdict == dedup.Standby && len(released) == 0 {
 		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
 		return true, nil
 	}
@@ -86,13 +85,13 @@ func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample
 }
 
 // carryOutStep is carryOut for the fast path, which has processed a sample at t.
-func (a *appendOp) carryOutStep(own *election.Slot, step election.Step, t int64) error {
+func (a *appendOp) carryOutStep(own *dedup.Slot, step dedup.Step, t int64) error {
 	by := a.sender.Replica
 	if own.HasLowerReplica(by) {
 		a.dedup.secondary++
 	}
-	if step != election.Completed {
-		if step == election.HeldDeferred {
+	if step != dedup.Completed {
+		if step == dedup.HeldDeferred {
 			a.dedup.deferred++
 		}
 		a.dedup.deduplicated = append(a.dedup.deduplicated, a.pos)
@@ -117,7 +116,7 @@ func (a *appendOp) carryOutStep(own *election.Slot, step election.Step, t int64)
 }
 
 // carryOut stores the released samples, and applies the verdict to u unless it is one of them.
-func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict election.Verdict, released []election.Release) error {
+func (a *appendOp) carryOut(u pendingSample, m *dedup.Member, verdict dedup.Verdict, released []dedup.Release) error {
 	done := false
 	for i := range released {
 		r := &released[i]
@@ -140,10 +139,10 @@ func (a *appendOp) carryOut(u pendingSample, m *election.Member, verdict electio
 	switch {
 	case done:
 		return nil
-	case verdict == election.Deferred:
+	case verdict == dedup.Deferred:
 		a.dedup.deferred++
-	case verdict == election.Standby, m.ID == 0, a.isReleased(m.ID, u.x.T):
-	case verdict == election.Admit:
+	case verdict == dedup.Standby, m.ID == 0, a.isReleased(m.ID, u.x.T):
+	case verdict == dedup.Admit:
 		var marked bool
 		if marked, err = a.meetsMarker(m, u.x); err == nil && !marked {
 			return a.admit(u, a.f.table.Load().ByID(m.ID))
@@ -174,13 +173,13 @@ func (a *appendOp) isReleased(id uint64, t int64) bool {
 
 // meetsMarker reports whether a stale marker is stored at the time of x. The election writes such
 // markers itself, so a conflict with one is not the fault of the sender.
-func (a *appendOp) meetsMarker(m *election.Member, x storage.Sample) (bool, error) {
+func (a *appendOp) meetsMarker(m *dedup.Member, x storage.Sample) (bool, error) {
 	old, found, err := a.f.store.Lookup(nil, m.Labels, x.T)
 	return found && old.IsStale(), err
 }
 
 // storeRelease stores a released sample, and creates its series if necessary.
-func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err error) {
+func (a *appendOp) storeRelease(r *dedup.Release) (_ Reason, stored bool, err error) {
 	t, m := a.f.table.Load(), r.Member
 	if m.ID == 0 {
 		return a.storeFirstRelease(r)
@@ -196,7 +195,7 @@ func (a *appendOp) storeRelease(r *election.Release) (_ Reason, stored bool, err
 }
 
 // storeNewest stores a released sample of an existing series.
-func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from pairs.Replica) (_ Reason, stored bool, err error) {
+func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from dedup.Replica) (_ Reason, stored bool, err error) {
 	if !a.page.Has(id) {
 		a.page = a.f.table.Load().Page(id)
 	}
@@ -216,7 +215,7 @@ func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from pairs.Replica)
 }
 
 // storeFirstRelease is storeRelease for a member that has no series yet.
-func (a *appendOp) storeFirstRelease(r *election.Release) (_ Reason, stored bool, err error) {
+func (a *appendOp) storeFirstRelease(r *dedup.Release) (_ Reason, stored bool, err error) {
 	t, m := a.f.table.Load(), r.Member
 	// A stale marker must not create a series, and a series that another writer has created
 	// meanwhile is left to that writer.
@@ -235,21 +234,21 @@ func (a *appendOp) storeFirstRelease(r *election.Release) (_ Reason, stored bool
 
 // storeLate applies the verdict FinishScrape or FillGap. It reports whether the sample was stored
 // or rejected, and not deduplicated.
-func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.Verdict) (bool, error) {
+func (a *appendOp) storeLate(u pendingSample, s *seriestable.Series, verdict dedup.Verdict) (bool, error) {
 	lastT := s.LastT().Load()
 	if u.x.T > lastT {
 		return false, nil // It is held, and stored if no other replica has the series.
 	}
 	m := s.Member()
-	needsNoWindow := verdict == election.FinishScrape || m.MayFillWithoutWindow(u.x.T)
-	if verdict == election.FillGap {
+	needsNoWindow := verdict == dedup.FinishScrape || m.MayFillWithoutWindow(u.x.T)
+	if verdict == dedup.FillGap {
 		fills, err := a.fillsGap(s, u.x, needsNoWindow || a.f.Settings().OutOfOrderWindow > 0)
 		if !fills || err != nil {
 			return false, err
 		}
 	}
 	reason, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, u.x)
-	if verdict == election.FinishScrape && (effect || reason == OutOfOrder) {
+	if verdict == dedup.FinishScrape && (effect || reason == OutOfOrder) {
 		// The series may have been taken from a standby while this queue was stuck.
 		every := m.Interval()
 		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)
@@ -261,7 +260,7 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 	switch {
 	case effect, reason == OutOfOrder && needsNoWindow:
 		// The sample is also held, and the memtable may modify a histogram that it is given.
-		a.storeSample(s, lastT, election.Clone(u.x), a.sender.Replica)
+		a.storeSample(s, lastT, dedup.Clone(u.x), a.sender.Replica)
 		if !u.x.IsStale() {
 			setLazily(&a.filledTo, s.ID, u.x.T)
 		}
@@ -275,7 +274,7 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 
 // fillsGap reports whether an out-of-order sample from a standby lies in a gap of the stored series.
 // storable says whether the sample may be stored out of order.
-func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (bool, error) {
+func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bool) (bool, error) {
 	every := s.Member().Interval()
 	before, after, err := a.f.store.Around(s.Labels, x.T, every*3/2)
 	if t, ok := a.filledTo[s.ID]; ok && t < x.T && t >= x.T-every*3/2 {
@@ -291,7 +290,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 		// The sample can only be rejected, which a sample next to a stored one does not deserve:
 		// replicas never start or end a series at the same moment.
 		return !hasBefore && !hasAfter, nil
-	case !pairs.FillsGap(x.T, every, before, after):
+	case !dedup.FillsGap(x.T, every, before, after):
 		return false, nil
 	}
 	for other := range s.Member().Conflicting() {
@@ -310,7 +309,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 	// A counter must not go back because the replicas read it at different times. A fall to less
 	// than half is a reset.
 	if !a.legacy.laxElections && (!hasBefore || !hasAfter) { // The gap is longer than one sample.
-		farBefore, farAfter, err := a.f.store.Around(s.Labels, x.T, election.CounterHorizon(every))
+		farBefore, farAfter, err := a.f.store.Around(s.Labels, x.T, dedup.CounterHorizon(every))
 		if err != nil {
 			return false, err
 		}
@@ -321,7 +320,7 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 			continue
 		}
 		neighbor, _, err := a.f.store.Lookup(s.Ref(), s.Labels, t)
-		earlier, later := election.Magnitude(neighbor), election.Magnitude(x)
+		earlier, later := dedup.Magnitude(neighbor), dedup.Magnitude(x)
 		if t == after {
 			earlier, later = later, earlier
 		}
@@ -336,11 +335,11 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 // newest timestamp far enough from maxTBefore.
 func (a *appendOp) sweepElections(maxTBefore int64) error {
 	clock := a.f.maxT.Load()
-	if !election.IsSweepDue(maxTBefore, clock) {
+	if !dedup.IsSweepDue(maxTBefore, clock) {
 		return nil
 	}
 	a.owner = nil // The samples are not those of the entry.
-	return a.f.table.Load().Elections.Sweep(clock, func(released []election.Release) error {
+	return a.f.table.Load().Elections.Sweep(clock, func(released []dedup.Release) error {
 		for i := range released {
 			_, stored, err := a.storeRelease(&released[i])
 			if err != nil {

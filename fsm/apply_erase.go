@@ -5,7 +5,7 @@ package fsm
 
 import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // applyErase forgets the deletes up to x.Through. It leaves all work on the disk to package cluster,

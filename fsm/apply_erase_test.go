@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/residue"
+	"github.com/deucaliondb/deucalion/test/testkit/residue"
 )
 
 // snapshotHas reports whether a Raft snapshot of f contains text.

@@ -9,18 +9,18 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // This file is the fast path of applyAppend. Nearly all entries contain only float samples of known
 // series, and nearly all of those samples are the newest of their series. For them, the fast path
 // has the same effect as applySample, but it reads only the pages of the series table and so avoids
-// a cache miss for each table.Series.
+// a cache miss for each seriestable.Series.
 
 // hasAllSeries reports whether the table contains the series of all samples.
-func hasAllSeries(t *table.Table, xs []record.RefSample) bool {
-	var p *table.Page
+func hasAllSeries(t *seriestable.Table, xs []record.RefSample) bool {
+	var p *seriestable.Page
 	for i := range xs {
 		id := uint64(xs[i].Ref)
 		if !p.Has(id) {
@@ -43,7 +43,7 @@ func (a *appendOp) applyFloats(xs []record.RefSample) error {
 		a.f.positionBuf = slices.Grow(a.f.positionBuf[:0], len(xs))
 		usual, a.dedup.deduplicated = a.tryElectedFloat, a.f.positionBuf
 	}
-	var p *table.Page
+	var p *seriestable.Page
 	for i := range xs {
 		if i%prefetchBatch == 0 && a.sender.Replica != 0 {
 			a.prefetchMembers(xs[i:min(i+prefetchBatch, len(xs))])
@@ -69,7 +69,7 @@ func (a *appendOp) applyFloats(xs []record.RefSample) error {
 
 // tryFloat stores a sample if it qualifies for the fast path. Otherwise it has no effect and
 // returns false.
-func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done bool, err error) {
+func (a *appendOp) tryFloat(p *seriestable.Page, id uint64, x *record.RefSample) (done bool, err error) {
 	if !a.isSimpleAppend(p, id, x) || p.Paired(id) || p.Member(id) != nil || !a.app.Float(*p.Ref(id), x.T, x.V) {
 		return false, nil
 	}
@@ -80,7 +80,7 @@ func (a *appendOp) tryFloat(p *table.Page, id uint64, x *record.RefSample) (done
 
 // isSimpleAppend reports whether x would be admitted as the newest sample of a float series without
 // changing the type or owner of the series.
-func (a *appendOp) isSimpleAppend(p *table.Page, id uint64, x *record.RefSample) bool {
+func (a *appendOp) isSimpleAppend(p *seriestable.Page, id uint64, x *record.RefSample) bool {
 	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) &&
-		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == table.Float && p.Owner(id) == a.owner
+		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == seriestable.Float && p.Owner(id) == a.owner
 }

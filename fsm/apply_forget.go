@@ -8,9 +8,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -112,5 +112,5 @@ func (f *FSM) coveredByStored(ls labels.Labels, t int64) (bool, error) {
 			return false, err
 		}
 	}
-	return pairs.IsCovered(t, previous, before, after, next), nil
+	return dedup.IsCovered(t, previous, before, after, next), nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -28,19 +28,19 @@ type Batch struct {
 	f     *FSM
 	entry entry.Append
 
-	predictor  int             // Index into table.Series.After that predicts the next series.
-	cur        *table.Series   // The current series, or nil if it is not in the local table.
-	curLabels  labels.Labels   // Labels of the current series if cur is nil.
-	curHash    uint64          // Hash of curLabels.
-	curFresh   int             // Index of curLabels in entry.Series, or -1.
-	reserved   bool            // The current series may exceed the limit; see UseSeriesReserve.
-	curCause   fairshare.Cause // Why the series limit has rejected the current series, if it has.
-	curInvalid bool            // The labels of the current series cannot be stored.
+	predictor  int                 // Index into seriestable.Series.After that predicts the next series.
+	cur        *seriestable.Series // The current series, or nil if it is not in the local table.
+	curLabels  labels.Labels       // Labels of the current series if cur is nil.
+	curHash    uint64              // Hash of curLabels.
+	curFresh   int                 // Index of curLabels in entry.Series, or -1.
+	reserved   bool                // The current series may exceed the limit; see UseSeriesReserve.
+	curCause   fairshare.Cause     // Why the series limit has rejected the current series, if it has.
+	curInvalid bool                // The labels of the current series cannot be stored.
 
-	known   []*table.Series    // Series that the entry refers to by ID.
-	defined []record.RefSeries // Series that Commit has defined, with their IDs.
-	symbols []uint64           // Hashes of the strings added by Symbol.
-	fresh   map[freshKey]int   // Indexes in entry.Series.
+	known   []*seriestable.Series // Series that the entry refers to by ID.
+	defined []record.RefSeries    // Series that Commit has defined, with their IDs.
+	symbols []uint64              // Hashes of the strings added by Symbol.
+	fresh   map[freshKey]int      // Indexes in entry.Series.
 
 	denial denial
 
@@ -116,7 +116,7 @@ func (b *Batch) Add(x storage.Sample) {
 	}
 }
 
-// SetReplica sets the HA replica that sent all samples of the batch. See package pairs.
+// SetReplica sets the HA replica that sent all samples of the batch. See package dedup.
 func (b *Batch) SetReplica(name string) {
 	b.entry.Replica, b.predictor = name, 0
 	if b.f.table.Load().Senders.IsStandby(name) {

@@ -14,10 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/exemplars"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -100,11 +97,11 @@ func withBeat(ctx context.Context, e *entry.Append) context.Context {
 		return ctx
 	}
 	if slot := e.Claim.Slot; slot.Target != 0 {
-		return beat.WithSchedule(ctx, beat.For(time.Now(), time.Duration(slot.Every)*time.Millisecond))
+		return entry.WithSchedule(ctx, entry.ScheduleFor(time.Now(), time.Duration(slot.Every)*time.Millisecond))
 	}
-	schedule, offered := beat.OfferOf(ctx)
+	schedule, offered := entry.OfferOf(ctx)
 	if offered && e.Len() < largeWriteSamples {
-		return beat.WithSchedule(ctx, schedule)
+		return entry.WithSchedule(ctx, schedule)
 	}
 	return ctx
 }
@@ -169,7 +166,7 @@ func (b *Batch) propose(ctx context.Context, p Proposer, data []byte) (Result, e
 	// Fenced writes are the leader's own work; for example, the next rule of a group waits for this
 	// one.
 	if b.entry.Claim.Term != 0 {
-		ctx = urgent.WithContext(ctx)
+		ctx = entry.WithUrgency(ctx)
 	}
 	r, err := p.Propose(ctx, data)
 	if err != nil {
@@ -198,7 +195,7 @@ func (b *Batch) mayAliasSeries() bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped() })
+	return slices.ContainsFunc(b.known, func(s *seriestable.Series) bool { return s.Dropped() })
 }
 
 // collect adds the result of an entry to the outcome, translating the positions of rejected samples
@@ -244,8 +241,8 @@ func (b *Batch) normalise(e *entry.Append) {
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
 	})
-	exemplars.SortPerSeries(e.Known.Exemplars)
-	exemplars.SortPerSeries(e.Fresh.Exemplars)
+	SortExemplars(e.Known.Exemplars)
+	SortExemplars(e.Fresh.Exemplars)
 }
 
 func (b *Batch) labelsByID() map[uint64]labels.Labels {

@@ -6,8 +6,8 @@ package fsm
 import (
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/deny"
+	"github.com/deucaliondb/deucalion/fsm/deny"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -54,7 +54,7 @@ func (d *denial) begin(rules *deny.Set) {
 
 // selectKnown matches a series only once for each set of rules, because most requests select known
 // series without reading their labels.
-func (d *denial) selectKnown(s *table.Series) {
+func (d *denial) selectKnown(s *seriestable.Series) {
 	rule, ok := s.DenyVerdict(d.rules.Generation)
 	if !ok {
 		rule = d.rules.MatchSeries(s.Labels) + 1

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // limitRejection describes the first series of a batch that exceeded the series limit.
@@ -159,7 +159,7 @@ func (b *Batch) describeCause() string {
 	offender, label := describeOffender(b.rejection.Blame), b.growingLabel()
 	sample := b.rejection.Sample
 	if label == "" && len(sample) > 1 { // Newer series of others have displaced those of the offender.
-		metric, label = fairshare.MetricOf(sample[0]), table.MostVariedLabel(sample)
+		metric, label = fairshare.MetricOf(sample[0]), seriestable.MostVariedLabel(sample)
 	}
 	switch {
 	case offender == "":
@@ -213,5 +213,5 @@ func (b *Batch) growingLabel() string {
 			break
 		}
 	}
-	return table.MostVariedLabel(sample)
+	return seriestable.MostVariedLabel(sample)
 }

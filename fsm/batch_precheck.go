@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -20,7 +20,7 @@ import (
 // be behind the log, so Commit has to confirm the verdict.
 type localVerdict struct {
 	labels labels.Labels
-	s      *table.Series // Nil if the series was not in the local table.
+	s      *seriestable.Series // Nil if the series was not in the local table.
 	x      storage.Sample
 	r      Reason // Accepted means that the sample is an exact retry.
 }

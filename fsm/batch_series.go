@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -37,11 +37,11 @@ func (b *Batch) Series(ls labels.Labels) {
 	}
 }
 
-// SeriesByKey selects the series with the given key (see table.AppendKey), and reports whether it
+// SeriesByKey selects the series with the given key (see seriestable.AppendKey), and reports whether it
 // is in the local series table. It does not retain key.
 func (b *Batch) SeriesByKey(key []byte) bool {
 	s := b.predictNext()
-	if s == nil || !table.HasKey(s.Labels, key) {
+	if s == nil || !seriestable.HasKey(s.Labels, key) {
 		if s = b.f.table.Load().ByKey(key); s == nil {
 			return false
 		}
@@ -133,7 +133,7 @@ func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
 }
 
 // predictNext returns the series that followed the current one in the previous request, or nil.
-func (b *Batch) predictNext() *table.Series {
+func (b *Batch) predictNext() *seriestable.Series {
 	if b.cur == nil {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (b *Batch) predictNext() *table.Series {
 }
 
 // setKnown selects s and records it as the successor of the previously selected series.
-func (b *Batch) setKnown(s *table.Series) {
+func (b *Batch) setKnown(s *seriestable.Series) {
 	if b.cur != nil && b.cur != s && b.cur.After[b.predictor].Load() != s {
 		b.cur.After[b.predictor].Store(s)
 	}

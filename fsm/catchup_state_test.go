@@ -12,7 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 // asOfEarlierRelease makes the snapshot in dir look like one that 0.7.0 has taken just after a

@@ -15,13 +15,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/query/samplecount"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -41,8 +40,8 @@ type DigestResult struct {
 	Index uint64 `json:"index"` // Log index of the digest entry.
 	// StateHash covers the state other than samples: the series table, settings, exemplars,
 	// metadata and admission parameters.
-	StateHash string         `json:"state_hash,omitempty"`
-	Ranges    []digest.Range `json:"ranges,omitempty"`
+	StateHash string        `json:"state_hash,omitempty"`
+	Ranges    []DigestRange `json:"ranges,omitempty"`
 	// Policy is the retention policy at Index. The ranges exclude the samples below its cutoffs.
 	Policy  expiry.Policy `json:"retention_policy,omitempty"`
 	Seconds float64       `json:"seconds"`
@@ -140,9 +139,9 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest, blocks []tsdb.Blo
 	if err := s.samples.FlushContext(ctx); err != nil {
 		return r, fmt.Errorf("write blocks: %w", err)
 	}
-	p := digest.NewPacer(e.Hurry)
+	p := NewPacer(e.Hurry)
 	s.state.Owners, s.state.Pairs = s.table.Owners(), s.table.Pairs()
-	r.StateHash, err = digest.State(ctx, &s.state, s.table.All(), p)
+	r.StateHash, err = DigestState(ctx, &s.state, s.table.All(), p)
 	s.table.Release() // Release the table early, because hashing the samples may take a long time.
 	if err != nil {
 		return r, err
@@ -154,8 +153,8 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest, blocks []tsdb.Blo
 		if err != nil {
 			return r, err
 		}
-		p.ExpectedSamples = int64(samplecount.Estimate(blocks, x.Mint, x.Maxt))
-		rd, err := digest.Samples(ctx, q, x, p)
+		p.ExpectedSamples = int64(blockfile.EstimateSamples(blocks, x.Mint, x.Maxt))
+		rd, err := DigestSamples(ctx, q, x, p)
 		if err = errors.Join(err, q.Close()); err != nil {
 			return r, fmt.Errorf("hash samples from %d to %d: %w", x.Mint, x.Maxt, err)
 		}

@@ -27,7 +27,7 @@
 //
 // A Batch collects the samples of one request, filters out those that the local state already
 // shows to be retries or rejections, and commits the rest through a Proposer. A KVWriter commits
-// changes to the replicated key-value store; see package internal/coordination/kv.
+// changes to the replicated key-value store; see package fsm/kv.
 //
 // # Concurrency
 //

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // maxEdits bounds an editLog. Beyond it, the oldest edits seem larger than they were.

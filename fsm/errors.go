@@ -6,7 +6,7 @@ package fsm
 import (
 	"errors"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 var (

@@ -15,14 +15,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/exemplars"
-	"github.com/deucaliondb/deucalion/fsm/refusals"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/deny"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -60,9 +58,9 @@ type FSM struct {
 	// read are atomic or have their own locks.
 
 	// Ring holds the exemplars.
-	Ring       *exemplars.Ring
-	store      *storage.Store              // Samples.
-	table      atomic.Pointer[table.Table] // Series table.
+	Ring       *Ring
+	store      *storage.Store                    // Samples.
+	table      atomic.Pointer[seriestable.Table] // Series table.
 	metadata   metadataMap
 	values     kvTable
 	positions  sendPositions
@@ -91,14 +89,14 @@ type FSM struct {
 	importResults   jobTracker[storage.ImportStats]
 	limiter         seriesLimiter
 	metadataLimiter metadataLimiter
-	cardinality     table.Cardinality
+	cardinality     seriestable.Cardinality
 	pushed          pushedSeries
 	denyRules       *deny.List
-	refusals        refusals.Log  // Rejected samples of recent entries, for LogReader.
-	releases        releaseLog    // Held samples that recent entries have stored, for LogReader.
-	takeovers       atomic.Uint64 // Counts the committed entries in which an HA replica took over.
-	sums            *table.Sums   // Label hash function, shared by successive series tables.
-	batches         sync.Pool     // Holds *Batch.
+	refusals        refusalLog        // Rejected samples of recent entries, for LogReader.
+	releases        releaseLog        // Held samples that recent entries have stored, for LogReader.
+	takeovers       atomic.Uint64     // Counts the committed entries in which an HA replica took over.
+	sums            *seriestable.Sums // Label hash function, shared by successive series tables.
+	batches         sync.Pool         // Holds *Batch.
 	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
 	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
@@ -113,12 +111,12 @@ type FSM struct {
 
 	// Used only by the apply goroutine.
 
-	droppedSinceFreeze int64           // Series deleted or forgotten since that last froze the memtable.
-	decodeBuf          entry.Append    // Reused by Apply.
-	resolveBuf         []*table.Series // Reused by resolve.
-	ownSegments        *ownSegments    // Replaced together with the series table.
-	freshBuf           []freshSeries   // Reused for appendOp.fresh.
-	positionBuf        []uint32        // Backs dedupResult.deduplicated until the next entry.
+	droppedSinceFreeze int64                 // Series deleted or forgotten since that last froze the memtable.
+	decodeBuf          entry.Append          // Reused by Apply.
+	resolveBuf         []*seriestable.Series // Reused by resolve.
+	ownSegments        *ownSegments          // Replaced together with the series table.
+	freshBuf           []freshSeries         // Reused for appendOp.fresh.
+	positionBuf        []uint32              // Backs dedupResult.deduplicated until the next entry.
 }
 
 // Open empties <Dir>/live and returns a state machine that is restored from the snapshot directory
@@ -140,7 +138,7 @@ func Open(o Options, from string) (*FSM, error) {
 		logger:  o.Logger,
 		decoder: decoder{level: cmp.Or(o.Level, entry.Level)},
 		health:  newHealth(o.Logger),
-		sums:    table.NewSums(),
+		sums:    seriestable.NewSums(),
 		batches: sync.Pool{New: func() any { return &Batch{} }},
 	}
 	f.limiter.warning.Interval = exhaustedLogInterval
@@ -154,8 +152,8 @@ func Open(o Options, from string) (*FSM, error) {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
 
-	f.Ring = exemplars.New(o.Registerer)
-	f.table.Store(table.New(f.sums, o.hashClasses))
+	f.Ring = NewRing(o.Registerer)
+	f.table.Store(seriestable.New(f.sums, o.hashClasses))
 	f.ownSegments = newOwnSegments(nil)
 	f.LimitSeries(SeriesLimit{})
 	f.trackSeriesMemory()

@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// These constants repeat prefixes that package internal/coordination/kv declares.
+// These constants repeat prefixes that package fsm/kv declares.
 const (
 	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
 	// Values returns a consistent view of them.

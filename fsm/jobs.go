@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // jobTracker holds the results of the most recent background jobs by ID. It is safe for concurrent

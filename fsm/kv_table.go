@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // Value returns the value of a key in the replicated key-value store, or nil if the key does not

@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/idset"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 func TestKVWatch(t *testing.T) {
@@ -65,7 +64,7 @@ func BenchmarkKV(b *testing.B) {
 		scrape := func(i uint64) {
 			slot := entry.ScrapeSlot{Target: i*7919%targets + 1, At: 1, Every: 15_000, Job: "job"}
 			f.takeSlot(slot)
-			var series idset.Builder
+			var series idSetBuilder
 			series.Add(slot.Target)
 			var changes kv.Changes
 			scrapedTarget{slot: slot, series: series.Set()}.save(&changes)

@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 const defaultPutTimeout = 10 * time.Second
@@ -43,7 +42,7 @@ func (w KVWriter) Put(ctx context.Context, term uint64, changes kv.Changes) erro
 	defer cancel()
 	if term != kv.Unfenced {
 		// Fenced writes are the leader's own work, whose next step waits for this write.
-		ctx = urgent.WithContext(ctx)
+		ctx = entry.WithUrgency(ctx)
 	}
 	result, err := w.Proposer.Propose(ctx, data)
 	if err == nil {

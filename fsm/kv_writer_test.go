@@ -12,8 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 func uploadedUntil(position int64) (c kv.Changes) {
@@ -79,6 +78,6 @@ func TestPutSetsDeadlineAndPriority(t *testing.T) {
 		require.ErrorIs(t, KVWriter{Proposer: p}.Put(t.Context(), term, uploadedUntil(1)), p.err)
 		at, _ := p.ctx.Deadline()
 		require.WithinDuration(t, time.Now().Add(10*time.Second), at, 5*time.Second)
-		require.Equal(t, term != kv.Unfenced, urgent.FromContext(p.ctx))
+		require.Equal(t, term != kv.Unfenced, entry.IsUrgent(p.ctx))
 	}
 }

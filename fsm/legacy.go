@@ -6,10 +6,10 @@ package fsm
 import (
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -36,9 +36,9 @@ type legacyRules struct {
 	// lacksOwnership: the state forgets a delete once the bucket has it, and does not record the
 	// last import.
 	lacksOwnership bool
-	// electsPerSeries: HA deduplication follows package pairs instead of package election.
+	// electsPerSeries: HA deduplication follows package dedup instead of package dedup.
 	electsPerSeries bool
-	// laxElections: elections lack the rules of election.Tracker.SetStrict.
+	// laxElections: elections lack the rules of dedup.Tracker.SetStrict.
 	laxElections bool
 	// dropsLoneMarkers: a stale marker is only stored if its series is in the series table.
 	dropsLoneMarkers bool
@@ -170,10 +170,10 @@ func (f *FSM) moveSlotsToJobs() {
 	f.values.apply(changes)
 }
 
-// deduplicate applies the rule of package pairs. It reports whether a replica's sample is dropped
+// deduplicate applies the rule of package dedup. It reports whether a replica's sample is dropped
 // because the other replica's sample covers the same scrape. If it is not, the caller must still admit
 // it. An earlier standby sample may be stored to fill a gap.
-func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
+func (a *appendOp) deduplicate(u pendingSample, s *seriestable.Series) (bool, error) {
 	p := s.Pair(true)
 	before, last := p.Holder, s.LastT().Load()
 	down := u.x.H == nil && u.x.FH == nil && u.x.V == 0 && s.Labels.Get(model.MetricNameLabel) == "up"
@@ -198,7 +198,7 @@ func (a *appendOp) deduplicate(u pendingSample, s *table.Series) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		v.Twin = !pairs.FillsGap(u.x.T, v.Hole, before, after)
+		v.Twin = !dedup.FillsGap(u.x.T, v.Hole, before, after)
 	}
 	if v.Twin {
 		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
 )
 
 // SeriesLimit determines when a Batch rejects the new series of jobs that exceed their fair share.

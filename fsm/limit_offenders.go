@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
 )
 
 // Offender selects the series of a job, target or metric that exceeds its fair share of the series

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
 )
 
 // reservation counts the new series of one batch against the limit until they are in the series

@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/fairshare"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // dimensionSlack is how far another limit must be ahead for the costs to be computed in its unit.
@@ -23,7 +23,7 @@ type shareTracker struct {
 	pending map[*reservation]struct{}
 
 	// The state from which the ledger was computed.
-	table     *table.Table
+	table     *seriestable.Table
 	drops     uint64
 	series    int64
 	limit     SeriesLimit
@@ -44,7 +44,7 @@ func (s *shareTracker) memoryBytes() int64 {
 
 // update adds the costs of the series that were added to t since the last call. It rebuilds the
 // ledger if the old costs no longer apply. total includes the pending series.
-func (s *shareTracker) update(t *table.Table, l *SeriesLimit, total seriesSize) {
+func (s *shareTracker) update(t *seriestable.Table, l *SeriesLimit, total seriesSize) {
 	drops := t.Drops()
 	tableChanged := t != s.table || drops != s.drops
 	limitChanged := l.Series != s.limit.Series || l.Bytes != s.limit.Bytes
@@ -71,7 +71,7 @@ func (s *shareTracker) update(t *table.Table, l *SeriesLimit, total seriesSize) 
 // accountNewest adds the newest series of the table to the ledger until they add up to the given
 // fraction of the limit.
 func (s *shareTracker) accountNewest(fraction float64) {
-	var added []*table.Series
+	var added []*seriestable.Series
 	for x := range s.table.Newest(s.lastID) {
 		if s.limit.usageOf(s.dimension, s.accounted) >= fraction {
 			break

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -54,7 +54,7 @@ func TestSeriesLimit(t *testing.T) {
 	}
 	require.EqualValues(t, 20, f.SeriesCount())
 	require.Equal(t, "0=1 500=0 1000=2", floatsOf(t, f, requestSeries(17)))
-	require.Equal(t, []table.MetricSeries{{Metric: "http_requests_total", Series: 20, Label: "request_id"}}, f.TopMetrics())
+	require.Equal(t, []seriestable.MetricSeries{{Metric: "http_requests_total", Series: 20, Label: "request_id"}}, f.TopMetrics())
 
 	require.Empty(t, commit(t, f, l, func(b *Batch) {
 		b.Series(labels.FromStrings(model.MetricNameLabel, "up", "instance", "new"))

@@ -14,8 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/refusals"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -50,11 +49,11 @@ type LogReader struct {
 	entry           entry.Append
 	out             Added
 	pos             uint32
-	rejected        []refusals.Run // Remaining runs of rejected positions in the entry.
-	checkStorage    bool           // The outcome is unknown, so samples are looked up in storage.
-	rejectionsKnown bool           // Whether rejected is valid.
-	lookupRun       uint64         // Counts the changes from known to unknown outcomes.
-	wasKnown        bool           // Whether the outcome of the previous append was known.
+	rejected        []RefusalRun // Remaining runs of rejected positions in the entry.
+	checkStorage    bool         // The outcome is unknown, so samples are looked up in storage.
+	rejectionsKnown bool         // Whether rejected is valid.
+	lookupRun       uint64       // Counts the changes from known to unknown outcomes.
+	wasKnown        bool         // Whether the outcome of the previous append was known.
 	err             error
 
 	known           map[uint64]*announcedSeries
@@ -70,7 +69,7 @@ type LogReader struct {
 // announcedSeries is a series that the reader has returned in Added.Series.
 type announcedSeries struct {
 	id              uint64
-	s               *table.Series // Nil if the series is not in the series table.
+	s               *seriestable.Series // Nil if the series is not in the series table.
 	labels          labels.Labels
 	metadataVersion uint64
 	meta            unique.Handle[metadata.Metadata]
@@ -243,7 +242,7 @@ func (r *LogReader) byLabels(ls labels.Labels) uint64 {
 }
 
 // announce adds a series that is new to the reader to the result.
-func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) *announcedSeries {
+func (r *LogReader) announce(id uint64, s *seriestable.Series, ls labels.Labels) *announcedSeries {
 	x := &announcedSeries{id: id, s: s, labels: ls, meta: noMetadata, newest: storage.NoTime}
 	r.known[id] = x
 	r.out.Series = append(r.out.Series, record.RefSeries{Ref: chunks.HeadSeriesRef(id), Labels: ls})

@@ -15,9 +15,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
-	"github.com/deucaliondb/deucalion/fsm/refusals"
-	"github.com/deucaliondb/deucalion/internal/util/metricfamily"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // HA deduplication holds some samples and stores them with a later entry. A LogReader returns such a
@@ -28,7 +27,7 @@ import (
 // releaseLog records the held samples that recent entries have stored. Most samples of a pair's
 // histograms are among them, so they are recorded only on a node that has read its log.
 type releaseLog struct {
-	refusals.Log
+	refusalLog
 	wanted atomic.Bool
 }
 
@@ -41,7 +40,7 @@ func (l *releaseLog) add(index uint64, d *dedupResult) {
 }
 
 // addExtras adds the held samples that were stored with the current entry.
-func (r *LogReader) addExtras(extras []refusals.ExtraSample) {
+func (r *LogReader) addExtras(extras []ExtraSample) {
 	for _, x := range extras {
 		if id, ok := r.byID(chunks.HeadSeriesRef(x.Series)); ok && x.T > r.known[id].newest {
 			r.addFromReplica(chunks.HeadSeriesRef(id), x.Sample)
@@ -84,7 +83,7 @@ func (r *LogReader) addMissed(ref chunks.HeadSeriesRef, t int64) error {
 	fresh := s.newest == storage.NoTime
 	if fresh {
 		// Other series are held only around a failover, which does not justify a query for each.
-		if _, grouped := metricfamily.Key(s.labels); !grouped {
+		if _, grouped := seriesutil.FamilyKey(s.labels); !grouped {
 			return nil
 		}
 	} else if t-s.newest <= s.step*5/4 {

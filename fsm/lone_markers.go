@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // A stale marker creates its series, because the samples before it may still arrive, or may belong to
@@ -38,7 +38,7 @@ func (f *FSM) storesLoneMarkers(e *entry.Append) bool {
 }
 
 // addLoneMarker records that a stale marker at t has created s.
-func (a *appendOp) addLoneMarker(s *table.Series, t int64) {
+func (a *appendOp) addLoneMarker(s *seriestable.Series, t int64) {
 	a.loneMarkers = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(a.loneMarkers, s.ID), uint64(t))
 }
 
@@ -91,7 +91,7 @@ func withoutLoneMarkers(list []byte, ids []uint64) []byte {
 
 // forgetLoneMarkers drops the series in list whose newest sample is still the marker.
 func (f *FSM) forgetLoneMarkers(list []byte) {
-	t, ended, times := f.table.Load(), map[*table.Series]bool{}, map[int64]bool{}
+	t, ended, times := f.table.Load(), map[*seriestable.Series]bool{}, map[int64]bool{}
 	for record := range slices.Chunk(list, loneMarkerSize) {
 		s, at := t.ByID(binary.LittleEndian.Uint64(record)), int64(binary.LittleEndian.Uint64(record[8:]))
 		if s != nil && s.LastT().Load() == at {

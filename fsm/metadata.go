@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/families"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -38,7 +37,7 @@ type metadataMap struct {
 
 	// mu protects the fields below.
 	mu         sync.RWMutex
-	old, young *families.Generation
+	old, young *familyGeneration
 }
 
 // wants reports whether writing m to the log would add it to the young generation. It is safe for
@@ -77,12 +76,12 @@ func (x *metadataMap) expire(now int64) {
 		x.since = now
 	}
 	if now != storage.NoTime && now-x.since >= metadataTTL {
-		x.reset(now, x.young, &families.Generation{})
+		x.reset(now, x.young, &familyGeneration{})
 	}
 }
 
 // reset atomically replaces the contents. It must be called from the apply goroutine.
-func (x *metadataMap) reset(since int64, old, young *families.Generation) {
+func (x *metadataMap) reset(since int64, old, young *familyGeneration) {
 	x.since = since
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -91,10 +90,10 @@ func (x *metadataMap) reset(since int64, old, young *families.Generation) {
 	x.changedLocked()
 }
 
-func (x *metadataMap) view() families.View {
+func (x *metadataMap) view() FamilyView {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return families.NewView(x.old, x.young)
+	return NewFamilyView(x.old, x.young)
 }
 
 // MetricMetadata returns a copy of AllMetadata, which needs several times as much memory as the
@@ -113,7 +112,7 @@ func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
 	x := &f.metadata
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return families.Of(x.old, x.young, family)
+	return familyOf(x.old, x.young, family)
 }
 
 // SeriesMetadata returns the newest metadata of the family that a metric name belongs to.
@@ -162,7 +161,7 @@ var familySuffixes = []struct {
 func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if list := families.Of(x.old, x.young, metric); len(list) > 0 {
+	if list := familyOf(x.old, x.young, metric); len(list) > 0 {
 		return list[len(list)-1], true
 	}
 	for _, f := range familySuffixes {
@@ -170,7 +169,7 @@ func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 		if !ok {
 			continue
 		}
-		for _, m := range slices.Backward(families.Of(x.old, x.young, family)) {
+		for _, m := range slices.Backward(familyOf(x.old, x.young, family)) {
 			if slices.Contains(f.types, m.Type) {
 				return m, true
 			}

@@ -17,8 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/families"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // The proposer limits the memory of metadata, because Apply must not depend on local memory. Each
@@ -103,7 +102,7 @@ func (b *Batch) limitMetadata() (done func()) {
 	var example string
 	dropped := map[string]int{}
 	b.entry.Metadata = slices.DeleteFunc(b.entry.Metadata, func(m entry.Metadata) bool {
-		cost := families.Cost(m)
+		cost := familyCost(m)
 		if used := f.metadata.youngBytes.Load() + l.pending.Add(cost); used > budget/openDivisor {
 			source, hasSeries := f.metadataSource(m.Family, jobs())
 			if !hasSeries || used > budget &&

@@ -16,12 +16,11 @@ import (
 	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/isolate"
 )
 
 // emptyHeap is a heap with a limit and no untracked memory.
@@ -150,9 +149,9 @@ func TestStreamedTablesEqualLists(t *testing.T) {
 
 	streamed := *lists
 	streamed.ExemplarSource, streamed.MetadataSource = f.Ring.View(), f.metadata.view()
-	want, err := digest.State(t.Context(), lists, slices.Values(lists.Series), digest.NewPacer(true))
+	want, err := DigestState(t.Context(), lists, slices.Values(lists.Series), NewPacer(true))
 	require.NoError(t, err)
-	got, err := digest.State(t.Context(), &streamed, slices.Values(streamed.Series), digest.NewPacer(true))
+	got, err := DigestState(t.Context(), &streamed, slices.Values(streamed.Series), NewPacer(true))
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/fsm/pairs"
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -115,6 +115,6 @@ func registerStateMetrics(reg prometheus.Registerer, f *FSM) {
 	gauge("tasks_limit", "Maximum number of concurrent tombstone cleanups and user snapshots. Further ones are rejected.",
 		func() float64 { return maxRunningTasks })
 	if reg != nil {
-		reg.MustRegister(pairs.Collector(f.Replicas))
+		reg.MustRegister(dedup.Collector(f.Replicas))
 	}
 }

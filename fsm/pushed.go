@@ -13,8 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/idset"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -78,8 +77,8 @@ func (p *pushedSeries) setLocked(id uint64, pushed bool) {
 }
 
 // ids returns the pushed series. It must be called from the apply goroutine.
-func (p *pushedSeries) ids() idset.Set {
-	var ids idset.Builder
+func (p *pushedSeries) ids() idSet {
+	var ids idSetBuilder
 	for _, n := range slices.Sorted(maps.Keys(p.pages)) {
 		for i, word := range p.pages[n] {
 			for ; word != 0; word &= word - 1 {
@@ -105,7 +104,7 @@ func (p *pushedSeries) restore(encoded []byte) {
 	defer p.mu.Unlock()
 	p.pages = nil
 	if len(encoded) > 0 {
-		ids, _ := idset.Decode(encoded[1:]) // The snapshot has a checksum.
+		ids, _ := decodeIDSet(encoded[1:]) // The snapshot has a checksum.
 		for id := range ids.All() {
 			p.setLocked(id, true)
 		}
@@ -124,7 +123,7 @@ func (a *appendOp) recordPushed(e *entry.Append) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var page *table.Page
+	var page *seriestable.Page
 	record := func(id uint64, at int64) {
 		if p.has(id) == fromClient {
 			return
@@ -157,7 +156,7 @@ func (f *FSM) prunePushed() {
 	ids := p.ids()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var page *table.Page
+	var page *seriestable.Page
 	for id := range ids.All() {
 		if !page.Has(id) {
 			page = t.Page(id)

@@ -87,7 +87,7 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 	return tmp, m, err
 }
 
-// Partitions returns the numbers of the two-hour windows (see plan.Window) that may contain
+// Partitions returns the numbers of the two-hour windows (see compaction.Window) that may contain
 // samples. A window maps to true unless its samples are known to be unchanged since the log index
 // since.
 func (f *FSM) Partitions(since uint64) map[int64]bool {

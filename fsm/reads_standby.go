@@ -14,10 +14,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/fsm/internal/election"
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // standbyQuerier continues the series of an overdue HA replica with the samples that deduplication
@@ -54,12 +54,12 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 	return &continuedSet{SeriesSet: stored, tails: tails}
 }
 
-func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]election.Tail, error) {
+func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]dedup.Tail, error) {
 	t := f.table.Load()
-	if selectopts.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
+	if seriesutil.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
 		return nil, nil
 	}
-	return t.Elections.Preview(ctx, election.Selector{
+	return t.Elections.Preview(ctx, dedup.Selector{
 		SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window,
 		RulesByName: !f.legacy().rulesByTimestamps,
 	})
@@ -100,7 +100,7 @@ func (q *standbyQuerier) Close() error {
 // continuedSet merges a sorted set of stored series with their sorted tails.
 type continuedSet struct {
 	promstorage.SeriesSet
-	tails   []election.Tail
+	tails   []dedup.Tail
 	next    promstorage.Series // The stored series that has been read but not returned, or nil.
 	current promstorage.Series
 	drained bool // Whether the stored series are exhausted.
@@ -130,7 +130,7 @@ func (s *continuedSet) Next() bool {
 	}
 	s.current, s.tails = tailSeries(s.tails[0]), s.tails[1:]
 	if order == 0 {
-		s.current, s.next = view.Overlay(s.next, s.current), nil
+		s.current, s.next = querier.Overlay(s.next, s.current), nil
 	}
 	return true
 }
@@ -138,7 +138,7 @@ func (s *continuedSet) Next() bool {
 // At implements storage.SeriesSet.
 func (s *continuedSet) At() promstorage.Series { return s.current }
 
-func tailSeries(t election.Tail) promstorage.Series {
+func tailSeries(t dedup.Tail) promstorage.Series {
 	samples := make([]chunks.Sample, len(t.Samples))
 	for i, x := range t.Samples {
 		samples[i] = tailSample{x}

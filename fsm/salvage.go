@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // unknownWindow replaces an out-of-order window that is lost, until the leader proposes the
@@ -159,7 +159,7 @@ func (s *Salvager) dependsOnLostSamples(e *entry.Append) bool {
 			return t >= lost.Mint-2*neighborReach && t <= lost.Maxt+2*neighborReach
 		})
 	}
-	advances := func(series *table.Series, t int64) bool { return series == nil || t > series.LastT().Load() }
+	advances := func(series *seriestable.Series, t int64) bool { return series == nil || t > series.LastT().Load() }
 	t := s.f.table.Load()
 	for ref, x := range e.Known.All() {
 		if isLost(x.T) && advances(t.ByID(uint64(ref)), x.T) {
@@ -218,7 +218,7 @@ func (s *Salvager) loseSample(t int64) {
 			lost = tombstones.Interval{Mint: min(lost.Mint, r.Mint), Maxt: max(lost.Maxt, r.Maxt)}
 		}
 	}
-	s.Lost = blockread.AddInterval(s.Lost, lost)
+	s.Lost = blockfile.AddInterval(s.Lost, lost)
 }
 
 // SamplesAdded records that storage has samples up to maxT that were not applied to the tables.

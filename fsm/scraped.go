@@ -16,9 +16,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/idset"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -34,7 +33,7 @@ type scrapedTarget struct {
 	// newest is the newest timestamp that the target has written. previous is its value before the
 	// latest scrape, which may have been split into several entries.
 	newest, previous int64
-	series           idset.Set // The series that get a stale marker once a scrape lacks them.
+	series           idSet // The series that get a stale marker once a scrape lacks them.
 }
 
 var scrapedTargets = kv.BindMap(kv.ScrapedTargets, kv.Codec[scrapedTarget]{
@@ -48,7 +47,7 @@ var scrapedTargets = kv.BindMap(kv.ScrapedTargets, kv.Codec[scrapedTarget]{
 	Decode: func(b []byte) (scrapedTarget, error) {
 		x, series, err := decodeScrapeHeader(b)
 		if err == nil {
-			x.series, err = idset.Decode(series)
+			x.series, err = decodeIDSet(series)
 		}
 		return x, err
 	},
@@ -125,7 +124,7 @@ func (b *Batch) addMissingMarkers() {
 	if len(target.series) == 0 || slot.At < target.slot.At {
 		return
 	}
-	var present idset.Builder
+	var present idSetBuilder
 	for _, s := range b.known {
 		present.Add(s.ID)
 	}
@@ -147,7 +146,7 @@ type scrapeOp struct {
 	late     bool // A later scrape of the target is already stored.
 	repeated bool // An entry with the same time is already stored.
 	// unended holds the series whose marker has the time of the target's own last sample.
-	unended idset.Builder
+	unended idSetBuilder
 }
 
 // beginScrape returns nil if the entry is not a scrape whose series are recorded.
@@ -170,7 +169,7 @@ func (f *FSM) beginScrape(s entry.ScrapeSlot) *scrapeOp {
 
 // isMarkerDue reports whether a scrape's stale marker ends a series that is still the target's.
 // s is nil if the series is not in the table.
-func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
+func (a *appendOp) isMarkerDue(u pendingSample, s *seriestable.Series) (bool, error) {
 	if s == nil {
 		// A failed scrape has markers for series that were never stored. Only a forgotten series
 		// needs one.
@@ -206,7 +205,7 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 	if op.late {
 		a.f.lateScrapes.Add(1)
 	}
-	var tracked, untracked idset.Builder
+	var tracked, untracked idSetBuilder
 	listed := map[uint64]bool{}
 	for hash := range slices.Chunk([]byte(op.slot.Untracked), 8) {
 		listed[binary.BigEndian.Uint64(hash)] = true
@@ -279,8 +278,8 @@ func (f *FSM) pruneScrapedTargets() {
 	for _, item := range scrapedTargets.List(f) {
 		x := item.Value
 		targetIsIdle := x.slot.At+x.slot.Every < f.minValidTime
-		var dropped idset.Builder
-		var p *table.Page
+		var dropped idSetBuilder
+		var p *seriestable.Page
 		for id := range x.series.All() {
 			if !p.Has(id) {
 				p = t.Page(id)

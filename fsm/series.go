@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // SeriesCount returns the number of series in the replicated series table.
@@ -39,7 +39,7 @@ func (f *FSM) Owned(owner string, before int64) []labels.Labels {
 }
 
 // TopMetrics returns the metrics with the most series, largest first.
-func (f *FSM) TopMetrics() []table.MetricSeries {
+func (f *FSM) TopMetrics() []seriestable.MetricSeries {
 	return f.cardinality.TopMetrics(f.table.Load())
 }
 
@@ -52,7 +52,7 @@ func (f *FSM) cardinalityLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.Next(cardinalityInterval):
+		case <-timeutil.Next(cardinalityInterval):
 			if !f.isReplaying() {
 				f.cardinality.Count(f.table.Load())
 			}

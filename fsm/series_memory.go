@@ -4,8 +4,8 @@
 package fsm
 
 import (
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // Heap sizes of a series in a memtable.
@@ -30,7 +30,7 @@ func (f *FSM) seriesMemory() int64 {
 }
 
 // memtableMemory returns the memory of a memtable that has all series of t.
-func (f *FSM) memtableMemory(t *table.Table) int64 {
+func (f *FSM) memtableMemory(t *seriestable.Table) int64 {
 	n := t.N.Load()
 	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.cardinality.NumValues(t)*memtableValueBytes
 	// The number of distinct values lags by a few seconds, which the memtable's own count does not.

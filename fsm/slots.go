@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // While a target moves from one node to another, both may scrape it. Scrape slots

@@ -15,11 +15,11 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -32,7 +32,7 @@ type Snapshot struct {
 	ownSegments *ownSegments
 
 	samples *storage.Snapshot
-	table   *table.Copy
+	table   *seriestable.Copy
 	state   snapshot.State // Excludes the series table.
 	catchUp snapshot.CatchUpState
 }
@@ -141,7 +141,7 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 	if m.State, err = state.WriteContext(ctx, dir); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}
-	fault.Point(fault.SnapshotLinked)
+	failpoint.Point(failpoint.SnapshotLinked)
 	if err := m.Write(dir); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
 	}
@@ -201,7 +201,7 @@ func (f *FSM) RestoreContext(ctx context.Context, dir string) error {
 		}
 		return ls, nil
 	})
-	fault.Point(fault.RestoreHalf)
+	failpoint.Point(failpoint.RestoreHalf)
 	f.erasures.Add(1)
 	f.table.Store(t)
 	f.ownSegments = newOwnSegments(m.Labels)

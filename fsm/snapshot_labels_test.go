@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/residue"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/residue"
 )
 
 func newFSMAtLevel(t *testing.T, level uint32) (*FSM, *raftLog) {

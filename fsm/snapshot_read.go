@@ -12,12 +12,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/exemplars"
-	"github.com/deucaliondb/deucalion/fsm/internal/families"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -30,7 +28,7 @@ const seriesPerTick = 1000
 // The memtable is loaded last, and shares the labels of the series table.
 func (f *FSM) readSnapshot(
 	ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables,
-) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
+) (t *seriestable.Table, st *snapshot.State, samples *storage.Content, err error) {
 	isStart := f.SeriesCount() == 0
 	if isStart {
 		defer memory.BeginLoad()()
@@ -44,7 +42,7 @@ func (f *FSM) readSnapshot(
 
 // labelInterner returns a function that returns the table's own copy of a label set, or its argument
 // if the table does not have that series.
-func labelInterner(t *table.Table) func(labels.Labels) labels.Labels {
+func labelInterner(t *seriestable.Table) func(labels.Labels) labels.Labels {
 	find := t.Finder()
 	return func(ls labels.Labels) labels.Labels {
 		if s := find(ls); s != nil {
@@ -55,7 +53,7 @@ func labelInterner(t *table.Table) func(labels.Labels) labels.Labels {
 }
 
 // labelsByID returns a function that resolves the series IDs in a memtable file.
-func labelsByID(t *table.Table) func(uint64) (labels.Labels, error) {
+func labelsByID(t *seriestable.Table) func(uint64) (labels.Labels, error) {
 	return func(id uint64) (labels.Labels, error) {
 		s := t.ByID(id)
 		if s == nil {
@@ -66,8 +64,8 @@ func labelsByID(t *table.Table) func(uint64) (labels.Labels, error) {
 }
 
 // readState reads everything from a snapshot except the samples.
-func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables) (*table.Table, *snapshot.State, error) {
-	t := table.New(f.sums, f.opts.hashClasses)
+func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables) (*seriestable.Table, *snapshot.State, error) {
+	t := seriestable.New(f.sums, f.opts.hashClasses)
 	var series int
 	for _, x := range m.Labels {
 		series += x.Series
@@ -110,16 +108,16 @@ func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, st
 // streamedTables receives the exemplars and metadata of a snapshot in their final form, so that a
 // restore needs no intermediate copy of them.
 type streamedTables struct {
-	exemplars                  *exemplars.Builder
-	oldMetadata, youngMetadata *families.Generation
+	exemplars                  *RingBuilder
+	oldMetadata, youngMetadata *familyGeneration
 }
 
 func newStreamedTables() *streamedTables {
-	return &streamedTables{exemplars.NewBuilder(), &families.Generation{}, &families.Generation{}}
+	return &streamedTables{NewRingBuilder(), &familyGeneration{}, &familyGeneration{}}
 }
 
 // nextGeneration starts a generation of metadata and returns the function that fills it.
 func (s *streamedTables) nextGeneration() func(entry.Metadata) {
-	s.oldMetadata, s.youngMetadata = s.youngMetadata, &families.Generation{}
+	s.oldMetadata, s.youngMetadata = s.youngMetadata, &familyGeneration{}
 	return func(m entry.Metadata) { s.youngMetadata.Add(m) }
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/isolate"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/test/testkit/isolate"
 )
 
 // smallHeap is a memory.Heap with a fixed limit that never collects garbage.

@@ -18,8 +18,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // dumps lists the read paths through which all samples are compared.
@@ -34,7 +34,7 @@ var dumps = []struct {
 	}},
 	{"by chunks", func(w *twin, f *FSM, mint, maxt int64) string { return dumpChunks(w, w.Context(), f, mint, maxt) }},
 	{"by stored chunks", func(w *twin, f *FSM, mint, maxt int64) string {
-		return dumpChunks(w, selectopts.WithStoredChunks(w.Context()), f, mint, maxt)
+		return dumpChunks(w, seriesutil.WithStoredChunks(w.Context()), f, mint, maxt)
 	}},
 }
 

@@ -7,9 +7,9 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -64,5 +64,5 @@ func (m *twinModel) coveredByStored(s int, t int64) bool {
 	if before != storage.NoTime {
 		previous, _ = around(before)
 	}
-	return pairs.IsCovered(t, previous, before, after, next)
+	return dedup.IsCovered(t, previous, before, after, next)
 }

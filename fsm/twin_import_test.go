@@ -24,8 +24,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -194,8 +194,8 @@ func (l chunkSample) FH() *histogram.FloatHistogram { return l.x.FH }
 func (l chunkSample) Copy() chunks.Sample           { return l }
 func (l chunkSample) Type() chunkenc.ValueType {
 	return [...]chunkenc.ValueType{
-		table.Float: chunkenc.ValFloat, table.Histogram: chunkenc.ValHistogram,
-		table.FloatHistogram: chunkenc.ValFloatHistogram,
+		seriestable.Float: chunkenc.ValFloat, seriestable.Histogram: chunkenc.ValHistogram,
+		seriestable.FloatHistogram: chunkenc.ValFloatHistogram,
 	}[kindOf(l.x)]
 }
 

@@ -21,12 +21,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/internal/families"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -58,7 +57,7 @@ type twinModel struct {
 	values     map[string][]byte
 	events     map[string]int
 	imported   map[[2]int64]bool // Series and timestamps of imported samples.
-	senders    pairs.Senders
+	senders    dedup.Senders
 	written    map[[2]int64]bool // Series and timestamps stored by the current entry.
 	targets    map[uint64]*modelTarget
 
@@ -79,7 +78,7 @@ type twinModel struct {
 
 // modelSeries is a row of the series table.
 type modelSeries struct {
-	pair  pairs.Pair
+	pair  dedup.Pair
 	id    uint64
 	lastT int64
 	owner string
@@ -147,7 +146,7 @@ func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 	for ref, x := range e.Fresh.All() {
 		all = append(all, pending{uint32(len(all)), m.seriesOf(e, false, ref), x})
 	}
-	types := map[table.Kind]bool{}
+	types := map[seriestable.Kind]bool{}
 	for _, p := range all {
 		types[kindOf(p.x)] = true
 	}
@@ -157,7 +156,7 @@ func (m *twinModel) append(e *entry.Append) (out []Rejection) {
 	m.written = map[[2]int64]bool{}
 	m.beginAppend(e)
 	var samples []genSample
-	by := pairs.Sender{}
+	by := dedup.Sender{}
 	if newest := storage.NoTime; e.Replica != "" {
 		for _, p := range all {
 			newest = max(newest, p.x.T)
@@ -220,8 +219,8 @@ func (m *twinModel) minValidTime() int64 {
 	return max(m.cutoff, m.maxT-max(m.settings.OutOfOrderWindow.Milliseconds(), 60*minute))
 }
 
-// deduplicate reports whether a sample from an HA replica is dropped. See package pairs.
-func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.Sender) bool {
+// deduplicate reports whether a sample from an HA replica is dropped. See package dedup.
+func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by dedup.Sender) bool {
 	if m.coveredByStored(s, x.T) {
 		return true
 	}
@@ -250,12 +249,12 @@ func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by pairs.
 				after = min(after, t)
 			}
 		}
-		v.Twin = !pairs.FillsGap(x.T, v.Hole, before, after)
+		v.Twin = !dedup.FillsGap(x.T, v.Hole, before, after)
 	}
 	return v.Twin
 }
 
-func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Replica) Reason {
+func (m *twinModel) addSample(s int, x storage.Sample, owner string, by dedup.Replica) Reason {
 	last, ok := m.lastT[s]
 	switch old, found := m.samples[s][x.T]; {
 	case x.T < m.minValidTime():
@@ -288,7 +287,7 @@ func (m *twinModel) addSample(s int, x storage.Sample, owner string, by pairs.Re
 	return Accepted
 }
 
-func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replica) {
+func (m *twinModel) store(s int, x storage.Sample, owner string, by dedup.Replica) {
 	last, ok := m.lastT[s]
 	if m.samples[s] == nil {
 		m.samples[s], m.history[s] = map[int64]string{}, map[int64][]sampleVersion{}
@@ -317,7 +316,7 @@ func (m *twinModel) store(s int, x storage.Sample, owner string, by pairs.Replic
 	}
 	before := row.pair.Holder
 	if by == 0 {
-		row.pair = pairs.Pair{}
+		row.pair = dedup.Pair{}
 	} else {
 		row.pair.Stored(x, by, row.lastT)
 	}
@@ -360,7 +359,7 @@ func (m *twinModel) delete(d entry.Delete) {
 	floor := m.minValidTime()
 	for s, row := range m.table {
 		if t := row.pair.Spare.T; row.pair.Spare.By != 0 && d.Mint <= t && t <= d.Maxt && matches(s) {
-			row.pair.Spare = pairs.StandbySample{}
+			row.pair.Spare = dedup.StandbySample{}
 			m.events["standby sample deleted"]++
 		}
 		if m.settings.MinVersion >= levelEndedSeries && d.Mint <= floor && row.lastT <= d.Maxt && matches(s) {
@@ -501,7 +500,7 @@ func compareExemplars(a, b exemplar.Exemplar) int {
 }
 
 func (m *twinModel) addMetadata(x entry.Metadata) {
-	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < families.MaxPerFamily {
+	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < MaxPerFamily {
 		m.young[x.Family] = append(slices.Clone(l), x.Metadata)
 	}
 }

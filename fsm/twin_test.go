@@ -24,12 +24,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 // twinLevel is the newest log format level that the model implements. The next one changes HA
@@ -173,7 +173,7 @@ type replica struct {
 	snaps []snap    // Oldest first.
 	taken *Snapshot // If set, it is persisted after the next entry has been applied.
 
-	counted table.Cardinality // Updated incrementally, across restarts.
+	counted seriestable.Cardinality // Updated incrementally, across restarts.
 
 	// The fields below are shared with the watcher.
 	mu       sync.RWMutex // Write-locked while f is replaced.
@@ -507,7 +507,7 @@ func (w *twin) compare() {
 			require.Equal(w, names, gotNames, "%s: label names in %v", r.name, rg)
 			require.Equal(w, values, gotValues, "%s: label values in %v", r.name, rg)
 			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]),
-				newestOf(w, selectopts.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
+				newestOf(w, seriesutil.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), seriesOf(w, r.f, rg[0], rg[1], group), "%s: series in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group),
 				"%s: label values of %s in %v", r.name, group, rg)
@@ -517,7 +517,7 @@ func (w *twin) compare() {
 		require.Equal(w, w.model.exemplarDump(), exemplarDump(w, r.f), "%s: exemplars", r.name)
 		require.Equal(w, w.model.metadata(), r.f.MetricMetadata(), "%s: metadata", r.name)
 		require.Equal(w, w.model.tableDump(), tableDump(r.f), "%s: series table", r.name)
-		var recounted table.Cardinality
+		var recounted seriestable.Cardinality
 		recounted.Count(r.f.table.Load())
 		r.counted.Count(r.f.table.Load())
 		require.Equal(w, recounted.Rank("g", 10), r.counted.Rank("g", 10), "%s: incrementally updated cardinality", r.name)

@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 )
 
 // UserSnapshots returns this node's copies of the user snapshots. It is only for use within this

@@ -6,13 +6,12 @@ package server
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/backupschedule"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/api"
 )
 
 // startBackupSchedule returns the schedule that "deucalion backup" consults and reports to.
-func startBackupSchedule(env node.Env, repl *node.Replication, interval time.Duration, selfContained *bool) *backupschedule.Schedule {
-	schedule := backupschedule.New(backupschedule.Options{
+func startBackupSchedule(env Env, repl *Replication, interval time.Duration, selfContained *bool) *api.BackupSchedule {
+	schedule := api.NewBackupSchedule(api.BackupScheduleOptions{
 		NodeID: repl.Cluster.ID(), Interval: interval, SelfContained: selfContained, Cluster: repl.Cluster, State: repl.FSM,
 		Now: func() time.Time {
 			now, _ := repl.Cluster.TrustedTime()

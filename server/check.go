@@ -12,12 +12,11 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
-	"github.com/deucaliondb/deucalion/server/internal/configcheck"
-	"github.com/deucaliondb/deucalion/server/internal/httpserver"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
 // FileChecker checks the files of a node without using the network or writing a file.
@@ -30,13 +29,13 @@ type FileChecker struct {
 	// SyntaxOnly leaves out the files that the Prometheus configuration refers to.
 	SyntaxOnly bool
 
-	warn func(path, message string) // See configcheck.Checker.Warn.
+	warn func(path, message string) // See ConfigChecker.Warn.
 }
 
 // CheckRules checks the text of a rule file with the features of cfg.
 func (c FileChecker) CheckRules(cfg Config, path string, text []byte) {
-	checker := configcheck.Checker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
-	c.Report("rules", path, yamlfile.Explain(text, checker.Rules(path, text, model.UTF8Validation)))
+	checker := ConfigChecker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
+	c.Report("rules", path, textfile.ExplainYAML(text, checker.Rules(path, text, model.UTF8Validation)))
 }
 
 // Check loads the files that cfg names, and the files that those refer to. It logs warnings.
@@ -47,7 +46,7 @@ func (c FileChecker) Check(cfg Config) {
 		c.checkConfiguration(loader, model.Duration(cfg.Query.Engine.LookbackDelta))
 	}
 	if path := cfg.Web.ConfigFile; path != "" {
-		c.Report("web", path, httpserver.CheckWebConfig(path))
+		c.Report("web", path, web.CheckWebConfig(path))
 	}
 	if path := cfg.Web.RolesFile; path != "" {
 		_, err := openRolesFile(cfg.Web, cfg.Logger, nil)
@@ -83,9 +82,9 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	file := parsed.file
 	warnIgnored(file, l.logger)
 	valid := true
-	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
+	checker := ConfigChecker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
 	// A node checks a push with all files, and so does a check of the files in its own directory.
-	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, nodefiles.Dir+"/")
+	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, config.NodeDir+"/")
 	checker.Report = func(kind, path string, err error) {
 		valid = valid && err == nil
 		c.Report(kind, path, err)
@@ -97,7 +96,7 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 		return
 	}
 	reportOwn(checkTracing(file))
-	reportOwn(configcheck.RemoteStorage(file))
+	reportOwn(RemoteStorage(file))
 	l.policy, l.logger = policyLoader{}, slog.New(slog.DiscardHandler)
 	loaded, err := l.load()
 	if err != nil {

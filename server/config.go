@@ -13,10 +13,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
-	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
-	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/monitor/remote"
+	"github.com/deucaliondb/deucalion/monitor/rules"
+	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -42,9 +42,9 @@ type Config struct {
 	Cluster  ClusterConfig
 	Query    QueryConfig
 
-	Scrape      scraper.Options
-	Rules       ruler.Options
-	RemoteWrite remotestore.ShipperOptions
+	Scrape      scrape.Options
+	Rules       rules.Options
+	RemoteWrite remote.ShipperOptions
 
 	// BackupInterval is the time between scheduled backups, or 0 if there are none.
 	BackupInterval time.Duration
@@ -67,7 +67,7 @@ type Config struct {
 	ApplyRuntime func(config.RuntimeConfig) error
 	// Restart says how to restart the process when an operator asks for it. If it is not set, the
 	// node refuses such requests.
-	Restart restart.Process
+	Restart maintenance.RestartProcess
 }
 
 // FileConfig says how the Prometheus configuration file is loaded.
@@ -145,7 +145,7 @@ type ClusterConfig struct {
 	// ListenAddress, a single node listens on 127.0.0.1:9190, and New warns about a node that expects
 	// peers. Without credentials, anyone who can reach the address can read and change all data.
 	Node cluster.Config
-	// ScaleMinFree lowers Node.MinFree on a small file system. See diskspace.DefaultMinFree.
+	// ScaleMinFree lowers Node.MinFree on a small file system. See disk.DefaultMinFree.
 	ScaleMinFree bool
 	// DigestInterval is the time between consistency checks across the nodes. 0 disables them.
 	DigestInterval time.Duration

@@ -18,22 +18,21 @@ import (
 
 	"github.com/alecthomas/units"
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/config"
+	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 	"go.yaml.in/yaml/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
-	"github.com/deucaliondb/deucalion/server/internal/configcheck"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/textfile"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // defaultMaxExemplars is Prometheus's default for storage.exemplars.max_exemplars. Unlike
@@ -42,15 +41,15 @@ const defaultMaxExemplars = fsm.DefaultMaxExemplars
 
 // noLevel is a placeholder default for runtime.log_level. It shows that the file does not set a
 // level.
-const noLevel config.LogLevel = "unset"
+const noLevel promconfig.LogLevel = "unset"
 
 // configuration is the result of loading the configuration file once. It is immutable.
 type configuration struct {
 	// file is the parsed file. Once the configuration has been applied, its external labels are
 	// those that are in effect in the cluster.
-	file     *config.Config
-	jobs     []*config.ScrapeConfig // includes those in scrape_config_files.
-	labels   labels.Labels          // external labels in this node's file.
+	file     *promconfig.Config
+	jobs     []*promconfig.ScrapeConfig // includes those in scrape_config_files.
+	labels   labels.Labels              // external labels in this node's file.
 	policy   policyFile
 	logLevel string // runtime.log_level, or "" if the file does not set it.
 	// setsWindow reports whether the file sets out_of_order_time_window. If not, file has defaultWindow.
@@ -73,7 +72,7 @@ type configuration struct {
 // configLoader reads the configuration file.
 type configLoader struct {
 	file     FileConfig
-	pushed   bundle.Dir // The directory of the pushed configuration, or "" if it is not used.
+	pushed   config.Dir // The directory of the pushed configuration, or "" if it is not used.
 	policy   policyLoader
 	bucket   string // path of the bucket file, or ""
 	defaults prompatch.ConfigDefaults
@@ -89,8 +88,8 @@ func newConfigLoader(cfg *Config) configLoader {
 		bucket: cfg.LongTerm.ConfigFile,
 	}
 	if cfg.File.Pushed {
-		l.pushed = bundle.DirIn(cfg.DataDir)
-		l.file.Path, l.file.Optional = filepath.Join(l.pushed.Current(), bundle.MainFile), true
+		l.pushed = config.DirIn(cfg.DataDir)
+		l.file.Path, l.file.Optional = filepath.Join(l.pushed.Current(), config.MainFile), true
 	}
 	return l
 }
@@ -112,7 +111,7 @@ func (l configLoader) usesDefaults() bool {
 // load reads and validates the configuration file and all files that it refers to. Passwords are
 // redacted from the returned error.
 func (l configLoader) load() (*configuration, error) {
-	return l.loadWith(func(c *config.Config) error {
+	return l.loadWith(func(c *promconfig.Config) error {
 		return rules.ParseFiles(c.RuleFiles, c.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger)
 	})
 }
@@ -120,10 +119,10 @@ func (l configLoader) load() (*configuration, error) {
 // reload is like load, but leaves the validation of the rule files to the running ruler, which parses
 // only those that have changed.
 func (l configLoader) reload() (*configuration, error) {
-	return l.loadWith(func(*config.Config) error { return nil })
+	return l.loadWith(func(*promconfig.Config) error { return nil })
 }
 
-func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *configuration, err error) {
+func (l configLoader) loadWith(checkRules func(*promconfig.Config) error) (_ *configuration, err error) {
 	defer func() {
 		// The parser can panic, for example on a label larger than 16 MiB. A reload reaches every
 		// node, so it must not crash the process.
@@ -162,7 +161,7 @@ func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *config
 	if err := checkRules(c.file); err != nil {
 		return nil, fmt.Errorf("rule files: %w", err)
 	}
-	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == config.FloatChunkEncodingXOR {
+	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == promconfig.FloatChunkEncodingXOR {
 		return nil, errors.New(`storage.tsdb.chunk_encoding.floats: "xor" chunks do not store start timestamps, which --enable-feature=st-storage asks for; use "xor2", or leave the setting out`)
 	}
 	if c.policy, err = l.loadPolicy(c.retentionTime()); err != nil {
@@ -180,7 +179,7 @@ func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *config
 	}
 	// A node with its own files checks this only when it starts, which a bundle must never prevent.
 	if l.pushed != "" && !c.absent && l.bucket != "" && c.labels.IsEmpty() {
-		return nil, ship.ErrNoLabels
+		return nil, shipper.ErrNoLabels
 	}
 	c.hash, err = hashFiles(path, slices.Concat(c.file.RuleFiles, c.file.ScrapeConfigFiles), c.labels)
 	return c, err
@@ -205,7 +204,7 @@ func (l configLoader) loadFile(path string, c *configuration) error {
 	file, err := l.defaults.Load(string(text), l.logger)
 	if err != nil {
 		err = fmt.Errorf("parsing YAML file %s: %w", path, err)
-		return yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
+		return textfile.ExplainYAML(text, ExplainDiscovery(err))
 	}
 	file.SetDirectory(filepath.Dir(path))
 	var written struct {
@@ -237,13 +236,13 @@ func explainJobFiles(patterns []string, err error) error {
 			}
 		}
 	}
-	return yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
+	return textfile.ExplainYAML(text, ExplainDiscovery(err))
 }
 
 // checksum returns the checksum of the configuration file and the files that it refers to, followed
 // by those of the retention policy file and the bucket file.
 func (l configLoader) checksum() string {
-	s, err := config.GenerateChecksum(l.file.Path)
+	s, err := promconfig.GenerateChecksum(l.file.Path)
 	if err != nil {
 		s = err.Error() // This counts as a change, and the reload reports the cause.
 	}
@@ -293,14 +292,14 @@ func (c *configuration) settings() entry.Settings {
 }
 
 // runtime returns the runtime section. Its LogLevel is empty if the file does not set one.
-func (c *configuration) runtime() config.RuntimeConfig {
+func (c *configuration) runtime() promconfig.RuntimeConfig {
 	section := c.file.Runtime
-	section.LogLevel = config.LogLevel(c.logLevel)
+	section.LogLevel = promconfig.LogLevel(c.logLevel)
 	return section
 }
 
 // warnIgnored logs a warning for each setting in c that has no effect in Deucalion.
-func warnIgnored(c *config.Config, logger *slog.Logger) {
+func warnIgnored(c *promconfig.Config, logger *slog.Logger) {
 	tsdb := c.StorageConfig.TSDBConfig
 	warn := func(name, reason string) {
 		logger.Warn("This setting of the configuration file has no effect", "setting", name, "reason", reason)
@@ -315,13 +314,13 @@ func configDefaults(cfg *Config) prompatch.ConfigDefaults {
 	retention := cfg.Storage.retention()
 	d := prompatch.ConfigDefaults{
 		LogLevel:           noLevel,
-		Retention:          config.TSDBRetentionConfig{Time: model.Duration(retention.time), Size: units.Base2Bytes(retention.size)},
+		Retention:          promconfig.TSDBRetentionConfig{Time: model.Duration(retention.time), Size: units.Base2Bytes(retention.size)},
 		ExtraScrapeMetrics: cfg.Features.has("extra-scrape-metrics"),
 		PreferProtobuf:     cfg.Features.has("created-timestamp-zero-ingestion") || cfg.Features.has("st-storage"),
 	}
 	if d.PreferProtobuf {
 		cfg.Logger.Info("Changed default scrape_protocols to prefer PrometheusProto format",
-			"global.scrape_protocols", fmt.Sprint(config.DefaultProtoFirstScrapeProtocols))
+			"global.scrape_protocols", fmt.Sprint(promconfig.DefaultProtoFirstScrapeProtocols))
 	}
 	return d
 }

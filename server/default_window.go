@@ -6,8 +6,8 @@ package server
 import (
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // defaultWindow applies if the configuration has no out_of_order_time_window. Unlike Prometheus, a

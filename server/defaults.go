@@ -11,18 +11,18 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/scrape"
+	promscrape "github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
-	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/deucaliondb/deucalion/monitor/remote"
+	"github.com/deucaliondb/deucalion/monitor/rules"
+	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // DefaultConfig returns the configuration of the deucalion command without flags. The flags take
@@ -59,11 +59,11 @@ func DefaultConfig() Config {
 			MaxConcurrency:   20,
 			ResultCacheBytes: 256 << 20,
 		},
-		Scrape: scraper.Options{
-			Mode:   scraper.ShardSpread,
-			Scrape: scrape.Options{DiscoveryReloadInterval: model.Duration(5 * time.Second)},
+		Scrape: scrape.Options{
+			Mode:   scrape.ShardSpread,
+			Scrape: promscrape.Options{DiscoveryReloadInterval: model.Duration(5 * time.Second)},
 		},
-		Rules: ruler.Options{
+		Rules: rules.Options{
 			OutageTolerance:    time.Hour,
 			ForGracePeriod:     10 * time.Minute,
 			ResendDelay:        time.Minute,
@@ -72,7 +72,7 @@ func DefaultConfig() Config {
 			MaxBatchSize:       notifier.DefaultMaxBatchSize,
 			Drain:              true,
 		},
-		RemoteWrite: remotestore.ShipperOptions{FlushDeadline: time.Minute},
+		RemoteWrite: remote.ShipperOptions{FlushDeadline: time.Minute},
 
 		DeriveMemoryLimit: true,
 	}
@@ -104,7 +104,7 @@ func (c Config) withDefaults() Config {
 	d := DefaultConfig()
 	setDefault(&c.DataDir, d.DataDir)
 	if c.File.Path == "" && !c.File.Optional {
-		c.File.Path, c.File.Optional = defaults.ConfigFile, true
+		c.File.Path, c.File.Optional = config.DefaultFile, true
 	}
 
 	if len(c.Web.ListenAddresses) == 0 {

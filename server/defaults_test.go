@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
 // effective returns the configuration with which a server would start.
@@ -39,7 +39,7 @@ func TestMinimalConfig(t *testing.T) {
 }
 
 func TestMeaningfulZerosAreKept(t *testing.T) {
-	cfg := Config{File: FileConfig{Optional: true}, Rules: ruler.Options{ResendDelay: time.Second}}
+	cfg := Config{File: FileConfig{Optional: true}, Rules: rules.Options{ResendDelay: time.Second}}
 	got, err := effective(t, cfg)
 	require.NoError(t, err)
 	require.Equal(t, cfg.File, got.File)

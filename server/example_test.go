@@ -13,8 +13,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/server"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // This program runs a single node with the defaults of the command, and sends it a query.

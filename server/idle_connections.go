@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // closeIdleWhenUnready calls closeIdle whenever the node stops being ready, until ctx is done.
@@ -22,6 +22,6 @@ func closeIdleWhenUnready(ctx context.Context, ready func() error, closeIdle fun
 			closeIdle()
 		}
 		wasReady = isReady
-		cluster.Sleep(ctx, tick.Until(time.Second))
+		cluster.Sleep(ctx, timeutil.Until(time.Second))
 	}
 }

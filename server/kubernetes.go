@@ -14,11 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/statefulset"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/server/internal/keysecret"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/kubernetes"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
@@ -26,7 +24,7 @@ const volumeTimeout = 2 * time.Second
 
 // setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns
 // this pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
-func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, err error) {
+func setUpKubernetes(env Env, cfg *ClusterConfig) (pods *kubernetes.Set, err error) {
 	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_cluster_key_secret_failures_total",
 		Help: "Failed attempts to refresh the cluster key from the Secret of --cluster.key-secret.",
@@ -34,7 +32,7 @@ func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, e
 	if !cfg.Kubernetes && cfg.KeySecret == "" {
 		return nil, nil
 	}
-	set, err := statefulset.Own()
+	set, err := kubernetes.Own()
 	if err != nil {
 		return nil, fmt.Errorf("connect to the Kubernetes API: %w", err)
 	}
@@ -44,17 +42,17 @@ func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, e
 	}
 	if cfg.KeySecret != "" {
 		file := filepath.Join(env.Dir, "cluster.key")
-		cfg.Node.Credentials = func(id string) (*wire.Credentials, error) { return wire.KeyFileCredentials(file, id) }
-		err = syncClusterKey(env, keysecret.New(set, cfg.KeySecret, file, env.Logger), failures)
+		cfg.Node.Credentials = func(id string) (*transport.Credentials, error) { return transport.KeyFileCredentials(file, id) }
+		err = syncClusterKey(env, kubernetes.NewKey(set, cfg.KeySecret, file, env.Logger), failures)
 	}
 	return pods, err
 }
 
 // useStatefulSet makes the pods of set the nodes of the cluster. The pod name is the default node
 // ID, because it is stable even if the pod loses its volume.
-func useStatefulSet(env node.Env, c *cluster.Config, set *statefulset.Set) {
+func useStatefulSet(env Env, c *cluster.Config, set *kubernetes.Set) {
 	c.Siblings = set
-	if _, err := identity.Read(env.Dir); err != nil && c.NodeID == "" {
+	if _, err := gossip.ReadID(env.Dir); err != nil && c.NodeID == "" {
 		c.NodeID = set.Pod()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), volumeTimeout)
@@ -70,12 +68,12 @@ func useStatefulSet(env node.Env, c *cluster.Config, set *statefulset.Set) {
 
 // syncClusterKey loads the cluster key. It refreshes the key until shutdown, so keys can be rotated
 // in a Secret in the same way as in a key file.
-func syncClusterKey(env node.Env, key *keysecret.Key, failures prometheus.Counter) error {
+func syncClusterKey(env Env, key *kubernetes.Key, failures prometheus.Counter) error {
 	if err := key.Load(context.Background()); err != nil {
 		return fmt.Errorf("read the cluster key from the Secret: %w", err)
 	}
 	env.Shutdown.Go(func(ctx context.Context) {
-		for cluster.Sleep(ctx, keysecret.RefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, keysecret.RefreshInterval) {
+		for cluster.Sleep(ctx, kubernetes.KeyRefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, kubernetes.KeyRefreshInterval) {
 			if err := key.Refresh(ctx); err != nil && ctx.Err() == nil {
 				failures.Inc()
 				env.Logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
@@ -91,12 +89,12 @@ const slowStart = 30 * time.Second
 
 // probes lets Kubernetes probes succeed although the node is not ready.
 type probes struct {
-	*statefulset.Probes
+	*kubernetes.Probes
 	began time.Time
 }
 
 // newProbes returns nil if pods is nil.
-func newProbes(pods *statefulset.Set, httpAddr, clusterAddr string) *probes {
+func newProbes(pods *kubernetes.Set, httpAddr, clusterAddr string) *probes {
 	if pods == nil {
 		return nil
 	}

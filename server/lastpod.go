@@ -16,11 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/statefulset"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 const (
@@ -32,7 +31,7 @@ const (
 // watchLastPod returns the function for api.StatusOptions.LastPod, and keeps its result current
 // until shutdown. The work runs in the background, because it takes longer than a probe may. pods
 // is nil outside Kubernetes, and so is the result.
-func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, ask statefulset.AskQuorum) func() bool {
+func watchLastPod(env Env, pods *kubernetes.Set, repl *Replication, ask kubernetes.AskQuorum) func() bool {
 	metrics := promauto.With(env.Registerer)
 	gauge := metrics.NewGauge(prometheus.GaugeOpts{
 		Name: "deucalion_island_serving",
@@ -47,7 +46,7 @@ func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, a
 	}
 	last := pods.LastPod(ask)
 	env.Shutdown.Go(func(ctx context.Context) {
-		var limiter liblog.Limiter
+		var limiter logging.Limiter
 		// A node that has never been ready may lack data, and may be the broken result of a rolling
 		// update, which must stop there.
 		for ctx.Err() == nil && repl.Cluster.Ready() != nil {
@@ -88,12 +87,12 @@ func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, a
 // askQuorum returns a function that asks another pod whether it has a quorum. It asks on both
 // ports, because a network policy may block only the cluster port. readyPath is the path of the
 // readiness check, which reports the true state to all clients but the kubelet.
-func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string, useTLS bool) statefulset.AskQuorum {
+func askQuorum(calls *transport.RPC, httpAddr, clusterAddr, readyPath string, useTLS bool) kubernetes.AskQuorum {
 	_, httpPort, _ := net.SplitHostPort(httpAddr)
 	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
 	// Like the kubelet, the check sends no credentials and does not verify the certificate, which is
 	// not issued for the pod's address.
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	t := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	scheme := "http://"
 	if useTLS {
 		scheme = "https://"
@@ -101,7 +100,7 @@ func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string, useTLS 
 	return func(ctx context.Context, ip string) (bool, error) {
 		pollCtx, cancel := context.WithTimeout(ctx, peers.StaleAfter) // Leaves time for the other port.
 		defer cancel()
-		report, pollErr := wire.CallJSONAt[peers.Report](pollCtx, calls, "", net.JoinHostPort(ip, clusterPort), peers.Call, peers.PollRequest{})
+		report, pollErr := transport.CallJSONAt[peers.Report](pollCtx, calls, "", net.JoinHostPort(ip, clusterPort), peers.Call, peers.PollRequest{})
 		if pollErr == nil {
 			return report.Hears != "", nil
 		}
@@ -109,7 +108,7 @@ func askQuorum(calls *wire.RPC, httpAddr, clusterAddr, readyPath string, useTLS 
 		if err != nil {
 			return false, err
 		}
-		resp, err := transport.RoundTrip(req)
+		resp, err := t.RoundTrip(req)
 		if err != nil {
 			return false, errors.Join(pollErr, err)
 		}

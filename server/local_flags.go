@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
 
 // localFlagsField lets cluster.SettingsWarnings compare the results of localFlags.

@@ -10,8 +10,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/deucaliondb/deucalion/internal/util/cgroups"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 const (
@@ -25,7 +24,7 @@ const (
 // availableMemory returns the memory of the process's cgroup, or else of the machine.
 func availableMemory() (uint64, error) {
 	hardLimit := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)
-	return cgroups.CapAtMemoryHigh(os.DirFS("/"), hardLimit)()
+	return memory.CapAtMemoryHigh(os.DirFS("/"), hardLimit)()
 }
 
 // deriveMemoryLimit gives the node a memory limit if the process has none, and leaves the Go runtime

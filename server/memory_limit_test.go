@@ -17,9 +17,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 func TestEmbeddedNodeHasLimitsAndVersion(t *testing.T) {
@@ -55,8 +55,8 @@ func TestEmbeddedNodeHasLimitsAndVersion(t *testing.T) {
 	}, time.Minute, 20*time.Millisecond)
 	require.EqualValues(t, memory.Unlimited, debug.SetMemoryLimit(-1), "the runtime must stay unchanged")
 	metrics := get("/metrics")
-	require.Regexp(t, `deucalion_build_info{.*,version="`+defaults.Version+`"`, metrics)
-	require.Contains(t, metrics, "+deucalion."+defaults.Version)
+	require.Regexp(t, `deucalion_build_info{.*,version="`+config.DefaultVersion+`"`, metrics)
+	require.Contains(t, metrics, "+deucalion."+config.DefaultVersion)
 	require.JSONEq(t, `{"status":"success","data":{}}`, get("/api/v1/status/flags"))
 }
 

@@ -13,28 +13,27 @@ import (
 	// example remove_all_sd together with enable_kubernetes_sd.
 	_ "github.com/prometheus/prometheus/plugins"
 
-	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/history/adopt"
-	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
-	"github.com/deucaliondb/deucalion/monitor/scraper"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/history/migrate"
+	"github.com/deucaliondb/deucalion/monitor/remote"
+	"github.com/deucaliondb/deucalion/monitor/rules"
+	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
 // monitoring holds the components that scrape targets, evaluate rules and send samples to
 // remote-write endpoints. They start separately, because other shutdown steps run between theirs.
 type monitoring struct {
 	shared
-	env        node.Env
-	repl       *node.Replication
-	quarantine *suspects.Quarantine
+	env        Env
+	repl       *Replication
+	quarantine *quarantine.Quarantine
 	sdMetrics  *discovery.SDMetrics // shared by the discovery of targets and of Alertmanagers
 
-	scraper *scraper.Scraper
-	ruler   *ruler.Ruler
+	scraper *scrape.Scraper
+	ruler   *rules.Ruler
 }
 
-func newMonitoring(env node.Env, sh shared, repl *node.Replication, quarantine *suspects.Quarantine) (*monitoring, error) {
+func newMonitoring(env Env, sh shared, repl *Replication, quarantine *quarantine.Quarantine) (*monitoring, error) {
 	sdMetrics, err := discovery.CreateAndRegisterSDMetrics(env.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("register service discovery metrics: %w", err)
@@ -45,7 +44,7 @@ func newMonitoring(env node.Env, sh shared, repl *node.Replication, quarantine *
 	return &monitoring{shared: sh, env: env, repl: repl, quarantine: quarantine, sdMetrics: sdMetrics}, nil
 }
 
-func (m *monitoring) startScraper(o scraper.Options) (err error) {
+func (m *monitoring) startScraper(o scrape.Options) (err error) {
 	f := m.features
 	o.Scrape.EnableStartTimestampZeroIngestion = f.has("created-timestamp-zero-ingestion")
 	o.Scrape.ParseST = f.has("created-timestamp-zero-ingestion") || f.has("st-storage")
@@ -54,18 +53,18 @@ func (m *monitoring) startScraper(o scraper.Options) (err error) {
 	o.Scrape.EnableOpenMetrics2 = f.has("openmetrics2")
 	o.Scrape.EnableZstdScrape = f.has("zstd-scrape")
 	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
-	if m.scraper, err = node.StartScraper(m.env, m.repl, m.quarantine, o); err != nil {
+	if m.scraper, err = StartScraper(m.env, m.repl, m.quarantine, o); err != nil {
 		return err
 	}
 	m.reloader.add(scrapeSubscriber(m.scraper.ApplyConfig, o.Scrape.HTTPClientOptions))
 	return nil
 }
 
-func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.Migrator, externalURL *url.URL) (err error) {
+func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrate.Migrator, externalURL *url.URL) (err error) {
 	o.Source, o.Engine, o.Parser = q.source, q.usage.Engine(q.engine), m.parser
 	o.ConcurrentEvals = m.features.has("concurrent-rule-eval")
 	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
-	if m.ruler, err = node.StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {
+	if m.ruler, err = StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {
 		return err
 	}
 	m.repl.Cluster.WhileLeading(m.warnLocalAddresses)
@@ -82,7 +81,7 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 	if _, many := m.repl.Cluster.Machines(); !many {
 		return
 	}
-	for _, r := range scraper.LocalReceivers(m.reloader.config().file, m.repl.Cluster.SharedAddresses()) {
+	for _, r := range scrape.LocalReceivers(m.reloader.config().file, m.repl.Cluster.SharedAddresses()) {
 		if r[0] == "alertmanagers" {
 			m.env.Logger.Info("Sending alerts to the Alertmanager on each node's machine; "+
 				"these Alertmanagers must form a cluster to deduplicate their notifications", "address", r[1])
@@ -94,12 +93,12 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 }
 
 // startRemoteWrite sends committed samples to the remote_write endpoints of the configuration file.
-func (m *monitoring) startRemoteWrite(o remotestore.ShipperOptions) error {
+func (m *monitoring) startRemoteWrite(o remote.ShipperOptions) error {
 	o.TypeAndUnitLabels = m.features.has("type-and-unit-labels")
-	sender, err := node.StartRemoteWrite(m.env, m.repl, o)
+	sender, err := StartRemoteWrite(m.env, m.repl, o)
 	if err != nil {
 		return err
 	}
-	m.reloader.add(subscriber{name: "remote_storage", monitors: true, prepare: checked(remotestore.CheckWriteConfig, sender.ApplyConfig)})
+	m.reloader.add(subscriber{name: "remote_storage", monitors: true, prepare: checked(remote.CheckWriteConfig, sender.ApplyConfig)})
 	return nil
 }

@@ -16,12 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/server/internal/configpush"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 const (
@@ -32,9 +31,9 @@ const (
 )
 
 // pushedConfig keeps this node on the cluster's current pushed configuration. On a node that reads its
-// own files, it only checks the bundles of a push. It implements configpush.Local.
+// own files, it only checks the bundles of a push. It implements PushLocal.
 type pushedConfig struct {
-	dir      bundle.Dir
+	dir      config.Dir
 	reloader *reloader
 	logger   *slog.Logger
 	loadErr  error // Why the unpacked bundle could not be loaded at startup, or nil.
@@ -42,7 +41,7 @@ type pushedConfig struct {
 	// These are set by join.
 	cluster *cluster.Node
 	state   *fsm.FSM
-	service *configpush.Service
+	service *PushService
 
 	started chan struct{}          // Closed once all components have subscribed to the reloader.
 	failure atomic.Pointer[string] // Why the current version does not run, or nil.
@@ -57,16 +56,16 @@ func newPushedConfig(dataDir string, r *reloader, loadErr error, logger *slog.Lo
 		Name: "deucalion_config_pushed_version",
 		Help: "Version of the pushed configuration that this node runs. 0 if it has none, or reads its own files.",
 	}, func() float64 { return float64(r.config().version) })
-	return &pushedConfig{dir: bundle.DirIn(dataDir), reloader: r, loadErr: loadErr, logger: logger, started: make(chan struct{})}
+	return &pushedConfig{dir: config.DirIn(dataDir), reloader: r, loadErr: loadErr, logger: logger, started: make(chan struct{})}
 }
 
 // join must be called before c starts.
 func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	p.cluster, p.state = c, state
-	p.service = configpush.New(c, state, p, p.logger)
+	p.service = NewPushService(c, state, p, p.logger)
 	c.SetAbstention(func() bool { return p.reloader.config().absent })
-	bundle.StatusField.PublishOptional(c, func() (bundle.NodeStatus, bool) {
-		status := bundle.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
+	config.StatusField.PublishOptional(c, func() (config.NodeStatus, bool) {
+		status := config.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
 		if failure := p.failure.Load(); failure != nil {
 			status.Error = *failure
 		}
@@ -171,13 +170,13 @@ func (p *pushedConfig) awaitStart(ctx context.Context) error {
 	return nil
 }
 
-// UsesFiles implements configpush.Local.
+// UsesFiles implements PushLocal.
 func (p *pushedConfig) UsesFiles() bool { return p.reloader.loader.pushed == "" }
 
-// Settle implements configpush.Local.
+// Settle implements PushLocal.
 func (p *pushedConfig) Settle() error { return p.reloader.publishSettings() }
 
-// Load implements configpush.Local.
+// Load implements PushLocal.
 func (p *pushedConfig) Load(ctx context.Context) error { return p.load(ctx, false) }
 
 // load loads the current version. With keepOverride, it spares an override of that version, which is
@@ -188,7 +187,7 @@ func (p *pushedConfig) load(ctx context.Context, keepOverride bool) error {
 	}
 	p.loading.Lock()
 	defer p.loading.Unlock()
-	history, err := bundle.ReadHistory(p.state)
+	history, err := config.ReadHistory(p.state)
 	if err != nil {
 		return p.record(p.reloader.fail(err))
 	}
@@ -218,7 +217,7 @@ func (p *pushedConfig) record(err error) error {
 }
 
 // switchTo unpacks a version and reloads it, unless this node already runs it.
-func (r *reloader) switchTo(version bundle.Stored) error {
+func (r *reloader) switchTo(version config.Stored) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	files, err := version.Files()

@@ -13,18 +13,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/server/internal/configcheck"
-	"github.com/deucaliondb/deucalion/server/internal/configpush"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
-// Check implements configpush.Local.
-func (p *pushedConfig) Check(ctx context.Context, b bundle.Bundle) (v configpush.Verdict) {
+// Check implements PushLocal.
+func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v PushVerdict) {
 	select {
 	case <-p.started:
 	case <-ctx.Done():
-		return configpush.Verdict{Unchecked: "the node is still starting"}
+		return PushVerdict{Unchecked: "the node is still starting"}
 	}
 	p.checking.Lock()
 	defer p.checking.Unlock()
@@ -43,10 +41,10 @@ func (p *pushedConfig) Check(ctx context.Context, b bundle.Bundle) (v configpush
 
 // checkStaged checks the bundle in dir as "deucalion check config" does, and then runs a reload up to
 // the point at which it would change something.
-func (r *reloader) checkStaged(dir string) (v configpush.Verdict) {
+func (r *reloader) checkStaged(dir string) (v PushVerdict) {
 	loader := r.loader
-	loader.file = FileConfig{Path: filepath.Join(dir, bundle.MainFile)}
-	loader.pushed, loader.logger = bundle.Dir(filepath.Dir(dir)), slog.New(slog.DiscardHandler)
+	loader.file = FileConfig{Path: filepath.Join(dir, config.MainFile)}
+	loader.pushed, loader.logger = config.Dir(filepath.Dir(dir)), slog.New(slog.DiscardHandler)
 
 	var rejections []string
 	report := func(_, path string, err error) {
@@ -67,7 +65,7 @@ func (r *reloader) checkStaged(dir string) (v configpush.Verdict) {
 	}
 	warn := func(path, message string) {
 		switch {
-		case message != configcheck.NoMatch:
+		case message != NoMatch:
 		case strings.HasPrefix(path, dir):
 			return // The command has already warned, with the line.
 		default:

@@ -7,22 +7,22 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
-// Newest implements configpush.Local.
-func (p *pushedConfig) Newest() bundle.Version {
-	history, _ := bundle.ReadHistory(p.state) // An unreadable history must not block an override.
+// Newest implements PushLocal.
+func (p *pushedConfig) Newest() config.Version {
+	history, _ := config.ReadHistory(p.state) // An unreadable history must not block an override.
 	unpacked := p.dir.Version()
 	if unpacked > history.Current().Number {
 		// The node has restarted, and cannot apply the end of its log without a leader.
-		return bundle.Version{Number: unpacked}
+		return config.Version{Number: unpacked}
 	}
 	return history.Current().Version
 }
 
-// Override implements configpush.Local.
-func (p *pushedConfig) Override(ctx context.Context, version uint64, files bundle.Bundle) error {
+// Override implements PushLocal.
+func (p *pushedConfig) Override(ctx context.Context, version uint64, files config.Bundle) error {
 	if err := p.awaitStart(ctx); err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ package server
 import (
 	"fmt"
 
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
 // applyInitial applies the configuration of a starting node. A node whose bundle fails starts without
@@ -43,7 +43,7 @@ func (l configLoader) loadInitial(dataDir string) (c *configuration, bundleErr, 
 		return c, bundleErr, err
 	}
 	// A lost flag must not replace the cluster's jobs and retention with those of a forgotten file.
-	dir := bundle.DirIn(dataDir)
+	dir := config.DirIn(dataDir)
 	if err := dir.CheckReplacement(l.file.Path); err != nil {
 		return nil, nil, fmt.Errorf("this node last ran version %d of the pushed configuration, and its own files differ: %w. "+
 			"Start it with --config.source=cluster, or copy the files from %s/ to the place of --config.file, or delete %s to start with other files",

@@ -13,16 +13,14 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/logging"
 
-	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/deny"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
-	"github.com/deucaliondb/deucalion/internal/stats/usage"
-	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/fsm/deny"
+	"github.com/deucaliondb/deucalion/monitor/remote"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/usage"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // queryPath serves the reads of the HTTP API and of rules.
@@ -30,7 +28,7 @@ type queryPath struct {
 	budget *admission.Budget
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
-	engine *planner.Engine
+	engine *query.Engine
 	stats  *querystats.Recorder
 	usage  *usage.Tracker
 }
@@ -40,11 +38,11 @@ type queryPath struct {
 var unrecorded string
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env node.Env, cfg QueryConfig, quarantine *suspects.Quarantine) *admission.Budget {
+func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *admission.Budget {
 	budget := admission.New(admission.Options{
 		MaxWait: cfg.Engine.Timeout, Memory: env.Memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
-			return quarantine.Begin(ctx, suspects.Read, text)
+			return q.Begin(ctx, quarantine.Read, text)
 		},
 		Logger: env.ComponentLogger("reads"), Registerer: env.Registerer,
 	})
@@ -54,16 +52,16 @@ func newReadBudget(env node.Env, cfg QueryConfig, quarantine *suspects.Quarantin
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env node.Env, sh shared, cfg QueryConfig, id string, budget *admission.Budget, f *fsm.FSM, stored *node.LongTerm) (*queryPath, error) {
-	reader := remotestore.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
-	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remotestore.CheckReadConfig, reader.ApplyConfig)})
+func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *admission.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
+	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
+	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remote.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
 
 	o := cfg.Engine
 	o.Logger = env.ComponentLogger("query engine")
 	o.Reg = env.Registerer
 	// The tracker limits concurrency, and after a crash it logs the queries that were running.
-	tracker, err := planner.NewTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
+	tracker, err := query.NewTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -80,18 +78,18 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, id string, budget *a
 	o.EnableQueryCost = sh.features.has("query-cost")
 	o.FeatureRegistry = sh.featureRegistry
 	o.Parser = sh.parser
-	options := planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
+	options := query.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
 	if unrecorded == "" {
 		q.stats, options.RecordRule = querystats.New(id), q.recordRule
 		env.Shutdown.Go(func(ctx context.Context) { cancelDeniedQueries(ctx, f, q.stats) })
 	}
 	if cfg.ResultCacheBytes > 0 && !cfg.NoFastPaths {
-		options.Cache = resultcache.New(resultcache.Options{
+		options.Cache = query.NewCache(query.CacheOptions{
 			Source: stored.Changes(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.Memory, Registerer: env.Registerer,
 		})
 		env.Shutdown.Go(options.Cache.Run)
 	}
-	q.engine = planner.New(o, options)
+	q.engine = query.New(o, options)
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
 	check := func(c *config.Config) error { return checkLogFile(c.GlobalConfig.QueryLogFile) }
 	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {
@@ -133,7 +131,7 @@ func cancelDeniedQueries(ctx context.Context, f *fsm.FSM, stats *querystats.Reco
 }
 
 // setQueryLog makes engine log its queries to file. An empty name disables the query log.
-func setQueryLog(engine *planner.Engine, file string) error {
+func setQueryLog(engine *query.Engine, file string) error {
 	if file == "" {
 		engine.SetQueryLogger(nil)
 		return nil
@@ -150,7 +148,7 @@ func setQueryLog(engine *planner.Engine, file string) error {
 const usageFlushTimeout = time.Second
 
 // startUsage starts recording when metrics are used.
-func startUsage(env node.Env, repl *node.Replication) *usage.Tracker {
+func startUsage(env Env, repl *Replication) *usage.Tracker {
 	if unrecorded != "" {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -34,7 +34,7 @@ func logReadiness(ctx context.Context, node readiness, logger *slog.Logger) {
 	}
 	logger.Info("Server is ready to receive web requests.") // The wording is that of Prometheus.
 	var unreadySince time.Time
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(time.Second)) {
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(time.Second)) {
 		reason := node.NotReady()
 		switch {
 		case node.Stopping():

@@ -20,10 +20,9 @@ import (
 	"github.com/prometheus/prometheus/util/notifications"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/inflight"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // reloader holds the current configuration, and applies each new one to the components that have
@@ -73,7 +72,7 @@ var quotedValue = regexp.MustCompile("(!!\\w+) `(?s:.*?)` into")
 
 // publicReason describes a failed reload to every user who may read the cluster status.
 func publicReason(err error) string {
-	return inflight.Truncate(quotedValue.ReplaceAllString(redact.Error(err).Error(), "$1 into"), maxReasonBytes)
+	return quarantine.Truncate(quotedValue.ReplaceAllString(redact.Error(err).Error(), "$1 into"), maxReasonBytes)
 }
 
 // subscriber is a component that depends on the configuration.
@@ -332,7 +331,7 @@ func (r *reloader) wait(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("configuration reload still in progress after %s", node.ReloadTimeout)
+		return fmt.Errorf("configuration reload still in progress after %s", ReloadTimeout)
 	}
 }
 
@@ -353,7 +352,7 @@ func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 			_ = r.reload() // reload logs the error.
 		case <-files:
 			files = time.After(auto.poll())
-		case <-tick.Next(labelSyncInterval):
+		case <-timeutil.Next(labelSyncInterval):
 			r.syncExternalLabels()
 		}
 	}

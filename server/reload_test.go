@@ -18,7 +18,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // newTestReloader returns a reloader that has loaded file and works without a cluster.
@@ -125,8 +124,8 @@ func TestStopDuringReload(t *testing.T) {
 		return nil
 	})
 	requests := make(chan struct{}, 1)
-	var shutdown node.Shutdown
-	shutdown.DeferTimeout(node.ReloadTimeout, r.wait)
+	var shutdown Shutdown
+	shutdown.DeferTimeout(ReloadTimeout, r.wait)
 	shutdown.DeferFunc(func() { close(aborted) })
 	shutdown.DeferFunc(r.startWatching(requests))
 	requests <- struct{}{}

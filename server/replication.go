@@ -11,13 +11,12 @@ import (
 	"github.com/prometheus/common/version"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // configHashField shows the hash of each node's configuration in /api/v1/cluster.
@@ -29,11 +28,11 @@ var reloadFailedField = attribute.NewField[bool]("reload_failed")
 var reloadErrorField = attribute.NewField[string]("reload_error")
 
 // replicationOptions returns the options for joining the cluster.
-func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
+func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	cfg := &s.cfg
 	c := cfg.Cluster.Node
 	if c.QuotaExhausted == nil {
-		c.QuotaExhausted = new(scheduler.QuotaMeter).IsExhausted
+		c.QuotaExhausted = new(admission.QuotaMeter).IsExhausted
 	}
 	c.HTTPAddress = s.web.PublishedAddress(c.NodeID)
 	c.Version = nodeVersion(ownVersion(), version.GetRevision())
@@ -47,9 +46,9 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 	c.Retention = s.localRetention
 	c.OnFatal = s.reportFatal
 	if cfg.Cluster.ScaleMinFree {
-		c.MinFree = min(c.MinFree, diskspace.DefaultMinFree(cfg.DataDir))
+		c.MinFree = min(c.MinFree, disk.DefaultMinFree(cfg.DataDir))
 	}
-	return node.ReplicationOptions{
+	return ReplicationOptions{
 		Cluster: c,
 		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n) },
 		BeforeStart: func(n *cluster.Node) {

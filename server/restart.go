@@ -8,21 +8,21 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
 )
 
 var repairAttr = attribute.NewKey[bool]("repairs")
 
 // openRestartGate lets other nodes request a restart of c. It must be called before c starts,
-// so that every report of the node has restart.Field.
+// so that every report of the node has maintenance.RestartField.
 func (s *Server) openRestartGate(c *cluster.Node) {
-	s.restartGate = restart.NewGate(restartableNode{c, s.pushed}, s.cfg.Restart, s.logger)
-	restart.Field.Publish(c, s.restartGate.State)
-	c.HandlePeers(restart.PeerPath, s.restartGate)
+	s.restartGate = maintenance.NewRestartGate(restartableNode{c, s.pushed}, s.cfg.Restart, s.logger)
+	maintenance.RestartField.Publish(c, s.restartGate.State)
+	c.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
 }
 
-// restartableNode implements restart.Node.
+// restartableNode implements maintenance.RestartNode.
 type restartableNode struct {
 	*cluster.Node
 	pushed *pushedConfig
@@ -36,15 +36,15 @@ func (n restartableNode) NotReady() string {
 	return reason
 }
 
-func (n restartableNode) Poll(ctx context.Context) (members []restart.Member) {
+func (n restartableNode) Poll(ctx context.Context) (members []maintenance.RestartMember) {
 	for _, s := range n.Nodes(ctx) {
-		m := restart.Member{
+		m := maintenance.RestartMember{
 			ID: s.ID, Role: s.Role, Voter: s.Voter, Restarting: s.Restarting, Repairing: repairAttr.Get(s).Reported(),
 			Lag: s.Lag, Hears: s.Hears, Recovering: s.Recovering, Disk: s.Disk, Err: s.Err,
 		}
-		if field := restart.Field.Get(s); field.Reported() {
+		if field := maintenance.RestartField.Get(s); field.Reported() {
 			// An undecodable state must not count as available.
-			m.State = new(field.Or(restart.State{Starting: true}))
+			m.State = new(field.Or(maintenance.RestartState{Starting: true}))
 		}
 		members = append(members, m)
 	}

@@ -12,8 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/retention"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // policyFile is the content of --storage.retention.policy-file. The zero value stands for a node
@@ -75,7 +74,7 @@ func (s *Server) retentionLimits(c *configuration) retentionLimits {
 
 // retentionInEffect returns the cluster's retention times and size limit. This node's own values
 // stand in until the leader has replicated any.
-func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64) {
+func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
 	times := repl.FSM.RetentionState().Times
 	age, size := repl.Cluster.RetentionLimits()
 	if !times.Known() {
@@ -89,14 +88,14 @@ func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64)
 }
 
 // localLimits returns the limits that are in effect for local storage.
-func (s *Server) localLimits(repl *node.Replication) retentionLimits {
+func (s *Server) localLimits(repl *Replication) retentionLimits {
 	age, size := repl.Cluster.RetentionLimits()
 	return retentionLimits{time: age, size: size}
 }
 
 // defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or
 // in object storage.
-func (s *Server) defaultRetention(repl *node.Replication) time.Duration {
+func (s *Server) defaultRetention(repl *Replication) time.Duration {
 	p := repl.FSM.RetentionPolicy()
 	if p.HasDefault() {
 		return p.DefaultRetention()
@@ -115,7 +114,7 @@ func formatLimits(t expiry.Times, size int64) expiry.Limits {
 }
 
 // previewPolicy returns the effect that the rules of a policy file would have now.
-func (s *Server) previewPolicy(ctx context.Context, repl *node.Replication, rules expiry.Policy) (*expiry.Preview, error) {
+func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules expiry.Policy) (*expiry.Preview, error) {
 	times, size := s.retentionInEffect(repl)
 	if times.Bucket != 0 {
 		if repl.FSM.RetentionPolicy().HasDefault() { // The policy that is being replaced has extended the time.
@@ -132,7 +131,7 @@ func (s *Server) previewPolicy(ctx context.Context, repl *node.Replication, rule
 }
 
 // retentionOptions returns the API's view of the retention policy.
-func (s *Server) retentionOptions(repl *node.Replication) api.RetentionOptions {
+func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
 	votes, policy := repl.Cluster.CachedRetentionVotes, repl.FSM.RetentionPolicy
 	return api.RetentionOptions{
 		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention(repl) },

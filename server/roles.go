@@ -16,10 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/server/internal/httpserver"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
 
 // ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.
@@ -34,7 +32,7 @@ type rolesFile struct {
 	webConfig string // path of the file that defines the users and the client CA
 	logger    *slog.Logger
 
-	policy         atomic.Pointer[access.Policy] // nil only if path is ""
+	policy         atomic.Pointer[web.Policy] // nil only if path is ""
 	lastSuccessful prometheus.Gauge
 	hashInfo       *prometheus.GaugeVec
 
@@ -81,7 +79,7 @@ func (f *rolesFile) apply(state fileState) error {
 	if state.err != "" {
 		return fmt.Errorf("--web.roles.file: %s", state.err)
 	}
-	policy, err := access.ParsePolicy([]byte(state.text))
+	policy, err := web.ParsePolicy([]byte(state.text))
 	if err != nil {
 		return fmt.Errorf("--web.roles.file=%s: %w", f.path, err)
 	}
@@ -91,7 +89,7 @@ func (f *rolesFile) apply(state fileState) error {
 	f.hashInfo.WithLabelValues(policy.Hash()).Set(1)
 	f.logger.Info("Loaded the roles file", "file", f.path, "hash", policy.Hash())
 	// This is no error, because the two files cannot be changed at the same instant.
-	for _, problem := range httpserver.UnusableEntries(f.webConfig, policy) {
+	for _, problem := range web.UnusableEntries(f.webConfig, policy) {
 		f.logger.Warn("An entry of the roles file has no effect", "reason", problem)
 	}
 	return nil
@@ -127,7 +125,7 @@ func (f *rolesFile) poll() {
 }
 
 // start publishes the hash of the roles, and follows changes of the file until shutdown.
-func (f *rolesFile) start(env node.Env, status attribute.FieldPublisher) {
+func (f *rolesFile) start(env Env, status attribute.FieldPublisher) {
 	if f.path != "" {
 		rolesHashField.Publish(status, func() string { return f.policy.Load().Hash() })
 		env.Shutdown.Go(f.watch)

@@ -39,19 +39,17 @@ import (
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/config"
+	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
 	"github.com/prometheus/prometheus/util/notifications"
 
-	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/server/internal/balancers"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // Server is one node of a Deucalion cluster. It cannot be restarted after Stop.
@@ -64,20 +62,20 @@ type Server struct {
 	reloader      *reloader
 	pushed        *pushedConfig
 	roles         *rolesFile
-	files         *nodefiles.Reporter // nil unless the node has an argument file
+	files         *config.NodeFilesReporter // nil unless the node has an argument file
 
 	// The components, in the order in which start creates them.
-	activity    *node.Activity
+	activity    *Activity
 	web         *webServer
 	probes      *probes // nil unless the nodes are discovered through Kubernetes
-	restartGate *restart.Gate
-	replication *node.Replication
-	quarantine  *suspects.Quarantine
-	longTerm    *node.LongTerm
+	restartGate *maintenance.RestartGate
+	replication *Replication
+	quarantine  *quarantine.Quarantine
+	longTerm    *LongTerm
 	queries     *queryPath
 	monitoring  *monitoring
-	shutdown    node.Shutdown
-	readyChecks balancers.Checks
+	shutdown    Shutdown
+	readyChecks balancerChecks
 
 	reloadRequests chan struct{} // see Reload
 	quit           chan struct{} // closed by a request to /-/quit
@@ -113,7 +111,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("%w: %w", ErrRolesFile, err)
 	}
 	if cfg.Web.ConfigFile != "" { // "deucalion init" puts it beside the other files.
-		s.files = nodefiles.NewReporter(filepath.Dir(cfg.Web.ConfigFile))
+		s.files = config.NewNodeFilesReporter(filepath.Dir(cfg.Web.ConfigFile))
 	}
 	cfg.Registry.MustRegister(s.files)
 	registerProcessMetrics(cfg.Registry)
@@ -126,7 +124,7 @@ func New(cfg Config) (*Server, error) {
 
 // RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is
 // empty if the file does not set one. Safe for concurrent use.
-func (s *Server) RuntimeConfig() config.RuntimeConfig {
+func (s *Server) RuntimeConfig() promconfig.RuntimeConfig {
 	return s.reloader.config().runtime()
 }
 

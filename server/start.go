@@ -12,11 +12,9 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/server/internal/balancers"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
@@ -27,18 +25,18 @@ func (s *Server) start() (err error) {
 	if cfg.DeriveMemoryLimit {
 		s.shutdown.Defer(deriveMemoryLimit(availableMemory, s.logger))
 	}
-	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
+	env := Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	starting, tracker := progress.Track(context.Background())
 	env.Progress = tracker
 	env.Shutdown.Defer(env.Memory.Close)
 	env.Memory.Register(env.Registerer)
 
 	// Local state.
-	if err := node.LockDataDir(env); err != nil {
+	if err := LockDataDir(env); err != nil {
 		return err
 	}
-	node.ReleaseBallast(env)
-	s.activity = node.OpenActivity(env)
+	ReleaseBallast(env)
+	s.activity = OpenActivity(env)
 	pods, err := setUpKubernetes(env, &cfg.Cluster)
 	if err != nil {
 		return err
@@ -59,19 +57,19 @@ func (s *Server) start() (err error) {
 	}
 	// A reload can block on any component below, and only returns when that component stops. So the
 	// shutdown waits for a reload after stopping those components, and before closing the state.
-	env.Shutdown.DeferTimeout(node.ReloadTimeout, s.reloader.wait)
+	env.Shutdown.DeferTimeout(ReloadTimeout, s.reloader.wait)
 
 	// Replication.
 	defer progress.Begin(starting, "Opening the Raft log and joining the cluster", 0, progress.Percent).End()
-	if s.replication, err = node.StartReplication(env, state, s.replicationOptions(state.FSM)); err != nil {
+	if s.replication, err = StartReplication(env, state, s.replicationOptions(state.FSM)); err != nil {
 		return err
 	}
 	s.reloader.setCluster(s.replication.Cluster)
 	s.roles.start(env, s.replication.Cluster)
 	if s.files != nil {
-		nodefiles.Field.Publish(s.replication.Cluster, s.files.Status)
+		config.NodeFilesField.Publish(s.replication.Cluster, s.files.Status)
 	}
-	s.quarantine = node.StartQuarantine(env, s.replication.Cluster, s.activity)
+	s.quarantine = StartQuarantine(env, s.replication.Cluster, s.activity)
 
 	// Query path.
 	budget := newReadBudget(env, cfg.Query, s.quarantine)
@@ -83,7 +81,7 @@ func (s *Server) start() (err error) {
 	}
 	s.queries.usage = startUsage(env, s.replication)
 	// In-flight requests are drained while the node is still a member of the cluster.
-	env.Shutdown.DeferBestEffort(node.DrainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
+	env.Shutdown.DeferBestEffort(DrainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
 
 	// Scraping and rules. Tracing comes first, because a new tracing configuration replaces the
 	// tracer provider that scrapes use.
@@ -97,14 +95,14 @@ func (s *Server) start() (err error) {
 	// A stopping node serves until the load balancers have noticed. Meanwhile it scrapes only the local
 	// targets of its machine, and is no longer the leader, so a supervisor may kill it without harm.
 	var stoppedAt time.Time
-	env.Shutdown.DeferTimeout(balancers.MaxWait, func(ctx context.Context) error {
+	env.Shutdown.DeferTimeout(maxBalancerWait, func(ctx context.Context) error {
 		s.readyChecks.Wait(ctx, s.replication.Cluster, stoppedAt, s.logger)
 		return nil
 	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
 	// is drained, so that rule evaluation resumes on another node right away.
 	s.replication.DeferLeadershipTransfer(env)
-	migration := node.StartMigration(env, s.replication)
+	migration := StartMigration(env, s.replication)
 	if err := s.monitoring.startRuler(cfg.Rules, s.queries, migration, s.web.externalURL); err != nil {
 		return err
 	}
@@ -130,7 +128,7 @@ func (s *Server) start() (err error) {
 	if err := s.pushed.applyInitial(); err != nil {
 		return err
 	}
-	node.KeepBallast(env)
+	KeepBallast(env)
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	env.Shutdown.DeferFunc(s.pushed.startFollowing())
@@ -155,7 +153,7 @@ func (s *Server) start() (err error) {
 }
 
 // checkRebuild needs the cluster key, and must precede openState. See cluster.CheckRebuild.
-func (s *Server) checkRebuild(env node.Env) error {
+func (s *Server) checkRebuild(env Env) error {
 	c := s.cfg.Cluster.Node
 	c.Dir, c.Logger, c.OnFatal = env.Dir, env.ComponentLogger("cluster"), s.reportFatal
 	return cluster.CheckRebuild(c)

@@ -13,8 +13,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 const (
@@ -46,7 +45,7 @@ func newStartup(tracker *progress.Tracker, starting *api.Starting) *startup {
 }
 
 // serveStartup serves HTTP before the components exist.
-func (s *Server) serveStartup(env node.Env) *startup {
+func (s *Server) serveStartup(env Env) *startup {
 	web := &s.cfg.Web
 	starting := &api.Starting{Site: web.API.Site, Access: s.accessOptions()}
 	starting.Site.ExternalURL = s.web.externalURL

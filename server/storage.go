@@ -9,13 +9,11 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-
-	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // openState opens the local state and subscribes it to configuration changes.
-func openState(env node.Env, cfg *Config, r *reloader) (*node.State, error) {
-	state, err := node.OpenState(env, cfg.Storage.Options, cfg.Features.has("st-storage"))
+func openState(env Env, cfg *Config, r *reloader) (*State, error) {
+	state, err := OpenState(env, cfg.Storage.Options, cfg.Features.has("st-storage"))
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +40,8 @@ func floatEncoding(c *config.Config, f Features) chunkenc.Encoding {
 }
 
 // openLongTerm opens the long-term storage that cfg describes, which may be none.
-func openLongTerm(env node.Env, cfg LongTermConfig, repl *node.Replication, r *reloader) (*node.LongTerm, error) {
-	o := node.LongTermOptions{
+func openLongTerm(env Env, cfg LongTermConfig, repl *Replication, r *reloader) (*LongTerm, error) {
+	o := LongTermOptions{
 		CacheBytes: cfg.CacheBytes,
 		FileLabels: func() labels.Labels { return r.config().labels },
 
@@ -56,7 +54,7 @@ func openLongTerm(env node.Env, cfg LongTermConfig, repl *node.Replication, r *r
 		}
 		o.OpenBucket = b.Open
 	}
-	longTerm, err := node.OpenLongTerm(env, repl, o)
+	longTerm, err := OpenLongTerm(env, repl, o)
 	if err != nil {
 		return nil, err
 	}

@@ -12,18 +12,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
-	"github.com/deucaliondb/deucalion/server/internal/balancers"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 const (
 	terminationInterval = time.Second
 	// shutdownReserve is the part of the grace period that is left for the shutdown itself.
-	shutdownReserve = node.ShutdownTimeout + shutdownMargin
+	shutdownReserve = ShutdownTimeout + shutdownMargin
 	// shutdownMargin covers the last terminationInterval of the wait, and the shutdown steps that
 	// have no timeout.
 	shutdownMargin = 5 * time.Second
@@ -62,7 +60,7 @@ func (t *termination) wait() {
 	var (
 		pods     []corev1.Pod
 		replicas int // 0 if unknown.
-		limiter  liblog.Limiter
+		limiter  logging.Limiter
 		armed    time.Time // The deadline that cancels ctx. A second deletion can only advance it.
 	)
 	start := time.Now()
@@ -100,7 +98,7 @@ func (t *termination) wait() {
 			t.logger.Warn("Shutting down without further delay because the quorum is already lost")
 			return
 		case votes.selfIsLast && votes.staying >= peers.Majority(votes.voters-1):
-			if time.Since(start) < balancers.MinWait {
+			if time.Since(start) < minBalancerWait {
 				continue // A removed node refuses requests, and the Services may still list this pod.
 			}
 			// A scale-down passes through an even number of voters, where the others may be unable
@@ -167,9 +165,9 @@ func (t *termination) countVotes(members []peers.Status, pods []corev1.Pod, self
 		}
 		at := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.ID })
 		c.selfIsLast = c.selfIsLast && at >= 0
-		restarts := restart.Field.Get(m).Value.Announced
+		restarts := maintenance.RestartField.Get(m).Value.Announced
 		stopsFirst := m.Process.Stopping || restarts || at > self && pods[at].DeletionTimestamp != nil
-		replicates := m.Hears != "" && m.Disk != diskspace.Critical.String() && m.LastIndex+maxStayingLag >= committed
+		replicates := m.Hears != "" && m.Disk != disk.Critical.String() && m.LastIndex+maxStayingLag >= committed
 		if m.CanVote() && replicates && !stopsFirst {
 			c.staying++
 		} else {

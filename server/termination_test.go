@@ -21,10 +21,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/server/internal/balancers"
-	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // describePods turns one word per pod into the responses of Kubernetes and of the nodes.
@@ -48,7 +46,7 @@ func describePods(text string, killAt time.Time) (pods []corev1.Pod, members []p
 		case "wiped":
 			m.Recovering = "lost its Raft state"
 		case "full":
-			m.Disk = diskspace.Critical.String()
+			m.Disk = disk.Critical.String()
 		}
 		members = append(members, m)
 		if state != "gone" {
@@ -86,7 +84,7 @@ func TestTermination(t *testing.T) {
 		"scale down, between removals": {self: 2, first: "up up deleted gone", then: "up up deleted", want: change},
 		"scale down, pod down":         {self: 3, first: "down up up deleted deleted", then: "down up up deleted", want: change, leaves: true},
 		"scale down to one":            {self: 1, first: "up deleted gone", then: "up deleted", want: change, leaves: true},
-		"scale down from two":          {self: 1, first: "up deleted", want: balancers.MinWait, leaves: true},
+		"scale down from two":          {self: 1, first: "up deleted", want: minBalancerWait, leaves: true},
 		"all pods deleted":             {self: 0, first: "deleted deleted deleted"},
 		"all pods replaced":            {self: 0, first: "deleted deleted deleted", replicas: 3},
 		"update to one, surplus pod":   {self: 1, first: "deleted deleted gone", then: "deleted deleted", replicas: 1, want: change, leaves: true},
@@ -158,7 +156,7 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		term.wait()
-		require.Greater(t, time.Until(killed), node.ShutdownTimeout)
+		require.Greater(t, time.Until(killed), ShutdownTimeout)
 	})
 }
 

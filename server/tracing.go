@@ -10,14 +10,13 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/tracing"
 
-	"github.com/deucaliondb/deucalion/internal/util/redact"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
 // configuration file. It calls applied after each configuration, which may have replaced the global
 // tracer provider.
-func startTracing(env node.Env, r *reloader, applied func()) {
+func startTracing(env Env, r *reloader, applied func()) {
 	logger := env.ComponentLogger("tracing")
 	m := tracing.NewManager(logger)
 	r.add(subscriber{name: "tracing", partial: true, prepare: checked(checkTracing, func(c *config.Config) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/common/version"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
+	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
 // prometheusVersion is the Prometheus release whose API this server implements. Grafana, Thanos and
@@ -19,7 +19,7 @@ import (
 const prometheusVersion = "3.16.0"
 
 // ownVersion returns Deucalion's version, also in a build that does not set it.
-func ownVersion() string { return cmp.Or(version.Version, defaults.Version) }
+func ownVersion() string { return cmp.Or(version.Version, config.DefaultVersion) }
 
 // buildInfo returns the build information for prometheus_build_info. Deucalion's version is
 // appended to Prometheus's as semver build metadata, which version comparisons ignore.

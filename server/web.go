@@ -19,22 +19,21 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/statefulset"
-	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
-	"github.com/deucaliondb/deucalion/server/internal/httpserver"
-	"github.com/deucaliondb/deucalion/server/internal/node"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/kubernetes"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // webServer is the HTTP server together with the URL under which users reach it.
 type webServer struct {
-	*httpserver.Server
+	*web.Server
 	externalURL *url.URL
 }
 
 // listen binds the HTTP ports, but does not serve them yet.
-func listen(env node.Env, cfg WebConfig) (*webServer, error) {
-	srv, err := httpserver.Listen(cfg.ListenAddresses, cfg.MaxConnections, cfg.ConfigFile, env.Logger, env.Registerer)
+func listen(env Env, cfg WebConfig) (*webServer, error) {
+	srv, err := web.Listen(cfg.ListenAddresses, cfg.MaxConnections, cfg.ConfigFile, env.Logger, env.Registerer)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +53,7 @@ func listen(env node.Env, cfg WebConfig) (*webServer, error) {
 
 // newHandler returns the handler for the HTTP API and the web UI, which expose all components. pods
 // is nil unless the nodes are discovered through Kubernetes.
-func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, error) {
+func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error) {
 	cfg, repl := &s.cfg, s.replication
 	origin, err := relabel.NewRegexp(cfg.Web.CORSOrigin)
 	if err != nil {
@@ -82,9 +81,9 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Write.ZeroSamples = cfg.Features.has("created-timestamp-zero-ingestion")
 	c.Write.ConvertDelta = cfg.Features.has("otlp-deltatocumulative")
 	c.Write.NativeDelta = cfg.Features.has("otlp-native-delta-ingestion")
-	c.Write.MaxWaiting = httpserver.Share(cfg.Web.MaxConnections)
+	c.Write.MaxWaiting = web.Share(cfg.Web.MaxConnections)
 	c.Write.Hold = func(ctx context.Context, text string) (func(), error) {
-		return s.quarantine.Begin(ctx, suspects.Write, text)
+		return s.quarantine.Begin(ctx, quarantine.Write, text)
 	}
 
 	c.Site.ListenAddress = cfg.Web.ListenAddresses[0]

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // webSecurityFile lists the flags that secured the HTTP port at the last start. A truncated file of

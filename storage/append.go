@@ -9,8 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // Ref caches the position of a series in the active memtable. The caller keeps one Ref per series
@@ -27,12 +26,12 @@ func (s *Store) ForgetRefs() { s.active.refsForgotten = true }
 // before it calls any other method of the Store.
 type Appender struct {
 	s *Store
-	m *memtable
+	m *memtableTier
 	// next is created for the first sample that falls under one of m's deletes, and receives that
 	// sample and all later ones. This is necessary because a sample written after a delete must be
 	// visible, even inside the deleted range. Commit makes next the active memtable.
-	next  *memtable
-	times journal.Times // Of the appended samples.
+	next  *memtableTier
+	times ChangedTimes // Of the appended samples.
 }
 
 // Appender returns a new Appender. Only one may be in use at a time. Must be called from the apply
@@ -52,7 +51,7 @@ func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 		r.gen, r.ref = m.gen, uint32(m.getOrAddSeries(ls))
 	}
 	a.times.Add(x.T)
-	m.Append(storage.SeriesRef(r.ref), mem.Sample(x))
+	m.Append(storage.SeriesRef(r.ref), memtable.Sample(x))
 }
 
 // Float is a fast path of Append for a float without a start timestamp. If it would need the labels

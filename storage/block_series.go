@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 func withBlock(dir string, f func(*blockfile.Block) error) error {

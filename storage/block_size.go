@@ -16,10 +16,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 const (
@@ -62,7 +61,7 @@ func (s *storeState) maxBlockSpan(newest int64) time.Duration {
 	if retained > 0 && newest != NoTime {
 		cutoff = max(cutoff, newest-retained.Milliseconds())
 	}
-	return cmp.Or(s.opts.MaxBlockSpan, plan.MaxSpan(defaultMaxBlockSpan, newest, cutoff))
+	return cmp.Or(s.opts.MaxBlockSpan, compaction.MaxSpan(defaultMaxBlockSpan, newest, cutoff))
 }
 
 // blocksMaxTime returns the end of the newest block, or NoTime.

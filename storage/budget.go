@@ -7,8 +7,8 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // This file divides the allowance of memory.Samples among the memtables. Half of it is for the
@@ -52,7 +52,7 @@ func (l *ledger) total() int64 { return l[0].Load() + l[1].Load() + l[2].Load() 
 
 // setCharge replaces the memtable's charge. Must be called by the memtable's writer, or after the
 // last reference is gone.
-func (m *memtable) setCharge(c charge) {
+func (m *memtableTier) setCharge(c charge) {
 	for i := range c {
 		if d := c[i] - m.charge[i]; d != 0 {
 			m.store.ledger[i].Add(d)
@@ -63,7 +63,7 @@ func (m *memtable) setCharge(c charge) {
 
 // updateCharge charges the samples of the memtable, and those of its series that the caller does
 // not account for as memory.Series. live is the number of series that the caller has.
-func (m *memtable) updateCharge(live int64, frozen bool) {
+func (m *memtableTier) updateCharge(live int64, frozen bool) {
 	u := m.Usage()
 	var overhead int64
 	if series, _ := m.Counts(); int64(series) > live {
@@ -83,7 +83,7 @@ func (s *Store) SetLiveSeries(n int64) { s.liveSeries = n }
 
 // freezeBytes returns the charge at which a memtable with the usage u and the given number of series
 // is full. Its fixed cost comes off the allowance because it is charged from the freeze on.
-func freezeBytes(allowance int64, u mem.Usage, series int) int64 {
+func freezeBytes(allowance int64, u memtable.Usage, series int) int64 {
 	return max((allowance-u.Fixed)/2, int64(series)*minFreezeBytesPerSeries, minFreezeBytes)
 }
 

@@ -13,14 +13,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // cardinality counts the series between two times, in minutes since base.
-func (x *tester) cardinality(from, to int64, selectors ...[]*labels.Matcher) *cardinality.Status {
+func (x *tester) cardinality(from, to int64, selectors ...[]*labels.Matcher) *querier.CardinalityStatus {
 	x.t.Helper()
-	s, err := cardinality.Count(x.t.Context(), x, cardinality.Request{
+	s, err := querier.CountSeries(x.t.Context(), x, querier.CardinalityRequest{
 		Selectors: selectors, Start: base + from*60_000, End: base + to*60_000, Cutoff: x.Cutoff(), FocusLabel: "job", Limit: 100,
 	})
 	require.NoError(x.t, err)
@@ -45,9 +45,9 @@ func TestCardinalityCountsTheSeriesThatQueriesFind(t *testing.T) {
 		}
 		q, err := x.ExactQuerier(base+from*60_000, base+to*60_000)
 		require.NoError(t, err)
-		var want, got []cardinality.Stat
+		var want, got []querier.Stat
 		for set := q.Select(t.Context(), true, nil, named("m[12].*|.*1")...); set.Next(); {
-			want = append(want, cardinality.Stat{Name: set.At().Labels().Get("__name__"), Value: 1})
+			want = append(want, querier.Stat{Name: set.At().Labels().Get("__name__"), Value: 1})
 		}
 		require.NoError(t, q.Close())
 		for _, g := range x.cardinality(from, to, named("m[12].*"), named(".*1")).SeriesCountByMetricName {
@@ -74,7 +74,7 @@ func TestCardinalityChurn(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := cardinality.Count(ctx, x, cardinality.Request{Start: base, End: x.maxT, Limit: 1})
+	_, err := querier.CountSeries(ctx, x, querier.CardinalityRequest{Start: base, End: x.maxT, Limit: 1})
 	require.ErrorIs(t, err, context.Canceled)
 }
 
@@ -138,18 +138,18 @@ func TestCardinalityIsTheSameOnTwoCPUs(t *testing.T) {
 			x.add(fmt.Sprint("m", n), base+source*20*60_000, 1)
 		}
 	}
-	ctx, task := scheduler.New(func() int { return 2 }).Begin(t.Context(), scheduler.Options{})
+	ctx, task := admission.NewScheduler(func() int { return 2 }).Begin(t.Context(), admission.TaskOptions{})
 	defer task.End()
-	request := cardinality.Request{Start: base + 10*60_000, End: x.maxT, Limit: 8000}
-	want, err := cardinality.Count(t.Context(), x, request)
+	request := querier.CardinalityRequest{Start: base + 10*60_000, End: x.maxT, Limit: 8000}
+	want, err := querier.CountSeries(t.Context(), x, request)
 	require.NoError(t, err)
-	got, err := cardinality.Count(ctx, x, request)
+	got, err := querier.CountSeries(ctx, x, request)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 
 	q, err := x.Querier(base, x.maxT)
 	require.NoError(t, err)
 	defer q.Close()
-	stop := func(*cardinality.Series) error { return context.DeadlineExceeded }
-	require.ErrorIs(t, q.(cardinality.Scanner).ScanSizes(ctx, base, named(".+"), stop), context.DeadlineExceeded)
+	stop := func(*querier.CardinalitySeries) error { return context.DeadlineExceeded }
+	require.ErrorIs(t, q.(querier.CardinalityScanner).ScanSizes(ctx, base, named(".+"), stop), context.DeadlineExceeded)
 }

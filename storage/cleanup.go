@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // Clean runs a tombstone cleanup. It rewrites every block that contains deleted samples, after
@@ -148,7 +148,7 @@ func (s *Store) awaitDeletesFlushed(ctx context.Context) error {
 	})()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var last *memtable // Memtables are flushed in order, so wait for the newest one.
+	var last *memtableTier // Memtables are flushed in order, so wait for the newest one.
 	for _, m := range s.frozen {
 		if len(m.deletes) > 0 {
 			last = m

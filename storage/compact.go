@@ -6,7 +6,7 @@ package storage
 import (
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -46,7 +46,7 @@ func (s *Store) compact(sources []*block, splitAt ...int64) error {
 	if err != nil {
 		return err
 	}
-	fault.Point(fault.CompactionBeforeInstall)
+	failpoint.Point(failpoint.CompactionBeforeInstall)
 	s.installCompacted(old, output, resets)
 	return nil
 }

@@ -21,11 +21,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 // A blockRead is one way to read the only block of a store.
@@ -34,7 +34,7 @@ type blockRead struct {
 	run  func(x *tester) (string, error)
 }
 
-func withQuerier(mint, maxt int64, ask func(x *tester, q *querier) (string, error)) func(*tester) (string, error) {
+func withQuerier(mint, maxt int64, ask func(x *tester, q *storeQuerier) (string, error)) func(*tester) (string, error) {
 	return func(x *tester) (string, error) {
 		q, err := x.querier(visible, mint, maxt, true)
 		if err != nil {
@@ -46,7 +46,7 @@ func withQuerier(mint, maxt int64, ask func(x *tester, q *querier) (string, erro
 }
 
 func selecting(hints *promstorage.SelectHints, ms ...*labels.Matcher) func(*tester) (string, error) {
-	return withQuerier(base, base+partition, func(x *tester, q *querier) (string, error) {
+	return withQuerier(base, base+partition, func(x *tester, q *storeQuerier) (string, error) {
 		var out strings.Builder
 		var it chunkenc.Iterator
 		set := q.Select(x.t.Context(), true, hints, ms...)
@@ -65,7 +65,7 @@ func selecting(hints *promstorage.SelectHints, ms ...*labels.Matcher) func(*test
 }
 
 func listingValues(maxt int64, ms ...*labels.Matcher) func(*tester) (string, error) {
-	return withQuerier(base, maxt, func(x *tester, q *querier) (string, error) {
+	return withQuerier(base, maxt, func(x *tester, q *storeQuerier) (string, error) {
 		values, _, err := q.LabelValues(x.t.Context(), "__name__", nil, ms...)
 		return fmt.Sprint(values), err
 	})
@@ -81,13 +81,13 @@ var blockReads = []blockRead{
 	{"values", listingValues(math.MaxInt64)},
 	{"values in a part of the range", listingValues(base)},
 	{"values of matching series", listingValues(base, testJob)},
-	{"names", withQuerier(base, math.MaxInt64, func(x *tester, q *querier) (string, error) {
+	{"names", withQuerier(base, math.MaxInt64, func(x *tester, q *storeQuerier) (string, error) {
 		names, _, err := q.LabelNames(x.t.Context(), nil, named("s1.")...)
 		return fmt.Sprint(names), err
 	})},
-	{"stored chunks", withQuerier(base, math.MaxInt64, func(x *tester, q *querier) (string, error) {
+	{"stored chunks", withQuerier(base, math.MaxInt64, func(x *tester, q *storeQuerier) (string, error) {
 		var out []byte
-		set := chunkQuerier{q}.Select(selectopts.WithStoredChunks(x.t.Context()), true, nil, testJob)
+		set := chunkQuerier{q}.Select(seriesutil.WithStoredChunks(x.t.Context()), true, nil, testJob)
 		for set.Next() {
 			metas, err := promstorage.ExpandChunks(set.At().Iterator(nil))
 			if err != nil {
@@ -97,9 +97,9 @@ var blockReads = []blockRead{
 		}
 		return string(out), set.Err()
 	})},
-	{"sizes", withQuerier(base, math.MaxInt64, func(x *tester, q *querier) (string, error) {
+	{"sizes", withQuerier(base, math.MaxInt64, func(x *tester, q *storeQuerier) (string, error) {
 		var out strings.Builder
-		err := q.ScanSizes(x.t.Context(), base, []*labels.Matcher{testJob}, func(s *cardinality.Series) error {
+		err := q.ScanSizes(x.t.Context(), base, []*labels.Matcher{testJob}, func(s *querier.CardinalitySeries) error {
 			fmt.Fprint(&out, s.Labels, s.ChunkBytes)
 			return nil
 		})

@@ -15,9 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/internal/util/selectorset"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 const (
@@ -42,7 +40,7 @@ type Deletion struct {
 }
 
 // selectorSets holds the Selectors and Except of a Deletion.
-type selectorSets struct{ selectors, except *selectorset.Set }
+type selectorSets struct{ selectors, except *SelectorSet }
 
 // isSimple reports whether d has so few alternatives that it is fastest to try each. They are its
 // selectors and exceptions, and the branches of their regular expressions.
@@ -61,7 +59,7 @@ func (d Deletion) isSimple() bool {
 func (d Deletion) Indexed() Deletion {
 	if d.index == nil && !d.isSimple() {
 		selectors, except := d.Selectors, d.Except
-		d.index = sync.OnceValue(func() selectorSets { return selectorSets{selectorset.New(selectors), selectorset.New(except)} })
+		d.index = sync.OnceValue(func() selectorSets { return selectorSets{NewSelectorSet(selectors), NewSelectorSet(except)} })
 	}
 	return d
 }
@@ -127,7 +125,7 @@ func hides(dels []Deletion, ls labels.Labels, t int64) bool {
 func DeletedIntervals(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) && d.Matches(ls) {
-			ivs = blockread.AddInterval(ivs, tombstones.Interval{Mint: max(d.Mint, mint), Maxt: min(d.Maxt, maxt)})
+			ivs = blockfile.AddInterval(ivs, tombstones.Interval{Mint: max(d.Mint, mint), Maxt: min(d.Maxt, maxt)})
 		}
 	}
 	return ivs
@@ -148,7 +146,7 @@ func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 // DeleteMatching is like Delete, for a deletion that may have exceptions.
 func (s *Store) DeleteMatching(d Deletion) error {
 	d = d.Indexed()
-	s.changes.Begin(journal.Range{From: d.Mint, To: d.Maxt})
+	s.changes.Begin(ChangeRange{From: d.Mint, To: d.Maxt})
 	defer s.changes.End()
 	hit, err := s.active.affectedBy(d)
 	if err != nil {
@@ -182,7 +180,7 @@ func (s *Store) DeleteMatching(d Deletion) error {
 
 // affectedBy reports whether d overlaps the time range of the memtable and matches one of its
 // series.
-func (m *memtable) affectedBy(d Deletion) (bool, error) {
+func (m *memtableTier) affectedBy(d Deletion) (bool, error) {
 	mint, maxt := m.Bounds()
 	if m.Empty() || !d.overlaps(mint, maxt) {
 		return false, nil
@@ -204,7 +202,7 @@ func (m *memtable) affectedBy(d Deletion) (bool, error) {
 
 // deleteLocked applies d to the samples that the memtable holds now. Running queries are not
 // affected, because they keep their own copy of m.deletes.
-func (m *memtable) deleteLocked(d Deletion) {
+func (m *memtableTier) deleteLocked(d Deletion) {
 	mint, maxt := m.Bounds()
 	if d.overlaps(mint, maxt) {
 		d.Mint, d.Maxt = max(d.Mint, mint), min(d.Maxt, maxt)
@@ -215,6 +213,6 @@ func (m *memtable) deleteLocked(d Deletion) {
 // hides reports whether a new sample would be hidden by one of the memtable's earlier deletes. Must
 // be called from the apply goroutine. It needs no lock, because only that goroutine changes the
 // deletes of the active memtable.
-func (m *memtable) hides(ls labels.Labels, t int64) bool {
+func (m *memtableTier) hides(ls labels.Labels, t int64) bool {
 	return t <= m.maxDeletedTime && m.deletedSeries.Matches(ls) && hides(m.deletes, ls, t)
 }

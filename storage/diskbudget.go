@@ -4,7 +4,7 @@
 package storage
 
 import (
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // DiskBudget returns the budget of the disk that holds the store.

@@ -4,7 +4,7 @@
 // Package storage stores the samples of one node. It is a log-structured store built from parts of
 // the Prometheus TSDB, with three tiers:
 //
-//	active  one memtable (package mem) that receives appends
+//	active  one memtable (package memtable) that receives appends
 //	frozen  immutable memtables that are waiting to be flushed
 //	blocks  immutable TSDB blocks, compacted in the background
 //

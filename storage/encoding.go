@@ -16,13 +16,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // SetFloatEncoding sets the float encoding for blocks written from now on, either chunkenc.EncXOR
@@ -47,7 +46,7 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 				if err != nil {
 					return err
 				}
-				compatible = compatible && view.IsCompatibleEncoding(c.Encoding())
+				compatible = compatible && querier.IsCompatibleEncoding(c.Encoding())
 			}
 			return progress.Advance(ctx)
 		})
@@ -63,7 +62,7 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 func reencode(ctx context.Context, dir string) error {
 	tmpDir := dir + "-older"
 	err := withBlock(dir, func(b *blockfile.Block) (err error) {
-		q, err := blockread.NewQuerier(b, math.MinInt64, math.MaxInt64)
+		q, err := blockfile.NewQuerier(b, math.MinInt64, math.MaxInt64)
 		if err != nil {
 			return err
 		}
@@ -72,7 +71,7 @@ func reencode(ctx context.Context, dir string) error {
 		m := b.Meta()
 		m.Stats = tsdb.BlockStats{}
 		_, err = blocks.Write(ctx, tmpDir, m, func() storage.SeriesSet {
-			return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
+			return querier.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
 		})
 		return err
 	})

@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // Blocks from a newer Prometheus, which have start timestamps and new float and histogram
@@ -101,7 +101,7 @@ func TestImportNewerEncodings(t *testing.T) {
 				}
 				it := c.Iterator(nil)
 				for it.Next() != chunkenc.ValNone {
-					require.Equal(t, !view.IsCompatibleEncoding(c.Encoding()), it.AtST() == 1000)
+					require.Equal(t, !querier.IsCompatibleEncoding(c.Encoding()), it.AtST() == 1000)
 				}
 				return it.Err()
 			})

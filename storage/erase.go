@@ -9,7 +9,7 @@ import (
 	"hash/maphash"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // Erase is like Clean, but also removes the label names and values that no series has any more.

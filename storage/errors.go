@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // reportWriteError calls Options.OnWriteError if err is a disk write failure. It returns err,
@@ -21,7 +21,7 @@ func (s *storeState) reportWriteError(err error) error {
 	return err
 }
 
-// unchanged is the view.Querier.Note of the store, whose blocks report their own errors.
+// unchanged is the querier.Querier.Note of the store, whose blocks report their own errors.
 func unchanged(err error) error { return err }
 
 // markUnreadable wraps the error of a block's reader in durable.ErrCorrupt. It is for the lookups of

@@ -12,9 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/internal/util/selectorset"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
@@ -24,8 +22,8 @@ var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, mode
 // and nil is the one without rules.
 type Expiry struct {
 	policy  expiry.Policy
-	highest int64                   // The highest cutoff.
-	rules   func() *selectorset.Set // Returns the selectors of policy.
+	highest int64               // The highest cutoff.
+	rules   func() *SelectorSet // Returns the selectors of policy.
 	deletes []Deletion
 	ids     []uint64 // ids[i] is a hash of the selectors and exceptions of deletes[i].
 
@@ -40,7 +38,7 @@ func NewExpiry(p expiry.Policy) *Expiry { return NewExpiryOf(expiry.State{Policy
 func NewExpiryOf(s expiry.State) *Expiry {
 	p := s.Hiding()
 	e := &Expiry{policy: p, highest: p.HighestCutoff(), state: s}
-	e.rules = sync.OnceValue(func() *selectorset.Set { return selectorsOf(p) })
+	e.rules = sync.OnceValue(func() *SelectorSet { return selectorsOf(p) })
 	if s.Grace != nil {
 		e.removable = NewExpiry(s.Removable())
 	} else if len(p) == 0 && !s.Times.Known() {
@@ -70,12 +68,12 @@ func NewExpiryOf(s expiry.State) *Expiry {
 	return e
 }
 
-func selectorsOf(p expiry.Policy) *selectorset.Set {
+func selectorsOf(p expiry.Policy) *SelectorSet {
 	selectors := make([][]*labels.Matcher, len(p))
 	for i, r := range p {
 		selectors[i] = r.Matchers
 	}
-	return selectorset.New(selectors)
+	return NewSelectorSet(selectors)
 }
 
 // State returns the state from which e was created.
@@ -180,12 +178,12 @@ func (s *Store) SetExpiry(e *Expiry) {
 }
 
 // differences returns the time ranges in which two policies may hide different samples.
-func differences(a, b expiry.Policy) (ranges []journal.Range) {
+func differences(a, b expiry.Policy) (ranges []ChangeRange) {
 	if a.Hash() != b.Hash() {
-		return []journal.Range{{From: NoTime, To: max(a.HighestCutoff(), b.HighestCutoff())}}
+		return []ChangeRange{{From: NoTime, To: max(a.HighestCutoff(), b.HighestCutoff())}}
 	}
 	for i := range a {
-		ranges = append(ranges, journal.Range{From: min(a[i].Cutoff, b[i].Cutoff), To: max(a[i].Cutoff, b[i].Cutoff)})
+		ranges = append(ranges, ChangeRange{From: min(a[i].Cutoff, b[i].Cutoff), To: max(a[i].Cutoff, b[i].Cutoff)})
 	}
 	return ranges
 }

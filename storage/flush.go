@@ -10,10 +10,10 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // bytesPerSample is a generous estimate of the size of a sample on disk.
@@ -40,9 +40,9 @@ func (s *storeState) FlushOne() (bool, error) {
 	if err != nil {
 		return true, s.reportWriteError(err)
 	}
-	fault.Point(fault.FlushBeforeInstall)
+	failpoint.Point(failpoint.FlushBeforeInstall)
 	s.installFlushed(m, flushed)
-	fault.Point(fault.FlushAfterInstall)
+	failpoint.Point(failpoint.FlushAfterInstall)
 	s.metrics.flushes.Inc()
 	kick(s.kickCompact)
 	return true, nil
@@ -50,7 +50,7 @@ func (s *storeState) FlushOne() (bool, error) {
 
 // installFlushed replaces a memtable with its flushed blocks, which inherit its deletes. The caller
 // must hold a reference to m.
-func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
+func (s *storeState) installFlushed(m *memtableTier, flushed []*blocks.Block) {
 	s.mu.Lock()
 	i := slices.Index(s.frozen, m)
 	if i < 0 { // The store was reset during the flush.
@@ -81,7 +81,7 @@ func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
 // either FlushOne or a snapshot.
 //
 // The caller must hold a reference to m, and must pin any block that it uses after releasing m.
-func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
+func (s *storeState) flushMemtable(m *memtableTier) (_ []*blocks.Block, err error) {
 	if err := m.flushTurn.Acquire(s.ctx, 1); err != nil {
 		return nil, fmt.Errorf("flush memtable: %w", err)
 	}
@@ -127,18 +127,18 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 
 // groupPartitions returns the partitions of m for each of its blocks. Normally each partition gets
 // a block, but out-of-order writes can put a few samples into thousands of them.
-func (s *storeState) groupPartitions(m *memtable) [][]int64 {
+func (s *storeState) groupPartitions(m *memtableTier) [][]int64 {
 	// Live samples are in the newest partitions, and must compact with those of the next flushes.
 	const livePartitions = 2
 	all := m.Partitions()
 	older := max(0, len(all)-livePartitions)
 	_, newest := m.Bounds()
-	groups := plan.Group(all[:older], func(p int64) int64 { return p * partition }, s.maxBlockSpan(newest))
+	groups := compaction.Group(all[:older], func(p int64) int64 { return p * partition }, s.maxBlockSpan(newest))
 	return slices.AppendSeq(groups, slices.Chunk(all[older:], 1))
 }
 
 // flushPartitions writes the samples of m in the given partitions to one block.
-func (s *storeState) flushPartitions(m *memtable, partitions []int64) (*blocks.Block, error) {
+func (s *storeState) flushPartitions(m *memtableTier, partitions []int64) (*blocks.Block, error) {
 	mint, maxt := m.Bounds()
 	first, last := partitions[0], partitions[len(partitions)-1]
 	mint, maxt = max(first*partition, mint), min((last+1)*partition-1, maxt)
@@ -154,6 +154,6 @@ func (s *storeState) flushPartitions(m *memtable, partitions []int64) (*blocks.B
 
 // hasMemoryForLabelCache reports whether the labels of m may stay in memory after its flush. They
 // are shared with the series table, but only until the series are dropped from it.
-func (s *storeState) hasMemoryForLabelCache(m *memtable) bool {
+func (s *storeState) hasMemoryForLabelCache(m *memtableTier) bool {
 	return m.LabelBytes() < s.opts.Memory.Allowance(memory.Samples)/2
 }

@@ -6,9 +6,9 @@ package storage
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // maxPinnedStall limits a stall for memory that queries pin. Unlike a flush, a query may never end,
@@ -62,13 +62,13 @@ func (s *Store) MaybeFreeze() error {
 //
 // A large memtable does not end there, because its partitions have several blocks anyway, and
 // because all nodes would start a long flush at the same time.
-func (m *memtable) advancePartition() (ended bool) {
+func (m *memtableTier) advancePartition() (ended bool) {
 	if m.Samples() == 0 {
 		return false
 	}
 	_, maxt := m.Bounds()
 	previous := m.newestPartition
-	m.newestPartition = plan.Window(maxt-endDelay.Milliseconds(), partition)
+	m.newestPartition = compaction.Window(maxt-endDelay.Milliseconds(), partition)
 	if m.newestPartition <= previous {
 		return false
 	}
@@ -168,7 +168,7 @@ func (s *Store) Freeze() {
 
 // rotateMemtableLocked queues the active memtable for flushing and makes next the active one. Must
 // be called from the apply goroutine.
-func (s *Store) rotateMemtableLocked(next *memtable) {
+func (s *Store) rotateMemtableLocked(next *memtableTier) {
 	m := s.active
 	m.pos = s.pos
 	m.updateCharge(s.liveSeries, true)
@@ -176,7 +176,7 @@ func (s *Store) rotateMemtableLocked(next *memtable) {
 	s.frozen = append(s.frozen, m)
 	s.active = next
 	s.activeTable.Store(next.Table)
-	fault.Point(fault.FreezeSwapped)
+	failpoint.Point(failpoint.FreezeSwapped)
 	s.metrics.freezes.Inc()
 	kick(s.kickFlush)
 }

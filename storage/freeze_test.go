@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // Ten million series in 16 GiB must not be flushed after a few samples each.
@@ -21,7 +21,7 @@ func TestMemoryDecidesWhenAMemtableIsFull(t *testing.T) {
 	var o Options
 	o.setDefaults()
 	require.Greater(t, freezeSamples(o.FreezeSamples, allowance), int64(flushSamplesPerSeries*numSeries))
-	require.Greater(t, freezeBytes(allowance, mem.Usage{Fixed: 160 * numSeries}, numSeries), int64(80*numSeries))
+	require.Greater(t, freezeBytes(allowance, memtable.Usage{Fixed: 160 * numSeries}, numSeries), int64(80*numSeries))
 	require.EqualValues(t, 128<<20, freezeSamples(o.FreezeSamples, memory.Unlimited))
 }
 

@@ -9,8 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -55,7 +54,7 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 	for i, b := range fresh {
 		b.dedup = &importDedup{rank: s.gen.Add(1), report: all.add, existing: existing[i]}
 		b.Ended = b.dedup.close
-		s.changes.Begin(journal.Range{From: b.MinTime(), To: b.MaxTime() - 1})
+		s.changes.Begin(ChangeRange{From: b.MinTime(), To: b.MaxTime() - 1})
 	}
 	defer s.changes.End()
 	s.mu.Lock()
@@ -68,7 +67,7 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 
 // existingQueriers returns, for each block in bs, a querier over the data that already exists in
 // the block's time range, including the blocks that precede it in bs.
-func (s *storeState) existingQueriers(bs []*block) (qs []*querier, err error) {
+func (s *storeState) existingQueriers(bs []*block) (qs []*storeQuerier, err error) {
 	for i, b := range bs {
 		q, err := s.querier(retained, b.MinTime(), b.MaxTime()-1, false)
 		if err == nil {

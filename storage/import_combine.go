@@ -13,12 +13,11 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // maxCombinedInputs limits the blocks that CombineImport has open at once.
@@ -51,7 +50,7 @@ func importRuns(from []blocks.Files, maxBytes int64) (runs [][]int) {
 		runs = append(runs, []int{i})
 	}
 	layers := disjointLayers(from)
-	for width := partition; len(runs) > plan.MaxNewBlocks && width < widestWindow; width *= 3 {
+	for width := partition; len(runs) > compaction.MaxNewBlocks && width < widestWindow; width *= 3 {
 		runs = nil
 		for _, layer := range layers {
 			for len(layer) > 0 {
@@ -86,11 +85,11 @@ func disjointLayers(from []blocks.Files) (layers [][]int) {
 
 // runLength returns how many blocks at the start of a layer can become one block.
 func runLength(from []blocks.Files, layer []int, width, maxBytes int64) int {
-	window := plan.Window(from[layer[0]].MinTime, width)
+	window := compaction.Window(from[layer[0]].MinTime, width)
 	var total compaction.Size
 	for n, i := range layer {
 		total.Bytes += from[i].Bytes()
-		if n == maxCombinedInputs || !total.Fits(maxBytes) || plan.Window(from[i].MinTime, width) != window {
+		if n == maxCombinedInputs || !total.Fits(maxBytes) || compaction.Window(from[i].MinTime, width) != window {
 			return max(n, 1)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // seriesIntervals holds time intervals for each series of a block.
@@ -35,7 +35,7 @@ type importDedup struct {
 	report func(ImportStats)
 
 	mu       sync.Mutex      // mu guards the fields below. It is held for the whole comparison.
-	existing *querier        // Nil once finished or closed.
+	existing *storeQuerier   // Nil once finished or closed.
 	found    seriesIntervals // Nil if closed before the comparison finished.
 	added    int64           // Number of samples that are not duplicates. Immutable once finished.
 }
@@ -100,7 +100,7 @@ func (i *importProgress) add(st ImportStats) {
 
 // findDuplicates returns, per series, the intervals of b whose samples also exist in q, and the
 // number of those samples.
-func (q *querier) findDuplicates(ctx context.Context, b *blockfile.Block) (seriesIntervals, int64, error) {
+func (q *storeQuerier) findDuplicates(ctx context.Context, b *blockfile.Block) (seriesIntervals, int64, error) {
 	found := seriesIntervals{}
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	existing := q.Select(ctx, true, nil, all)

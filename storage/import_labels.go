@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // checkLabelSizes returns an error if the labels of a series in a foreign block exceed

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // The series are intact, so the import builds a new index instead of linking the corrupt one.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 

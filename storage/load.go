@@ -13,10 +13,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // Content is a set of loaded blocks and memtables, ready to be installed with ResetAt. The caller
@@ -26,7 +26,7 @@ type Content struct {
 	Expiry *Expiry
 
 	blocks []*block
-	mems   []*memtable // Oldest first. The last one becomes the active memtable.
+	mems   []*memtableTier // Oldest first. The last one becomes the active memtable.
 }
 
 // Load opens the blocks that Snapshot.Persist wrote to dir. The files are hard-linked, so dir must
@@ -37,13 +37,13 @@ func (s *storeState) Load(dir string, from []blocks.Files) (*Content, error) {
 }
 
 // LoadInterned is like Load, but shares the label sets of memtables with the caller. See
-// mem.ReadOptions.Intern.
+// memtable.ReadOptions.Intern.
 func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels) (*Content, error) {
 	return s.LoadWithIDs(dir, from, intern, nil)
 }
 
 // LoadWithIDs is like LoadInterned, but also reads memtable files that have series IDs. See
-// mem.ReadOptions.LabelsOf.
+// memtable.ReadOptions.LabelsOf.
 func (s *storeState) LoadWithIDs(
 	dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels, labelsOf func(uint64) (labels.Labels, error),
 ) (*Content, error) {
@@ -73,7 +73,7 @@ func (s *storeState) LoadContext(
 			step.Add(1)
 			continue
 		}
-		if err := s.loadMemFile(c, dir, f, mem.ReadOptions{Intern: intern, LabelsOf: labelsOf}); err != nil {
+		if err := s.loadMemFile(c, dir, f, memtable.ReadOptions{Intern: intern, LabelsOf: labelsOf}); err != nil {
 			return nil, err
 		}
 		step.Add(1)
@@ -83,7 +83,7 @@ func (s *storeState) LoadContext(
 	}
 	// A snapshot has several memtables only if it was assembled from the snapshots of two nodes.
 	// See LinkBlock.
-	slices.SortFunc(c.mems, func(a, b *memtable) int { return cmp.Compare(a.pos, b.pos) })
+	slices.SortFunc(c.mems, func(a, b *memtableTier) int { return cmp.Compare(a.pos, b.pos) })
 	for i, m := range c.mems {
 		m.updateCharge(math.MaxInt64, i < len(c.mems)-1)
 	}
@@ -138,8 +138,8 @@ func hasSameData(b *blocks.Block, dir string) bool {
 
 // loadMemFile adds the memtable file f to c. The file may have been written by a node with more
 // memory, so the series that do not fit are flushed to blocks while it is read.
-func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, o mem.ReadOptions) error {
-	wrap := func(t *mem.Table) *memtable {
+func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, o memtable.ReadOptions) error {
+	wrap := func(t *memtable.Table) *memtableTier {
 		m := s.newMemtable()
 		m.Table, m.pos = t, f.Pos
 		return m
@@ -147,7 +147,7 @@ func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, o mem.R
 	// During a catch-up, the current memtables stay in memory too.
 	allowance := s.opts.Memory.MaxAllowance(memory.Samples)
 	o.MaxBytes = max(min(allowance/3*2, s.indexRoom()/2), allowance/8, minFreezeBytes)
-	o.Spill = func(t *mem.Table) error {
+	o.Spill = func(t *memtable.Table) error {
 		m := wrap(t)
 		defer m.release()
 		m.updateCharge(math.MaxInt64, true)

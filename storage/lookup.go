@@ -114,7 +114,7 @@ func (s *storeState) narrow(r *Ref, ls labels.Labels, t, maxt int64) (emptyTo in
 			inBlock = true
 		}
 	}
-	memtables := append(make([]*memtable, 0, 4), s.frozen...) // The capacity keeps it on the stack.
+	memtables := append(make([]*memtableTier, 0, 4), s.frozen...) // The capacity keeps it on the stack.
 	if s.active != nil {
 		memtables = append(memtables, s.active)
 	}
@@ -137,7 +137,7 @@ func (s *storeState) narrow(r *Ref, ls labels.Labels, t, maxt int64) (emptyTo in
 
 // nextTime returns t if series ls has a sample at t, even a deleted one. Otherwise it returns a later
 // time before which the series has none.
-func (m *memtable) nextTime(r *Ref, ls labels.Labels, t int64) (int64, error) {
+func (m *memtableTier) nextTime(r *Ref, ls labels.Labels, t int64) (int64, error) {
 	switch mint, maxt := m.Bounds(); {
 	case t > maxt:
 		return math.MaxInt64, nil
@@ -148,7 +148,7 @@ func (m *memtable) nextTime(r *Ref, ls labels.Labels, t int64) (int64, error) {
 }
 
 // in returns the ref of the series in m, or 0 if r does not point into m. r and m may be nil.
-func (r *Ref) in(m *memtable) storage.SeriesRef {
+func (r *Ref) in(m *memtableTier) storage.SeriesRef {
 	if r == nil || m == nil || m.gen != r.gen {
 		return 0
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 const (
@@ -45,7 +45,7 @@ type SeriesResolver func(labels.Labels) (labels.Labels, *Ref)
 
 // worthFlushing reports whether a snapshot should flush the memtable to blocks. Otherwise the
 // snapshot writes it to a memtable file. Must be called from the apply goroutine.
-func (m *memtable) worthFlushing() bool {
+func (m *memtableTier) worthFlushing() bool {
 	series, _ := m.Counts()
 	mint, maxt := m.Bounds()
 	perSeries := int64(flushSamplesPerSeries)
@@ -79,13 +79,13 @@ func writeMemFile(ctx context.Context, dst string, write func(context.Context, i
 
 // readMemFile loads a memtable file. The file has no internal checksums that later reads could
 // verify, so its checksum is verified once, before this call.
-func readMemFile(under string, f blocks.Files, o mem.ReadOptions) (*mem.Table, error) {
+func readMemFile(under string, f blocks.Files, o memtable.ReadOptions) (*memtable.Table, error) {
 	file, err := os.Open(filepath.Join(f.Dir(under), blocks.MemtableName))
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	t, err := mem.ReadWithOptions(file, f.Files[0].Size, o)
+	t, err := memtable.ReadWithOptions(file, f.Files[0].Size, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Dir(under), err)
 	}
@@ -94,7 +94,7 @@ func readMemFile(under string, f blocks.Files, o mem.ReadOptions) (*mem.Table, e
 
 // restoreRefs fills in the caller's Ref for each series that the caller knows, so that appends to a
 // loaded memtable can continue. Must be called from the apply goroutine.
-func (m *memtable) restoreRefs(known SeriesResolver) {
+func (m *memtableTier) restoreRefs(known SeriesResolver) {
 	m.Share(func(ref storage.SeriesRef, ls labels.Labels) labels.Labels {
 		if own, r := known(ls); r != nil {
 			*r = Ref{m.gen, uint32(ref)}
@@ -107,24 +107,24 @@ func (m *memtable) restoreRefs(known SeriesResolver) {
 
 // CopyMemtable copies the memtable file f from the directory src to a new block in the directory
 // dst, omitting the samples that dels delete. The copy has labels instead of series IDs; see
-// mem.ReadOptions.LabelsOf. The directory entries in dst are not synced.
+// memtable.ReadOptions.LabelsOf. The directory entries in dst are not synced.
 func CopyMemtable(
 	ctx context.Context, src, dst string, f blocks.Files, dels []Deletion, labelsOf func(uint64) (labels.Labels, error),
 ) (blocks.Files, error) {
 	dels = overlappingDeletes(dels, f.MinTime, f.MaxTime-1)
 	return writeMemFile(ctx, dst, func(ctx context.Context, w io.Writer) error {
-		write := (*mem.Mark).Write
-		copyPart := func(t *mem.Table) (err error) {
+		write := (*memtable.Mark).Write
+		copyPart := func(t *memtable.Table) (err error) {
 			if len(dels) > 0 {
 				if t, err = withoutDeleted(ctx, t, dels); err != nil {
 					return err
 				}
 			}
 			err = write(t.Mark(), ctx, w)
-			write = (*mem.Mark).AppendTo
+			write = (*memtable.Mark).AppendTo
 			return err
 		}
-		last, err := readMemFile(src, f, mem.ReadOptions{LabelsOf: labelsOf, MaxBytes: rewriteBytes, Spill: copyPart})
+		last, err := readMemFile(src, f, memtable.ReadOptions{LabelsOf: labelsOf, MaxBytes: rewriteBytes, Spill: copyPart})
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func CopyMemtable(
 }
 
 // withoutDeleted returns a copy of t without the samples that dels delete.
-func withoutDeleted(ctx context.Context, t *mem.Table, dels []Deletion) (*mem.Table, error) {
+func withoutDeleted(ctx context.Context, t *memtable.Table, dels []Deletion) (*memtable.Table, error) {
 	mint, maxt := t.Bounds()
 	x := tier{r: t.Reader(mint, maxt), mint: mint, maxt: maxt, deletes: dels, hasDeletes: true}
 	r, err := x.open()
@@ -141,7 +141,7 @@ func withoutDeleted(ctx context.Context, t *mem.Table, dels []Deletion) (*mem.Ta
 		return nil, err
 	}
 	defer r.Close()
-	kept := mem.New()
+	kept := memtable.New()
 	kept.LimitAppenders(rewriteBytes)
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	set := x.source(r, mint, maxt).Select(ctx, mint, maxt, all)
@@ -153,7 +153,7 @@ func withoutDeleted(ctx context.Context, t *mem.Table, dels []Deletion) (*mem.Ta
 			if ref == 0 {
 				ref = kept.Add(set.At().Labels())
 			}
-			kept.Append(ref, mem.Sample(SampleAt(it, vt)))
+			kept.Append(ref, memtable.Sample(SampleAt(it, vt)))
 		}
 		// Commit each series, because uncommitted samples are not compressed.
 		if err := errors.Join(it.Err(), kept.Commit()); err != nil {

@@ -12,21 +12,20 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/util/selectorset"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // prepareInterval is how often new series are added to the postings of the active memtable. See
-// mem.Table.Prepare.
+// memtable.Table.Prepare.
 const prepareInterval = time.Second
 
-// memtable holds samples in memory. It starts out active, is frozen once and then flushed. It is
+// memtableTier holds samples in memory. It starts out active, is frozen once and then flushed. It is
 // released when its reference count drops to zero.
-type memtable struct {
-	*mem.Table
+type memtableTier struct {
+	*memtable.Table
 	// gen identifies the memtable, because series refs are only valid within one generation. At one
 	// freeze per second, it stays unique for a century.
 	gen     uint32
@@ -50,7 +49,7 @@ type memtable struct {
 	// deletedSeries has the selectors of all deletes that arrived while the memtable was active, so
 	// that the sample of another series need not be checked against each. Only the apply goroutine
 	// uses it.
-	deletedSeries selectorset.Set
+	deletedSeries SelectorSet
 
 	// flushTurn guards blocks and is held while they are written.
 	flushTurn *semaphore.Weighted
@@ -66,9 +65,9 @@ type memtable struct {
 	refs atomic.Int64 // refs is the reference count. It starts at 1, for the store's own reference.
 }
 
-func (s *storeState) newMemtable() *memtable {
-	m := &memtable{
-		Table: mem.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64,
+func (s *storeState) newMemtable() *memtableTier {
+	m := &memtableTier{
+		Table: memtable.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64,
 		newestPartition: math.MaxInt64, flushTurn: semaphore.NewWeighted(1),
 	}
 	m.LimitAppenders(s.pressure.freezeBytes.Load() / appenderDivisor)
@@ -79,12 +78,12 @@ func (s *storeState) newMemtable() *memtable {
 // prepareLoop periodically adds new series to the postings of the active memtable. After a start or
 // a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
-	var quota scheduler.QuotaMeter
+	var quota admission.QuotaMeter
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-tick.Next(prepareInterval):
+		case <-timeutil.Next(prepareInterval):
 		}
 		if s.opts.Replaying() {
 			continue
@@ -98,11 +97,11 @@ func (s *Store) prepareLoop() {
 	}
 }
 
-func (m *memtable) acquire() { m.refs.Add(1) }
+func (m *memtableTier) acquire() { m.refs.Add(1) }
 
 // release drops a reference. Dropping the last one unpins the flushed blocks and returns the
 // charge, and must not be done with storeState.mu held. It is a no-op on a nil memtable.
-func (m *memtable) release() {
+func (m *memtableTier) release() {
 	if m == nil || m.refs.Add(-1) != 0 {
 		return
 	}
@@ -115,7 +114,7 @@ func (m *memtable) release() {
 
 // getOrAddSeries returns the ref for a series whose Ref does not point into this memtable, adding
 // the series if necessary. Must be called from the apply goroutine.
-func (m *memtable) getOrAddSeries(ls labels.Labels) storage.SeriesRef {
+func (m *memtableTier) getOrAddSeries(ls labels.Labels) storage.SeriesRef {
 	if m.refsForgotten {
 		ix, _ := m.Reader(math.MinInt64, math.MaxInt64).Index()
 		// This only reads memory.

@@ -11,13 +11,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 const (
 	// partition is the usual time span of a flushed block, in milliseconds.
-	partition = plan.Partition
+	partition = compaction.Partition
 
 	// maxFrozen limits the number of full memtables that are waiting to be flushed. At the limit,
 	// MaybeFreeze stalls the apply goroutine. With a memory limit, it usually stalls earlier.

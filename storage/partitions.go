@@ -16,22 +16,22 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // denseChunks is the number of chunks per partition from which a tier is not searched for empty
 // partitions, because visiting them costs little compared with reading the tier.
 const denseChunks = 1000
 
-// Partitions returns the partitions that may contain samples, numbered as by plan.Window with width
-// plan.Partition. The value is true if the partition may have received samples after the log
+// Partitions returns the partitions that may contain samples, numbered as by compaction.Window with width
+// compaction.Partition. The value is true if the partition may have received samples after the log
 // position since (see SetPosition). Deletes do not count as changes.
 //
 // The result grows with the samples and not with the time between them, so one sample in 1970 adds
 // one partition.
 func (s *storeState) Partitions(since uint64) map[int64]bool {
 	all := map[int64]bool{}
-	oldest := plan.Window(s.cutoff.Load(), plan.Partition)
+	oldest := compaction.Window(s.cutoff.Load(), compaction.Partition)
 	for _, x := range s.extents(since) {
 		for _, p := range x.partitions() {
 			if p >= oldest {
@@ -59,7 +59,7 @@ func (s *storeState) extents(since uint64) (all []extent) {
 	defer s.mu.RUnlock()
 	add := func(t tier, numChunks int64, changed bool, occupied *atomic.Pointer[[]int64]) {
 		x := extent{
-			first: plan.Window(t.mint, plan.Partition), last: plan.Window(t.maxt, plan.Partition),
+			first: compaction.Window(t.mint, compaction.Partition), last: compaction.Window(t.maxt, compaction.Partition),
 			changed: changed, occupied: occupied, tier: t,
 		}
 		inner := x.last - x.first - 1
@@ -128,7 +128,7 @@ func (o tierReader) occupiedPartitions(spanned int) ([]int64, error) {
 }
 
 func (o tierReader) addPartitions(found map[int64]bool, m chunks.Meta) error {
-	first, last := plan.Window(m.MinTime, plan.Partition), plan.Window(m.MaxTime, plan.Partition)
+	first, last := compaction.Window(m.MinTime, compaction.Partition), compaction.Window(m.MaxTime, compaction.Partition)
 	if last-first <= 1 {
 		found[first], found[last] = true, true
 		return nil
@@ -138,7 +138,7 @@ func (o tierReader) addPartitions(found map[int64]bool, m chunks.Meta) error {
 		return err
 	}
 	for it.Next() != chunkenc.ValNone {
-		found[plan.Window(it.AtT(), plan.Partition)] = true
+		found[compaction.Window(it.AtT(), compaction.Partition)] = true
 	}
 	return it.Err()
 }

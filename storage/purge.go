@@ -6,13 +6,13 @@ package storage
 import (
 	"fmt"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // dueAt returns the cutoff at which a retention rule causes a rewrite of the block. That is its end,
 // except that a large block is split earlier.
-func (b *block) dueAt() int64 { return min(b.MaxTime(), b.MinTime()+plan.ExpirySpan+1) }
+func (b *block) dueAt() int64 { return min(b.MaxTime(), b.MinTime()+compaction.ExpirySpan+1) }
 
 // nextPurge returns the rewrite of the oldest block that has series for which a retention rule has
 // become due, and that fits on the disk. s.compactMu must be held.
@@ -75,7 +75,7 @@ func (s *Store) reservePurge(b *block, e *Expiry) *rewrite {
 	// The first two times enclose the cutoff. Without them, the output would be due again at once.
 	const minSplits = 2
 	size := b.purgeSize.Size
-	splitAt := plan.SplitTimes(plan.Block{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, e.cutoffs())
+	splitAt := compaction.SplitTimes(compaction.Block{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, e.cutoffs())
 	perSplit := min(size.IndexBytes, size.LiveBytes())
 	affordable := (s.disk.Available() - spaceToWrite(size)) / perSplit
 	splits := min(int64(len(splitAt)), max(affordable, minSplits))

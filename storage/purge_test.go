@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -82,8 +82,8 @@ func TestPurgeKeepsUp(t *testing.T) {
 			require.LessOrEqual(t, oldest, max(cutoff, base), "%s was removed early", name)
 		}
 	}
-	require.Greater(t, x.widestBlock(), plan.ExpirySpan, "blocks that the short rules have passed are compacted further")
-	blocksPassed := func(retention int64) int64 { return (days-retention)*dayMillis/plan.ExpirySpan + 1 }
+	require.Greater(t, x.widestBlock(), compaction.ExpirySpan, "blocks that the short rules have passed are compacted further")
+	blocksPassed := func(retention int64) int64 { return (days-retention)*dayMillis/compaction.ExpirySpan + 1 }
 	require.LessOrEqual(t, int64(testutil.ToFloat64(x.metrics.purgedBlocks)), blocksPassed(2)+blocksPassed(4)+blocksPassed(24))
 	x.noLeftovers()
 }
@@ -112,7 +112,7 @@ func TestPurgeSplitsLargeBlocks(t *testing.T) {
 	require.Equal(t, base, x.oldestOnDisk("raw"))
 	for _, b := range x.blocks {
 		require.EqualValues(t, 7, b.Files.Pos, "a catch-up needs the position of each part")
-		require.True(t, b.MaxTime() <= p[0].Cutoff || b.MinTime() > p[0].Cutoff || b.MaxTime()-b.MinTime() <= plan.ExpirySpan)
+		require.True(t, b.MaxTime() <= p[0].Cutoff || b.MinTime() > p[0].Cutoff || b.MaxTime()-b.MinTime() <= compaction.ExpirySpan)
 	}
 	require.Zero(t, x.compactAll(), "the parts are not compacted again")
 	x.noLeftovers()

@@ -10,8 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // Querier returns a querier over all tiers for the closed range [mint, maxt], clamped to the
@@ -38,23 +37,23 @@ func (s *storeState) RetainedQuerier(mint, maxt int64) (storage.Querier, error) 
 	return s.querier(retained, mint, maxt, true)
 }
 
-func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*querier, error) {
+func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*storeQuerier, error) {
 	mint, ts, rs, err := s.openTiers(in, mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	q := &querier{Querier: view.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: unchanged}}
+	q := &storeQuerier{Querier: querier.Querier{MinTime: mint, MaxTime: maxt, Exact: exact, Note: unchanged}}
 	for i, t := range ts {
 		q.add(t, rs[i])
 	}
 	return q, nil
 }
 
-func (q *querier) add(t tier, r tierReader) {
+func (q *storeQuerier) add(t tier, r tierReader) {
 	q.tiers, q.readers, q.Sources = append(q.tiers, t), append(q.readers, r), append(q.Sources, t.source(r, q.MinTime, q.MaxTime))
 }
 
-// ChunkQuerier returns the samples of an ExactQuerier as chunks. See view.ToChunks.
+// ChunkQuerier returns the samples of an ExactQuerier as chunks. See querier.ToChunks.
 func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := s.querier(visible, mint, maxt, true)
 	if err != nil {
@@ -65,16 +64,16 @@ func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error
 
 // VisitSources calls visit for each memtable and block that may have samples up to maxt. It also
 // passes the retention cutoff, which the sources do not apply.
-func (s *storeState) VisitSources(maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+func (s *storeState) VisitSources(maxt int64, visit func(source *querier.Source, cutoff int64) error) error {
 	return s.visitSources(visible, maxt, visit)
 }
 
 // VisitRetainedSources is like VisitSources, with the samples of RetainedQuerier.
-func (s *storeState) VisitRetainedSources(maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+func (s *storeState) VisitRetainedSources(maxt int64, visit func(source *querier.Source, cutoff int64) error) error {
 	return s.visitSources(retained, maxt, visit)
 }
 
-func (s *storeState) visitSources(in scope, maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+func (s *storeState) visitSources(in scope, maxt int64, visit func(source *querier.Source, cutoff int64) error) error {
 	q, err := s.querier(in, NoTime, maxt, false)
 	if err != nil {
 		return err
@@ -85,29 +84,29 @@ func (s *storeState) visitSources(in scope, maxt int64, visit func(source *view.
 	return errors.Join(err, q.Close())
 }
 
-// querier adds Close, which releases the tiers, to a view.Querier.
-type querier struct {
-	view.Querier
+// storeQuerier adds Close, which releases the tiers, to a querier.Querier.
+type storeQuerier struct {
+	querier.Querier
 	tiers   []tier
 	readers []tierReader // readers[i] reads tiers[i].
 }
 
-var _ cardinality.Scanner = (*querier)(nil)
+var _ querier.CardinalityScanner = (*storeQuerier)(nil)
 
-func (q *querier) Close() error {
+func (q *storeQuerier) Close() error {
 	tiers, readers := q.tiers, q.readers
 	q.tiers, q.readers, q.Sources = nil, nil, nil // Make Close idempotent.
 	return closeTiers(tiers, readers)
 }
 
-type chunkQuerier struct{ *querier }
+type chunkQuerier struct{ *storeQuerier }
 
 func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
-	return view.ToChunks(ctx, q.querier.Select(ctx, true, hints, ms...))
+	return querier.ToChunks(ctx, q.storeQuerier.Select(ctx, true, hints, ms...))
 }
 
 // addBlock adds a block to q. The block does not have to be installed.
-func (q *querier) addBlock(h blockView, e *Expiry) error {
+func (q *storeQuerier) addBlock(h blockView, e *Expiry) error {
 	if !h.b.OverlapsClosedInterval(q.MinTime, q.MaxTime) {
 		return nil
 	}

@@ -35,7 +35,7 @@ func BenchmarkBlockReads(b *testing.B) {
 	// Open the block again, without the labels that a flush keeps in memory.
 	require.NoError(b, x.reset("", nil, NoTime))
 	require.NoError(b, x.reset(dir, files, NoTime))
-	run := func(name string, maxt int64, read func(q *querier) error) {
+	run := func(name string, maxt int64, read func(q *storeQuerier) error) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -46,8 +46,8 @@ func BenchmarkBlockReads(b *testing.B) {
 			}
 		})
 	}
-	samples := func(ms ...*labels.Matcher) func(*querier) error {
-		return func(q *querier) error {
+	samples := func(ms ...*labels.Matcher) func(*storeQuerier) error {
+		return func(q *storeQuerier) error {
 			var it chunkenc.Iterator
 			set := q.Select(b.Context(), true, nil, ms...)
 			for set.Next() {
@@ -58,8 +58,8 @@ func BenchmarkBlockReads(b *testing.B) {
 			return set.Err()
 		}
 	}
-	values := func(name string, ms ...*labels.Matcher) func(*querier) error {
-		return func(q *querier) error {
+	values := func(name string, ms ...*labels.Matcher) func(*storeQuerier) error {
+		return func(q *storeQuerier) error {
 			_, _, err := q.LabelValues(b.Context(), name, nil, ms...)
 			return err
 		}
@@ -74,7 +74,7 @@ func BenchmarkBlockReads(b *testing.B) {
 	run("100000 values", end, values("id"))
 	run("values in a part of the range", base, values("pod"))
 	run("values of matching series", end, values("pod", job))
-	run("names of matching series", end, func(q *querier) error {
+	run("names of matching series", end, func(q *storeQuerier) error {
 		_, _, err := q.LabelNames(b.Context(), nil, job)
 		return err
 	})

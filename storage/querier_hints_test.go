@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const (
@@ -71,7 +71,7 @@ func TestResetHintsForRates(t *testing.T) {
 		}
 		require.Zero(t, countTrueHints(t, series("dense", "last_over_time")), "its result would show the layout")
 		dense, sparse := series("dense", "rate"), series("sparse", "rate")
-		for _, s := range []promstorage.Series{dense, view.Overlay(dense, sparse), view.Overlay(sparse, dense)} {
+		for _, s := range []promstorage.Series{dense, querier.Overlay(dense, sparse), querier.Overlay(sparse, dense)} {
 			require.Positive(t, countTrueHints(t, s))
 		}
 		// Without most hints, each step compares all buckets of all samples in its window.

@@ -21,8 +21,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 // labelModel is a store and a naive copy of its timestamps.
@@ -219,7 +219,7 @@ func (x countingIndex) Postings(ctx context.Context, name string, values ...stri
 }
 
 // labelCalls make each kind of call with a selector that matches half of the series.
-func labelCalls(q *querier) map[string]func(ctx context.Context, limit int) error {
+func labelCalls(q *storeQuerier) map[string]func(ctx context.Context, limit int) error {
 	half := labels.MustNewMatcher(labels.MatchEqual, "job", "1")
 	return map[string]func(context.Context, int) error{
 		"names": func(ctx context.Context, limit int) error {
@@ -256,12 +256,12 @@ func TestLabelCallsStopAndYield(t *testing.T) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
-			cpus := scheduler.New(func() int { return 1 })
-			ruleCtx, rule := cpus.Begin(t.Context(), scheduler.Options{Rule: true})
+			cpus := admission.NewScheduler(func() int { return 1 })
+			ruleCtx, rule := cpus.Begin(t.Context(), admission.TaskOptions{Rule: true})
 			defer rule.End()
 			rule.Yield(ruleCtx)
 			ctx, cancel := context.WithCancel(t.Context())
-			ctx, task := cpus.Begin(ctx, scheduler.Options{})
+			ctx, task := cpus.Begin(ctx, admission.TaskOptions{})
 			defer task.End()
 			done := make(chan error, 1)
 			go func() { done <- call(ctx, 0) }()

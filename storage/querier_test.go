@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Several goroutines can read the same series concurrently, while samples are appended.
@@ -34,7 +34,7 @@ func TestSharedSeries(t *testing.T) {
 	set := q.Select(t.Context(), true, nil, named("a.")...)
 	var readers sync.WaitGroup
 	for set.Next() {
-		s, ok := set.At().(fastpath.SharedSeries)
+		s, ok := set.At().(seriesutil.SharedSeries)
 		require.True(t, ok)
 		want := samplesOf(s)
 		for range 7 {

@@ -10,9 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // This file chooses the next rewrite of blocks and reserves its output. compact.go runs it.
@@ -73,7 +72,7 @@ func (s *Store) nextRewrite() (*rewrite, error) {
 	return s.nextPurge(freeable)
 }
 
-// nextCompaction returns the compaction that package plan selects or, if that does not fit on the
+// nextCompaction returns the compaction that package compaction selects or, if that does not fit on the
 // disk, a smaller one.
 func (s *Store) nextCompaction(from []*block) *rewrite {
 	sources, size := s.planCompaction(from, s.maxBlockBytes())
@@ -91,16 +90,16 @@ func (s *Store) nextCompaction(from []*block) *rewrite {
 }
 
 func (s *Store) planCompaction(from []*block, maxBytes int64) (sources []*block, total compaction.Size) {
-	described := make([]plan.Block, len(from))
+	described := make([]compaction.Block, len(from))
 	for i, b := range from {
-		described[i] = plan.Block{
+		described[i] = compaction.Block{
 			ID: b.Files.ULID, MinTime: b.MinTime(), MaxTime: b.MaxTime(),
 			Bytes: b.size.Bytes, DeadBytes: b.size.DeadBytes, IndexBytes: b.size.IndexBytes, TableBytes: b.size.TableBytes,
 		}
 	}
 	now, e := s.blocksMaxTime(), s.Expiry()
 	cutoffs := append(e.cutoffs(), e.Removable().cutoffs()...)
-	chosen := plan.NextWithin(described, now, s.maxBlockSpan(now), maxBytes, s.cutoff.Load(), cutoffs)
+	chosen := compaction.NextWithin(described, now, s.maxBlockSpan(now), maxBytes, s.cutoff.Load(), cutoffs)
 	for _, b := range from {
 		if slices.Contains(chosen, b.Files.ULID) {
 			sources, total = append(sources, b), total.Add(b.size.Size)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 const largeDisk = 1 << 40
@@ -146,7 +146,7 @@ func TestAutomaticCleanupDoesNotMakeTheDiskLow(t *testing.T) {
 }
 
 func TestSparseMemtableMakesFewBlocks(t *testing.T) {
-	for maxSpan, most := range map[time.Duration]int{0: 21, time.Hour: plan.MaxNewBlocks} {
+	for maxSpan, most := range map[time.Duration]int{0: 21, time.Hour: compaction.MaxNewBlocks} {
 		x := openStore(t, Options{Manual: true, MaxBlockSpan: maxSpan})
 		const hours = 365 * 24
 		for h := range int64(hours) {

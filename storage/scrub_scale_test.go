@@ -20,15 +20,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // answers returns the results of reads that together use every part of an index.
 func (x *tester) answers() (results []string, errs []error) {
 	ctx := x.t.Context()
-	read := func(mint, maxt int64, ask func(q *querier) (string, error)) {
+	read := func(mint, maxt int64, ask func(q *storeQuerier) (string, error)) {
 		q, err := x.querier(visible, mint, maxt, true)
 		var result string
 		if err == nil {
@@ -38,7 +38,7 @@ func (x *tester) answers() (results []string, errs []error) {
 		results, errs = append(results, result), append(errs, err)
 	}
 	for _, pattern := range []string{".+", "s1.", "s07"} {
-		read(base, base+partition, func(q *querier) (string, error) {
+		read(base, base+partition, func(q *storeQuerier) (string, error) {
 			var out strings.Builder
 			set := q.Select(ctx, true, nil, named(pattern)...)
 			for set.Next() {
@@ -55,7 +55,7 @@ func (x *tester) answers() (results []string, errs []error) {
 	}
 	series("a").Range(func(l labels.Label) {
 		for from := range int64(2) {
-			read(base+from*1000, base+from*1000+999, func(q *querier) (string, error) {
+			read(base+from*1000, base+from*1000+999, func(q *storeQuerier) (string, error) {
 				values, _, err := q.LabelValues(ctx, l.Name, nil)
 				return strings.Join(values, ","), err
 			})

@@ -12,12 +12,12 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/memtable"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // Snapshot is a point-in-time view of a Store. It holds references to blocks and memtables until
@@ -34,14 +34,14 @@ type Snapshot struct {
 
 // frozenView is a frozen memtable with the deletes that it had when the snapshot was taken.
 type frozenView struct {
-	m       *memtable
+	m       *memtableTier
 	deletes []Deletion
 }
 
 // activeView is the content of the active memtable when the snapshot was taken.
 type activeView struct {
-	m     *memtable
-	mark  *mem.Mark
+	m     *memtableTier
+	mark  *memtable.Mark
 	files blocks.Files
 	idOf  func(labels.Labels) uint64 // See Snapshot.UseSeriesIDs.
 }
@@ -275,7 +275,7 @@ func (p *Snapshot) source(ctx context.Context, h blockView, dels []Deletion) (bl
 
 // ExactQuerier is like Store.ExactQuerier, but reads the snapshot. FlushContext must be called first.
 func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
-	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: unchanged}}
+	q := &storeQuerier{Querier: querier.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: unchanged}}
 	for _, h := range p.blocks {
 		if err := q.addBlock(h, p.expiry); err != nil {
 			return nil, errors.Join(err, q.Close())

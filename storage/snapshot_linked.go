@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -65,7 +65,7 @@ func linkForPrometheus(ctx context.Context, x blocks.Source, dst string) (blocks
 
 // hasLiveSamples reports whether the tombstones of x spare any sample.
 func hasLiveSamples(ctx context.Context, x blocks.Source) (_ bool, err error) {
-	q, err := blockread.NewQuerier(x, x.MinTime(), x.MaxTime())
+	q, err := blockfile.NewQuerier(x, x.MinTime(), x.MaxTime())
 	if err != nil {
 		return false, err
 	}

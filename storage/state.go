@@ -14,11 +14,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // storeState is the part of a Store that is shared with snapshots, metrics and the background
@@ -45,9 +44,9 @@ type storeState struct {
 	freezeRequested atomic.Bool // See RequestFreeze.
 
 	// activeTable is the table of the active memtable, for readers that must not take mu.
-	activeTable atomic.Pointer[mem.Table]
+	activeTable atomic.Pointer[memtable.Table]
 
-	changes journal.Journal // See Changes.
+	changes Journal // See Changes.
 
 	suspects     suspects
 	kickSuspects chan struct{}
@@ -61,10 +60,10 @@ type storeState struct {
 	// mu guards the fields below. It must never be held during disk I/O, because queries and the
 	// apply goroutine wait for it.
 	mu     sync.RWMutex
-	active *memtable
-	frozen []*memtable // Oldest first.
-	blocks []*block    // Sorted by min time.
-	resets int         // Number of calls to Reset.
+	active *memtableTier
+	frozen []*memtableTier // Oldest first.
+	blocks []*block        // Sorted by min time.
+	resets int             // Number of calls to Reset.
 	// compactionDeletes collects the deletes that arrive during the running compaction. It is nil
 	// if no compaction is running.
 	compactionDeletes *[]Deletion
@@ -161,7 +160,7 @@ func (s *storeState) dropExpiredLocked() {
 }
 
 // Changes returns the journal of the time ranges whose query results have changed.
-func (s *storeState) Changes() *journal.Journal { return &s.changes }
+func (s *storeState) Changes() *Journal { return &s.changes }
 
 func (s *storeState) resetCount() int {
 	s.mu.RLock()

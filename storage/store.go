@@ -15,12 +15,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/logging"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // ErrClosed is returned by calls on a closed Store.
@@ -41,7 +40,7 @@ type Store struct {
 	pos uint64
 	// liveSeries is set by SetLiveSeries. Only the apply goroutine uses it.
 	liveSeries int64
-	stallLog   *liblog.Limiter
+	stallLog   *logging.Limiter
 	// retentionSize is nil until SetRetentionSize is called.
 	retentionSize atomic.Pointer[func() int64]
 	lowDisk       atomic.Bool
@@ -75,7 +74,7 @@ func Open(o Options) (*Store, error) {
 		l.cancel()
 		return nil, err
 	}
-	s := &Store{storeState: l, liveSeries: math.MaxInt64, stallLog: &liblog.Limiter{}}
+	s := &Store{storeState: l, liveSeries: math.MaxInt64, stallLog: &logging.Limiter{}}
 	c, err := s.Load("", nil)
 	if err != nil {
 		s.cancel()
@@ -150,7 +149,7 @@ func (s *Store) ResetAt(pos uint64, c *Content, cutoff int64, known SeriesResolv
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }
 	}
 	active.restoreRefs(known)
-	s.changes.Begin(journal.All)
+	s.changes.Begin(AllTimes)
 	defer s.changes.End()
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
@@ -234,7 +233,7 @@ func (s *Store) SetCutoff(t int64) {
 	if t <= s.cutoff.Load() {
 		return
 	}
-	s.changes.Begin(journal.Range{From: s.cutoff.Load(), To: t - 1})
+	s.changes.Begin(ChangeRange{From: s.cutoff.Load(), To: t - 1})
 	defer s.changes.End()
 	s.mu.Lock()
 	defer s.mu.Unlock()

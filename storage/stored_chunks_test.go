@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // cachingReader returns the same memory for each read of a chunk, whereas a block returns copies.
@@ -46,7 +46,7 @@ func TestStoredChunksPassThrough(t *testing.T) {
 				s.Chunks = cachingReader{s.Chunks, cache}
 			}
 		}
-		set := q.Select(selectopts.WithStoredChunks(t.Context()), true, nil, named("a")...)
+		set := q.Select(seriesutil.WithStoredChunks(t.Context()), true, nil, named("a")...)
 		require.True(t, set.Next())
 		metas, err := promstorage.ExpandChunks(set.At().Iterator(nil))
 		require.NoError(t, err)

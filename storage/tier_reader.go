@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // tierReader holds the open readers of a tier.
@@ -80,7 +80,7 @@ func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (x 
 
 // find returns the ref of the series with exactly these labels, or 0 if there is none.
 func (o tierReader) find(ls labels.Labels) (storage.SeriesRef, error) {
-	if x, ok := o.index.(fastpath.SeriesFinder); ok {
+	if x, ok := o.index.(seriesutil.SeriesFinder); ok {
 		return x.Find(ls)
 	}
 	return o.findInPostings(ls)

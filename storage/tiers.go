@@ -14,19 +14,19 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/mem"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/memtable"
+	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
 // tier is one source of a query: a memtable or a block.
 type tier struct {
 	r          tsdb.BlockReader
-	m          *memtable  // Nil for a block.
-	mint, maxt int64      // Inclusive bounds of the samples.
-	deletes    []Deletion // Deletes that are not in the tombstones of r.
-	hasDeletes bool       // Whether the tier may contain deleted samples.
+	m          *memtableTier // Nil for a block.
+	mint, maxt int64         // Inclusive bounds of the samples.
+	deletes    []Deletion    // Deletes that are not in the tombstones of r.
+	hasDeletes bool          // Whether the tier may contain deleted samples.
 	// rank is 0, except for imported blocks that have not been deduplicated yet. If two tiers have
 	// a sample at the same timestamp, the one with the lower rank wins.
 	rank uint64
@@ -75,14 +75,14 @@ func (s *storeState) tiersLocked(in scope, mint, maxt int64) []tier {
 
 // release releases the tier's memtable and the view of it, if there are any.
 func (t tier) release() {
-	if v, ok := t.r.(*mem.View); ok {
+	if v, ok := t.r.(*memtable.View); ok {
 		v.Close()
 	}
 	t.m.release()
 }
 
 // memtablesLocked returns the non-empty memtables, oldest first.
-func (s *storeState) memtablesLocked() []*memtable {
+func (s *storeState) memtablesLocked() []*memtableTier {
 	if s.active == nil || s.active.Empty() {
 		return s.frozen
 	}
@@ -111,13 +111,13 @@ func (t tier) hiding(dels []Deletion) tier {
 	return t
 }
 
-// heldChunks is the value of view.Source.Held. It covers a day of samples for most series.
+// heldChunks is the value of querier.Source.Held. It covers a day of samples for most series.
 const heldChunks = 64
 
-// source returns the view.Source that reads the tier through r, for a query of [mint, maxt].
-func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
+// source returns the querier.Source that reads the tier through r, for a query of [mint, maxt].
+func (t tier) source(r tierReader, mint, maxt int64) *querier.Source {
 	_, isBlock := t.r.(blocks.Source)
-	s := &view.Source{
+	s := &querier.Source{
 		Index:   r.index,
 		Chunks:  r.chunks,
 		MinTime: t.mint,
@@ -135,7 +135,7 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 		if len(dels) > 0 {
 			deleted = slices.Clone(deleted) // Add modifies the slice in place.
 			for _, iv := range DeletedIntervals(dels, ls, t.mint, t.maxt) {
-				deleted = blockread.AddInterval(deleted, iv)
+				deleted = blockfile.AddInterval(deleted, iv)
 			}
 		}
 		return deleted, err

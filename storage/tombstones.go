@@ -13,11 +13,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/blockpos"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -73,7 +71,7 @@ func (s *storeState) deduplicate(b *block) error {
 		return nil
 	}
 	s.opts.onDisk()
-	blockpos.Write(b.Dir(), b.Files.Pos) // Import has set the position, but must not wait for the disk.
+	blocks.WritePosition(b.Dir(), b.Files.Pos) // Import has set the position, but must not wait for the disk.
 	found, err := d.find(s.ctx, b.Block.Block)
 	if err != nil {
 		return err
@@ -106,7 +104,7 @@ func (s *storeState) resolveDeletes(b *block, dup seriesIntervals) error {
 	if err != nil {
 		return err
 	}
-	fault.Point(fault.DeleteHalf)
+	failpoint.Point(failpoint.DeleteHalf)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b.tombs, b.deletes = tombs, slices.Clone(b.deletes[len(old.deletes):])
@@ -137,7 +135,7 @@ func (h blockView) source(ctx context.Context, more ...Deletion) (x blocks.Sourc
 func computeTombstones(ctx context.Context, b *blockfile.Block, g deleteState, dup seriesIntervals) (*blocks.Tombstones, error) {
 	more := tombstones.NewMemTombstones()
 	for ref, ivs := range dup {
-		blockread.AddTombstones(more, ref, ivs...)
+		blockfile.AddTombstones(more, ref, ivs...)
 	}
 	ir, err := b.Index()
 	if err != nil {
@@ -168,7 +166,7 @@ func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombston
 		}
 		if slices.ContainsFunc(chks, func(c chunks.Meta) bool { return c.OverlapsClosedInterval(d.Mint, d.Maxt) }) {
 			// Clamp to the series' samples, as Prometheus does.
-			blockread.AddTombstones(out, p.At(), tombstones.Interval{
+			blockfile.AddTombstones(out, p.At(), tombstones.Interval{
 				Mint: max(d.Mint, chks[0].MinTime),
 				Maxt: min(d.Maxt, chks[len(chks)-1].MaxTime),
 			})

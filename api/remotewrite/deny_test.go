@@ -16,13 +16,13 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/deny"
-	"github.com/deucaliondb/deucalion/internal/util/cputime"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/test/testkit/solo"
 )
 
 // denySamples stores a rule for each selector, which is also its ID.
@@ -163,7 +163,7 @@ func benchmarkDeny(b *testing.B, selectors []string, contentType string, body fu
 			bodies[i] = snappy.Encode(nil, body(t))
 		}
 		for _, i := range []int{turn % 2, 1 - turn%2} {
-			watch := cputime.Start()
+			watch := querystats.StartStopwatch()
 			for _, body := range bodies {
 				require.Equal(b, http.StatusNoContent, receivers[i].post(body, "Content-Type", contentType).code)
 			}

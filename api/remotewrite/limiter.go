@@ -6,7 +6,7 @@ package remotewrite
 import (
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // maxMetadataBytes limits the combined size of a metric's name, help and unit. Longer metadata is
@@ -110,10 +110,10 @@ func (d *decoder) addTypeAndUnit(m metadataV2) error {
 		return fmt.Errorf(labelsTooLong, nameInKey(d.key), d.maxLabel)
 	}
 	if t != model.MetricTypeUnknown {
-		d.key = table.AppendKey(d.key, []byte(model.MetricTypeLabel), []byte(t))
+		d.key = seriestable.AppendKey(d.key, []byte(model.MetricTypeLabel), []byte(t))
 	}
 	if len(unit) > 0 {
-		d.key = table.AppendKey(d.key, []byte(model.MetricUnitLabel), unit)
+		d.key = seriestable.AppendKey(d.key, []byte(model.MetricUnitLabel), unit)
 	}
 	return nil
 }

@@ -22,12 +22,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/solo"
 )
 
 const (
@@ -260,7 +260,7 @@ func (r *recorder) SeriesBySymbols(packed []byte) bool {
 			}
 			pair[i], packed = r.symbols[ref], packed[n:]
 		}
-		key = table.AppendKey(key, pair[0], pair[1])
+		key = seriestable.AppendKey(key, pair[0], pair[1])
 	}
 	return r.SeriesByKey(key)
 }
@@ -272,7 +272,7 @@ func (r *recorder) Series(ls labels.Labels) {
 
 func keyOf(ls labels.Labels) string {
 	var key []byte
-	ls.Range(func(l labels.Label) { key = table.AppendKey(key, l.Name, l.Value) })
+	ls.Range(func(l labels.Label) { key = seriestable.AppendKey(key, l.Name, l.Value) })
 	return string(key)
 }
 

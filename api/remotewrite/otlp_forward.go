@@ -13,11 +13,10 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/deucaliondb/deucalion/api/internal/leaderwatch"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/access"
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (
@@ -36,7 +35,7 @@ var (
 
 // peerNetwork is the part of *cluster.Node that forwarding needs.
 type peerNetwork interface {
-	leaderwatch.Cluster
+	cluster.LeaderWatcher
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
@@ -92,7 +91,7 @@ func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *expor
 func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export, leader string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	stopWatching := leaderwatch.OnDeposed(o.cfg.Cluster, leader, cancel)
+	stopWatching := cluster.OnDeposed(o.cfg.Cluster, leader, cancel)
 	defer stopWatching()
 	// Crash-loop protection identifies a request by its body and user agent.
 	header := http.Header{"Content-Type": {e.enc.contentType}, "User-Agent": {r.UserAgent()}}
@@ -143,7 +142,7 @@ func encodeCaller(c querystats.Caller) string {
 // callerOf returns the sender of r. It trusts headerCaller only on deltasPath, where the request
 // comes from another node.
 func callerOf(r *http.Request) querystats.Caller {
-	c := access.SenderOf(r)
+	c := web.SenderOf(r)
 	if r.URL.Path == deltasPath {
 		original, _ := url.ParseQuery(r.Header.Get(headerCaller)) // The fields then stay empty.
 		c.User, c.ForwardedFor = original.Get("user"), original.Get("forwarded_for")

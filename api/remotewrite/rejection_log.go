@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/stats/querystats"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (

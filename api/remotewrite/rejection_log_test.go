@@ -20,9 +20,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/access"
 )
 
 // logLines collects a receiver's log at the default level.
@@ -46,7 +46,7 @@ func asUser(name string, h http.Handler) http.Handler {
 	port := 1000
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		port++
-		r = r.WithContext(access.WithCaller(r.Context(), access.Caller{Password: access.PasswordVerified, User: name}))
+		r = r.WithContext(web.WithCaller(r.Context(), web.Caller{Password: web.PasswordVerified, User: name}))
 		r.RemoteAddr = fmt.Sprintf("192.0.2.7:%d", port)
 		r.Header.Set("User-Agent", "checkout/1")
 		h.ServeHTTP(w, r)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // batch collects the data of a request and commits it. It is an *fsm.Batch or a *replicaBatch.
@@ -96,10 +96,10 @@ func (b *replicaBatch) SeriesByKey(key []byte) bool {
 	b.key, b.replica, b.lastField, b.lastStripped = b.key[:0], b.replica[:0], b.lastField[:0], 0
 	_ = eachLabel(key, func(name, value []byte) { // The decoder reports malformed keys.
 		if !b.stripLabel(name, value) {
-			b.key = table.AppendKey(b.key, name, value)
+			b.key = seriestable.AppendKey(b.key, name, value)
 			return
 		}
-		b.lastField = table.AppendKey(b.lastField[:0], name, value)
+		b.lastField = seriestable.AppendKey(b.lastField[:0], name, value)
 		b.lastStripped++
 	})
 	b.selectBatch()

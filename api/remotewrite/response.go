@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -51,7 +51,7 @@ func textResponder(v2 bool) responder {
 func (h *Handler) fail(w http.ResponseWriter, r *http.Request, respond responder, code int, err error) {
 	var tooLarge *http.MaxBytesError
 	switch {
-	case errors.Is(err, ErrBusy), errors.Is(err, suspects.ErrQuarantined):
+	case errors.Is(err, ErrBusy), errors.Is(err, quarantine.ErrQuarantined):
 		code = http.StatusServiceUnavailable
 	case errors.Is(err, ErrTooLarge), errors.Is(err, cluster.ErrTooLarge), errors.As(err, &tooLarge):
 		code = http.StatusRequestEntityTooLarge

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
@@ -54,7 +54,7 @@ func (c *sharedCommits) begin(r *http.Request, series uint64) (ctx context.Conte
 	schedule, offered := c.scheduleLocked(now, pause)
 	if offered {
 		c.waiting++
-		ctx = beat.WithOffer(ctx, schedule)
+		ctx = entry.WithOffer(ctx, schedule)
 	}
 	return ctx, func() {
 		c.mu.Lock()
@@ -68,21 +68,21 @@ func (c *sharedCommits) begin(r *http.Request, series uint64) (ctx context.Conte
 
 // scheduleLocked returns the schedule for a write that follows the given pause, or false if the
 // write takes the ordinary path.
-func (c *sharedCommits) scheduleLocked(now time.Time, pause time.Duration) (beat.Schedule, bool) {
+func (c *sharedCommits) scheduleLocked(now time.Time, pause time.Duration) (entry.Schedule, bool) {
 	if pause < minPause {
-		return beat.Schedule{}, false
+		return entry.Schedule{}, false
 	}
 	meanGap := now.Sub(c.arrivals[0]) / rateWrites
 	copy(c.arrivals[:], c.arrivals[1:])
 	c.arrivals[rateWrites-1] = now
 
-	schedule := beat.For(now, min(pause, maxPause))
+	schedule := entry.ScheduleFor(now, min(pause, maxPause))
 	switch {
 	case meanGap > schedule.Deadline.Sub(now): // Probably no other write would join this one.
-		return beat.Schedule{}, false
+		return entry.Schedule{}, false
 	case c.waiting+1 >= c.maxWaiting, c.limiter.isFilling():
 		// Waiting must not cause rejections. This write takes the waiting ones along.
-		return beat.Schedule{Beat: now, Gathered: now, Deadline: now}, true
+		return entry.Schedule{Beat: now, Gathered: now, Deadline: now}, true
 	}
 	return schedule, true
 }

@@ -21,14 +21,14 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
 	sendInterval = 15 * time.Second
 	// learningRounds is the number of writes that show how long a sender pauses.
 	learningRounds = 2
-	longestWait    = time.Second/2 + beat.MaxGather
+	longestWait    = time.Second/2 + entry.MaxGather
 )
 
 // beatReceiver is a receiver whose proposer waits for the beat like that of a leader.
@@ -37,7 +37,7 @@ type beatReceiver struct {
 	remotewrite.Proposer
 	t          *testing.T
 	began      time.Time
-	queue      *beat.Queue[struct{}]
+	queue      *entry.Queue[struct{}]
 	commitTime time.Duration
 
 	mu           sync.Mutex // protects the fields below
@@ -49,7 +49,7 @@ func simulateReceiver(t *testing.T, change func(*remotewrite.Config), test func(
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &beatReceiver{t: t, began: time.Now(), commitTime: time.Millisecond}
-		r.queue = beat.NewQueue(func(batch []struct{}) { r.commit(len(batch)) })
+		r.queue = entry.NewQueue(func(batch []struct{}) { r.commit(len(batch)) })
 		r.receiver = newReceiver(t, func(c *remotewrite.Config) {
 			r.Proposer, c.Proposer = c.Proposer, r
 			if change != nil {
@@ -61,7 +61,7 @@ func simulateReceiver(t *testing.T, change func(*remotewrite.Config), test func(
 }
 
 func (r *beatReceiver) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
-	if schedule, ok := beat.ScheduleOf(ctx); ok {
+	if schedule, ok := entry.ScheduleOf(ctx); ok {
 		<-r.queue.Add(schedule.Gathered, len(data), struct{}{}).Done()
 	} else {
 		r.commit(1)

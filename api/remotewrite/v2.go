@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/common/model"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
 
 // v2 decodes an io.prometheus.write.v2.Request. It collects all symbols first, because fields may
@@ -235,7 +235,7 @@ func (d *decoder) keyV2() error {
 		if len(key)+len(name)+len(value) > d.maxLabel {
 			return fmt.Errorf(labelsTooLong, nameInKey(key), d.maxLabel)
 		}
-		key = table.AppendKey(key, name, value)
+		key = seriestable.AppendKey(key, name, value)
 	}
 	d.key = key
 	return nil

@@ -19,12 +19,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // capacityAttr is the node attribute with a node's current capacity.
@@ -129,7 +129,7 @@ func (lim *limiter) run(ctx context.Context) {
 			interval = steadyInterval
 		}
 		series = lim.fsm.SeriesCount()
-		cluster.Sleep(ctx, tick.Until(interval))
+		cluster.Sleep(ctx, timeutil.Until(interval))
 	}
 }
 

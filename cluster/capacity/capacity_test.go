@@ -16,14 +16,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 )
 
 // fakeNode simulates a cluster on top of a single FSM.

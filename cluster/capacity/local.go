@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // Auto is the series limit that derives a node's capacity from its memory limit.

@@ -4,9 +4,9 @@
 package capacity
 
 import (
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // The series can outgrow a node while it is away. Its capacity would then reject the new series of

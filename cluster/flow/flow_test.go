@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 func TestInflight(t *testing.T) {
@@ -91,7 +91,7 @@ func TestSmallEntriesOvertakeABacklog(t *testing.T) {
 		start := time.Now()
 		small, err := f.Admit(t.Context(), smallBytes)
 		require.NoError(t, err)
-		onBeat, err := f.Admit(beat.WithSchedule(t.Context(), beat.Schedule{}), large)
+		onBeat, err := f.Admit(entry.WithSchedule(t.Context(), entry.Schedule{}), large)
 		require.NoError(t, err)
 		require.Zero(t, time.Since(start))
 		require.LessOrEqual(t, testutil.ToFloat64(f.bytes), float64(limit))

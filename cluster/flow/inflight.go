@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
@@ -72,7 +72,7 @@ func (f *Inflight) Admit(ctx context.Context, size int) (*Ticket, error) {
 	t := &Ticket{limiter: f, weight: min(max(int64(size), minWeight), f.max)}
 	t.refs.Store(1)
 	deadline := time.Now().Add(admitTimeout)
-	_, onBeat := beat.ScheduleOf(ctx)
+	_, onBeat := entry.ScheduleOf(ctx)
 	if size > smallBytes && !onBeat {
 		t.isLarge, t.weight = true, min(t.weight, f.maxLarge)
 		if !acquire(ctx, f.large, t.weight, deadline) {

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/internal/util/parallel"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
 // splitAddress splits host:port and uses def if the port is missing. An IPv6 address must be in
@@ -204,7 +204,7 @@ func (a *Advertised) checkLoopbackLocked(o others) error {
 func (a *Advertised) resolvePeers() others {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
-	found, _ := parallel.All(a.peers, func(peer string) ([]net.IP, error) {
+	found, _ := peers.AskAll(a.peers, func(peer string) ([]net.IP, error) {
 		host, _, err := splitAddress(peer, defaultPort)
 		if err != nil {
 			return nil, err

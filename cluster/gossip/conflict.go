@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // movedTimeout is how long a member's new address is trusted without confirmation by memberlist.
@@ -119,7 +119,7 @@ func (g *Gossip) identify(address string) IdentityResponse {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), g.config.Door.MaxDialTime())
 	defer cancel()
-	w, err := wire.CallJSONAt[IdentityResponse](ctx, g.config.Calls, "", address, CallIdentity, nil)
+	w, err := transport.CallJSONAt[IdentityResponse](ctx, g.config.Calls, "", address, CallIdentity, nil)
 	if err != nil {
 		return IdentityResponse{}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip provides peer discovery, using hashicorp/memberlist over package wire. It reports
+// Package gossip provides peer discovery, using hashicorp/memberlist over package transport. It reports
 // which nodes exist and at which addresses. Membership is defined by the Raft configuration, and
 // package peers decides which members are up: gossip takes about half a minute to drop a dead node.
 //
@@ -22,8 +22,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 // Member is a node that gossip knows.
@@ -63,8 +63,8 @@ func (m Meta) encode(limit int) []byte {
 // Config configures a Gossip. All fields but Run are required. No callback except Find may block.
 type Config struct {
 	ID        string
-	Door      *wire.Transport
-	Calls     *wire.RPC
+	Door      *transport.Transport
+	Calls     *transport.RPC
 	Advertise *Advertised
 	Peers     []string // Peers as host:port. All addresses of a name are retried indefinitely.
 	SeenFile  string   // File that stores the last known peer addresses.
@@ -93,8 +93,8 @@ type Config struct {
 type Gossip struct {
 	config    Config
 	metrics   *metrics
-	limit     liblog.Limiter
-	transport *wire.MemberlistTransport
+	limit     logging.Limiter
+	transport *transport.MemberlistTransport
 	list      atomic.Pointer[list]
 	// replacing is a semaphore. It is taken while list is replaced, and permanently by Close.
 	replacing chan struct{}
@@ -138,7 +138,7 @@ func Start(c Config) (*Gossip, error) {
 	if c.Advertise.ipPort().IP == nil {
 		c.Advertise.update(c.Advertise.resolvePeers())
 	}
-	g.transport = wire.NewMemberlistTransport(c.Door)
+	g.transport = transport.NewMemberlistTransport(c.Door)
 	if err := g.startList(); err != nil {
 		return nil, errors.Join(err, g.transport.Shutdown())
 	}

@@ -19,8 +19,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/health"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -38,7 +38,7 @@ const (
 // memberlist forgets a failed member after 30 seconds and never contacts it again
 // (hashicorp/memberlist#222), so the two sides of a healed partition would otherwise stay apart.
 func (g *Gossip) joinLoop() {
-	for wait, joined := time.Duration(0), (time.Time{}); tick.Sleep(g.ctx, wait); wait = tick.Until(joinIntervalAlone) {
+	for wait, joined := time.Duration(0), (time.Time{}); timeutil.Sleep(g.ctx, wait); wait = timeutil.Until(joinIntervalAlone) {
 		g.clearJoinFailures()
 		resync := g.memberRestarted() || g.isDisplaced()
 		urgent := resync || len(g.Members()) < 2 || g.config.Advertise.needsUpdate()
@@ -135,7 +135,7 @@ func (g *Gossip) refreshLoop() {
 	var written map[string]string
 	defer func() { g.persistSeen(written) }() // The node may stop right after it has met its peers.
 	forgottenAt := time.Now()
-	for tick.Sleep(g.ctx, tick.Until(refreshInterval)) {
+	for timeutil.Sleep(g.ctx, timeutil.Until(refreshInterval)) {
 		if time.Since(forgottenAt) >= forgetInterval {
 			g.forgetRemoved()
 			forgottenAt = time.Now()

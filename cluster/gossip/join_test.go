@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 func TestRemovedNodesAreForgotten(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 // moveLeaveTimeout limits the wait for the broadcast that releases this node's previous address.
@@ -33,7 +33,7 @@ func (l *list) shutdown() error {
 }
 
 // sharedTransport is a transport that outlives its memberlist instance.
-type sharedTransport struct{ *wire.MemberlistTransport }
+type sharedTransport struct{ *transport.MemberlistTransport }
 
 func (sharedTransport) Shutdown() error { return nil }
 
@@ -58,7 +58,7 @@ func (g *Gossip) startList() error {
 	conf.DeadNodeReclaimTime = time.Second
 	d := (*delegate)(g)
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = d, events{d, l}, d, d
-	conf.Logger = liblog.Memberlist(g.config.Logger)
+	conf.Logger = logging.Memberlist(g.config.Logger)
 	conf.Transport = sharedTransport{g.transport}
 
 	g.mu.Lock()

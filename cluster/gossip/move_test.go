@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
 var wildcard = &net.TCPAddr{IP: net.IPv6unspecified, Port: defaultPort}
@@ -122,12 +122,12 @@ func startMember(t *testing.T, id string, host *simnet.Host, listen string, f *f
 
 // startRecordingMember is like startMember, and records the member's obstacles in problems.
 func startRecordingMember(t *testing.T, problems *JoinProblems, id string, host *simnet.Host, listen string, f *fakeMachine, peers ...string) (g *Gossip, stop func()) {
-	credentials, err := wire.InsecureCredentials(id)
+	credentials, err := transport.InsecureCredentials(id)
 	require.NoError(t, err)
-	door, err := wire.Open(wire.Config{Address: listen, ID: id, Network: host, Credentials: credentials, Refused: func(net.Addr, error) {}})
+	door, err := transport.Open(transport.Config{Address: listen, ID: id, Network: host, Credentials: credentials, Refused: func(net.Addr, error) {}})
 	require.NoError(t, err)
-	calls := wire.NewRPC(door, wire.Identity{Node: id, Cluster: func() string { return "" }}, nil)
-	wire.HandleJSON(calls, CallIdentity, func(context.Context, struct{}) (IdentityResponse, error) {
+	calls := transport.NewRPC(door, transport.Identity{Node: id, Cluster: func() string { return "" }}, nil)
+	transport.HandleJSON(calls, CallIdentity, func(context.Context, struct{}) (IdentityResponse, error) {
 		return IdentityResponse{ID: id, Instance: id}, nil
 	})
 	calls.Serve()

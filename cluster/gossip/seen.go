@@ -9,7 +9,7 @@ import (
 	"maps"
 	"os"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // SeenFile is the name of the file that ReadSeen reads.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // cleanupLoop periodically deletes the imports that are no longer needed, until ctx is done.
@@ -68,7 +68,7 @@ func (m *Importer) abort(id string) {
 	var wg sync.WaitGroup
 	for _, member := range m.cluster.Servers() {
 		if member != m.cluster.ID() && m.cluster.Alive(member) {
-			wg.Go(func() { _, _ = wire.CallJSON[struct{}](ctx, m.cluster.Calls(), member, callAbort, id) })
+			wg.Go(func() { _, _ = transport.CallJSON[struct{}](ctx, m.cluster.Calls(), member, callAbort, id) })
 		}
 	}
 	wg.Wait()

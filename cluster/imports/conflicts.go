@@ -17,11 +17,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/query/replicas"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/replicas"
 )
 
 // SetPreceding sets the existing samples that queries prefer to imported ones, if there are more than
@@ -106,7 +106,7 @@ func (j *preparation) countConflicts(ctx context.Context, existing, added replic
 				continue
 			}
 			if j.report.Conflicts == 0 {
-				j.firstConflict = fmt.Sprintf("%.200s at %s", set.At().Labels(), timefmt.Millis(it.AtT()))
+				j.firstConflict = fmt.Sprintf("%.200s at %s", set.At().Labels(), timeutil.FormatMillis(it.AtT()))
 			}
 			j.report.Conflicts++
 		}

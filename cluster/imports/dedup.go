@@ -19,12 +19,12 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Dedup decides whether an import is treated as a second HA replica. Such an import only fills the
@@ -245,7 +245,7 @@ func union(all ...replicas.Selector) replicas.Selector {
 		for _, one := range all {
 			sets = append(sets, one(ctx, ms...))
 		}
-		return rankmerge.Sets(view.Overlay, sets...)
+		return seriesutil.MergeSets(querier.Overlay, sets...)
 	}
 }
 
@@ -254,7 +254,7 @@ type openBlocks []io.Closer
 
 // block opens the closed range [mint, maxt] of the block in dir.
 func (o *openBlocks) block(dir string, mint, maxt int64) (replicas.Selector, error) {
-	q, err := blockread.OpenQuerier(dir, mint, maxt)
+	q, err := blockfile.OpenQuerier(dir, mint, maxt)
 	if err != nil {
 		return nil, err
 	}

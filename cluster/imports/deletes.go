@@ -11,9 +11,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // errOvertaken means that the caller of an import must apply further deletes to its blocks.
@@ -79,7 +78,7 @@ func checkBlockAgainst(ctx context.Context, dir string, deletes []storage.Deleti
 	}
 	defer b.Close()
 	for _, d := range deletes {
-		q, err := blockread.NewChunkQuerier(b, d.Mint, d.Maxt)
+		q, err := blockfile.NewChunkQuerier(b, d.Mint, d.Maxt)
 		if err != nil {
 			return err
 		}

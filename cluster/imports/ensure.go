@@ -17,11 +17,11 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/retry"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 const (
@@ -46,7 +46,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 	m.touch(x.ID)
 	defer m.waiting.Set(0)
 	firstAttempt := true
-	err := retry.Loop(m.cluster.Context(), retry.Doubling(retryMin, retryMax), func() error {
+	err := progress.RetryLoop(m.cluster.Context(), progress.Doubling(retryMin, retryMax), func() error {
 		present, err := m.hasFiles(x)
 		if err == nil && !present {
 			m.waiting.Set(1)
@@ -56,7 +56,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 			}
 			err = m.fetchFromPeers(ctx, x)
 		}
-		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) {
+		if ctx.Err() != nil || errors.Is(err, transport.ErrGone) {
 			return backoff.Permanent(err)
 		}
 		return err
@@ -94,7 +94,7 @@ func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 	select {
 	case <-f.done:
 		if f.err != nil && !started {
-			// Does not wrap wire.ErrGone, because that fetch may not have tried every member.
+			// Does not wrap transport.ErrGone, because that fetch may not have tried every member.
 			return fmt.Errorf("fetch started by another request failed: %s", f.err)
 		}
 		return f.err
@@ -111,7 +111,7 @@ func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 func (m *Importer) recordIndex(x entry.Import, index uint64) string {
 	id := x.ID
 	m.mu.Lock()
-	m.applied[id] = reclaim.Import{ID: id, Index: index, Blocks: x.Blocks}
+	m.applied[id] = disk.Import{ID: id, Index: index, Blocks: x.Blocks}
 	m.mu.Unlock()
 	m.cluster.Go(func(ctx context.Context) { m.persistIndex(ctx, id, index) })
 	return m.path(id)
@@ -119,7 +119,7 @@ func (m *Importer) recordIndex(x entry.Import, index uint64) string {
 
 // persistIndex writes the index file of an import, retrying until it succeeds or ctx is done.
 func (m *Importer) persistIndex(ctx context.Context, id string, index uint64) {
-	_ = retry.Loop(ctx, retry.Doubling(retryMin, retryMax), func() error {
+	_ = progress.RetryLoop(ctx, progress.Doubling(retryMin, retryMax), func() error {
 		err := durable.ReplaceFile(filepath.Join(m.path(id), indexFile), strconv.AppendUint(nil, index, 10))
 		if errors.Is(err, os.ErrNotExist) { // The import has been deleted in the meantime.
 			return nil

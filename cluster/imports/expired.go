@@ -10,9 +10,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/query/samplecount"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // ErrNoBucket means that an import has samples for the cluster's object storage, which this node
@@ -26,7 +26,7 @@ func (m *Importer) checkBucket(block string, minTime, cutoff int64) error {
 		return nil
 	}
 	return fmt.Errorf("block %s has samples before %s: %w; set the flag and restart the node, or import through another node",
-		block, timefmt.Millis(cutoff), ErrNoBucket)
+		block, timeutil.FormatMillis(cutoff), ErrNoBucket)
 }
 
 // installedBlock is a block of an import that the nodes install.
@@ -56,20 +56,20 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 		}
 		switch {
 		case b.MinTime < cutoff:
-			expired, err := samplecount.Count(ctx, k.dir, k.minTime, min(k.maxTime, cutoff)-1)
+			expired, err := blockfile.CountSamples(ctx, k.dir, k.minTime, min(k.maxTime, cutoff)-1)
 			if err != nil {
 				return fmt.Errorf("count the expired samples of block %s: %w", k.name, err)
 			}
 			r.Warnings = append(r.Warnings,
 				fmt.Sprintf("block %s is only partly imported: %d of its %d samples are older than the retention, which reaches back to %s; %s",
-					k.name, expired.Samples, b.Samples, timefmt.Millis(cutoff), raiseRetention))
+					k.name, expired.Samples, b.Samples, timeutil.FormatMillis(cutoff), raiseRetention))
 			r.Expired += expired.Samples
 			r.Samples -= expired.Samples
 			b.Samples -= expired.Samples
 			b.MinTime = min(cutoff, b.MaxTime)
 		case b.MinTime < now.Expected && !m.fsm.Settings().Bucket:
 			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s",
-				k.name, timefmt.Millis(now.Expected), raiseRetention))
+				k.name, timeutil.FormatMillis(now.Expected), raiseRetention))
 		}
 	}
 	return nil
@@ -102,7 +102,7 @@ func (j *preparation) reportBucketRetention(name string, minTime int64) {
 	if j.limits.Bucket && minTime < oldest {
 		j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(
 			"block %s: the retention of the object storage drops its samples before %s; to keep them, raise --objstore.retention and import again",
-			name, timefmt.Millis(oldest)))
+			name, timeutil.FormatMillis(oldest)))
 	}
 }
 
@@ -114,7 +114,7 @@ func (j *preparation) countExpiredByPolicy(ctx context.Context, p storage.Prepar
 	if policy.HighestCutoff() <= p.MinTime {
 		return nil
 	}
-	n, err := samplecount.Before(ctx, p.Dir(j.path(j.entry.ID)), policy.Cutoff)
+	n, err := blockfile.SamplesBefore(ctx, p.Dir(j.path(j.entry.ID)), policy.Cutoff)
 	j.report.ExpiredByPolicy += n
 	return err
 }

@@ -11,15 +11,13 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/parallel"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 const (
@@ -41,11 +39,11 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 		return nil
 	}
 	ids, voters := m.cluster.Servers(), m.cluster.Voters()
-	_, errs := parallel.All(ids, func(id string) (struct{}, error) {
+	_, errs := peers.AskAll(ids, func(id string) (struct{}, error) {
 		if id == m.cluster.ID() {
 			return struct{}{}, nil
 		}
-		return wire.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
+		return transport.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
 	})
 	have := 0
 	var failed, full []error
@@ -54,8 +52,8 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 		switch {
 		case errs[i] == nil && slices.Contains(voters, id):
 			have++
-		case errs[i] == nil, errors.Is(errs[i], wire.ErrDead):
-		case reports[id].Disk == diskspace.Critical.String():
+		case errs[i] == nil, errors.Is(errs[i], transport.ErrDead):
+		case reports[id].Disk == disk.Critical.String():
 			full = append(full, fmt.Errorf("node %s: %w", id, errs[i]))
 		default:
 			failed = append(failed, fmt.Errorf("node %s: %w", id, errs[i]))
@@ -138,7 +136,7 @@ func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
 	}
 }
 
-// fetchFrom tries the nodes in order. The error wraps wire.ErrGone if none of them has the files.
+// fetchFrom tries the nodes in order. The error wraps transport.ErrGone if none of them has the files.
 func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string, blocksLog bool) error {
 	reserve := m.cluster.DiskBudget().Reserve
 	if blocksLog { // The waiting entries include those that free space.
@@ -157,20 +155,20 @@ func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string,
 		if err == nil {
 			return m.finish(x)
 		}
-		if errors.Is(err, wire.ErrGone) {
+		if errors.Is(err, transport.ErrGone) {
 			gone++
 		}
 		errs = append(errs, err)
 	}
 	if gone < len(from) {
-		// Does not wrap wire.ErrGone, because some node may still have the files.
+		// Does not wrap transport.ErrGone, because some node may still have the files.
 		return fmt.Errorf("fetch import %s: %s", x.ID, errors.Join(errs...))
 	}
 	return fmt.Errorf("fetch import %s: %w", x.ID, errors.Join(errs...))
 }
 
 func (m *Importer) fetchAll(ctx context.Context, x entry.Import, from string) error {
-	source := files.Source{
+	source := transport.FileSource{
 		From: m.cluster.Calls(), Node: from, Kind: filesKind, ID: x.ID, Patience: fetchStallTimeout,
 		Failed: func(err error, wait time.Duration) {
 			m.logger.Warn("Failed to fetch a file of an import; will retry", "id", x.ID, "from", from, "err", err, "wait", wait)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/query/samplecount"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 const orAcceptGaps = "or import only the other samples with --accept-gaps (API: accept_gaps=true)"
@@ -68,7 +68,7 @@ func (j *preparation) checkLimits(staged []stagedBlock, isBatch bool) error {
 		return fmt.Errorf("%w: %w", ErrRejected, err)
 	case j.limits.SizeBytes == 0 && j.limits.cutsEarly(raw, now):
 		return fmt.Errorf("the longer retention is not in effect yet, so the nodes still drop the samples before %s; retry, %s",
-			timefmt.Millis(j.limits.Cutoff), orAcceptGaps)
+			timeutil.FormatMillis(j.limits.Cutoff), orAcceptGaps)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (j *preparation) checkOtherSeries(ctx context.Context, name string, p stora
 		return nil
 	}
 	policy := j.fsm.RetentionState().Hiding()
-	n, err := samplecount.Before(ctx, p.Dir(j.path(j.entry.ID)), func(ls labels.Labels) int64 {
+	n, err := blockfile.SamplesBefore(ctx, p.Dir(j.path(j.entry.ID)), func(ls labels.Labels) int64 {
 		i := policy.Find(ls)
 		if i < 0 || policy[i].IsDefault() {
 			return oldest
@@ -118,5 +118,5 @@ func (r *Report) CheckSizeLimit() error {
 		return nil
 	}
 	return fmt.Errorf("the import is incomplete, so keep the old files: the size limit drops the samples before %s; "+
-		"raise --storage.tsdb.retention.size and import again", timefmt.Millis(r.ExpectedCutoff))
+		"raise --storage.tsdb.retention.size and import again", timeutil.FormatMillis(r.ExpectedCutoff))
 }

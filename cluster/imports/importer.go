@@ -11,7 +11,7 @@
 // fetches them from any other member. Each member therefore keeps the files for as long as its log
 // may hold the entry (ensure.go). This takes no extra disk space while the installed blocks are
 // hard links to the same files. Once they are replaced, the node truncates its log early and deletes
-// the files (cluster/internal/upkeep/reclaimer.go).
+// the files (cluster/maintenance/reclaimer.go).
 //
 //	<Dir>/imports/<id>/<ULID>/...   the blocks
 //	<Dir>/imports/<id>/list         the import as JSON, written once all files are durable
@@ -39,13 +39,13 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // proposeTimeout is the time limit for committing an import's log entry.
@@ -110,10 +110,10 @@ type Importer struct {
 	fetched prometheus.Counter
 	waiting prometheus.Gauge
 
-	mu       sync.Mutex                // Protects the fields below.
-	fetches  map[string]*fetch         // Running downloads by import ID.
-	applied  map[string]reclaim.Import // The applied imports by ID.
-	lastUsed map[string]time.Time      // When each import was last used or first seen.
+	mu       sync.Mutex             // Protects the fields below.
+	fetches  map[string]*fetch      // Running downloads by import ID.
+	applied  map[string]disk.Import // The applied imports by ID.
+	lastUsed map[string]time.Time   // When each import was last used or first seen.
 }
 
 // New returns an Importer and registers it with n, which must not have been started yet.
@@ -127,7 +127,7 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 		waiting: metrics.NewGauge(prometheus.GaugeOpts{
 			Name: "deucalion_raft_import_waiting", Help: "1 while this node cannot apply log entries because the blocks of an import are missing or unreadable.",
 		}),
-		fetches: make(map[string]*fetch), applied: make(map[string]reclaim.Import), lastUsed: make(map[string]time.Time),
+		fetches: make(map[string]*fetch), applied: make(map[string]disk.Import), lastUsed: make(map[string]time.Time),
 	}
 	if err := durable.MkdirAll(m.dir, 0o755); err != nil {
 		return nil, err
@@ -142,10 +142,10 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	f.SetImportFiles(m)
 	n.ServeFiles(filesKind, m.files())
 	n.CheckEntries(m.checkEntry)
-	wire.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
-	wire.HandleJSON(n.Calls(), callTurn, m.handleTurn)
-	wire.HandleJSON(n.Calls(), callAbort, m.handleAbort)
-	wire.HandleJSON(n.Calls(), callSuperseded, m.handleSuperseded)
+	transport.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
+	transport.HandleJSON(n.Calls(), callTurn, m.handleTurn)
+	transport.HandleJSON(n.Calls(), callAbort, m.handleAbort)
+	transport.HandleJSON(n.Calls(), callSuperseded, m.handleSuperseded)
 	n.Go(m.cleanupLoop)
 	return m, err
 }
@@ -190,7 +190,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	defer m.runMu.Unlock()
 	ctx, stop := progress.Watch(ctx, progress.StallTimeout)
 	defer stop()
-	x := entry.Import{ID: identity.Random(8), Term: cluster.TermOf(ctx)}
+	x := entry.Import{ID: gossip.RandomID(8), Term: cluster.TermOf(ctx)}
 	m.runningID.Store(x.ID)
 	defer m.runningID.Store("")
 	defer m.claimed.Store(false)
@@ -255,7 +255,7 @@ func (m *Importer) checkEntry(ctx context.Context, b []byte) error {
 		return err
 	}
 	err := m.fetchFromPeers(ctx, x)
-	if errors.Is(err, wire.ErrGone) {
+	if errors.Is(err, transport.ErrGone) {
 		return fmt.Errorf("%w: %w", cluster.ErrBadEntry, err)
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // DefaultRetention is the retention time of a server on which none is configured.
@@ -120,7 +120,7 @@ func (l Limits) checkAllExpired(raw []Meta, now time.Time) error {
 	if l.Bucket {
 		remedy = "raise --objstore.retention on all nodes"
 	}
-	return fmt.Errorf("all samples are older than the retention, which reaches back to %s; %s", timefmt.Millis(l.oldestKept(now)), remedy)
+	return fmt.Errorf("all samples are older than the retention, which reaches back to %s; %s", timeutil.FormatMillis(l.oldestKept(now)), remedy)
 }
 
 // checkDefault tolerates the expired samples of a Prometheus that has stopped at most pause ago.
@@ -137,7 +137,7 @@ func (l Limits) checkDefault(raw []Meta, now time.Time, pause time.Duration) err
 		return nil
 	}
 	return fmt.Errorf("%w, which would drop the samples from %s to %s; set --storage.tsdb.retention.time on all nodes%s, %s",
-		ErrDefaultRetention, timefmt.Millis(oldest), timefmt.Millis(l.oldestKept(now)), orInFile, orAcceptGaps)
+		ErrDefaultRetention, timeutil.FormatMillis(oldest), timeutil.FormatMillis(l.oldestKept(now)), orInFile, orAcceptGaps)
 }
 
 // cutsEarly reports whether the replicated cutoff drops samples of the blocks that the retention time
@@ -161,7 +161,7 @@ func (l Limits) checkSize(raw []Meta, now time.Time) error {
 	const remedy = "raise --storage.tsdb.retention.size, " + orAcceptGaps
 	switch {
 	case l.cutsEarly(raw, now):
-		return fmt.Errorf("the size limit drops the samples before %s; %s", timefmt.Millis(l.Cutoff), remedy)
+		return fmt.Errorf("the size limit drops the samples before %s; %s", timeutil.FormatMillis(l.Cutoff), remedy)
 	case bytes > l.SizeBytes:
 		return fmt.Errorf("the size limit drops the oldest samples, because the blocks have %d bytes and it allows %d; %s", bytes, l.SizeBytes, remedy)
 	}
@@ -191,5 +191,5 @@ func (l Limits) checkDownsampled(blocks []Meta, now time.Time) error {
 	}
 	oldest, end := timeRange(lost)
 	return fmt.Errorf("samples from %s to %s are only in blocks that were downsampled by Thanos, such as %s, which cannot be imported; add the raw blocks, %s",
-		timefmt.Millis(oldest), timefmt.Millis(end), lost[0].ULID, orAcceptGaps)
+		timeutil.FormatMillis(oldest), timeutil.FormatMillis(end), lost[0].ULID, orAcceptGaps)
 }

@@ -19,11 +19,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/query/replicas"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/replicas"
 )
 
 // source provides the blocks of an import. Its stage function writes them to the subdirectories 0
@@ -186,7 +186,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	}
 	beyondRetention, canUpload := whole.MaxTime <= cutoff, j.uploadOld != nil
 	if beyondRetention && !canUpload {
-		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, timefmt.Millis(cutoff), raiseRetention)
+		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, timeutil.FormatMillis(cutoff), raiseRetention)
 		r.Expired += whole.Samples
 		return os.RemoveAll(whole.Dir(parent))
 	}

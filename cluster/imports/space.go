@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // reserve reserves disk space for writing bytes to a file or directory.
@@ -39,19 +39,19 @@ func (m *Importer) loadApplied() error {
 		id := dir.Name()
 		index, applied := m.logIndex(id)
 		if x, err := m.list(id); err == nil && applied && index != unknownIndex {
-			m.applied[id] = reclaim.Import{ID: id, Index: index, Blocks: x.Blocks}
+			m.applied[id] = disk.Import{ID: id, Index: index, Blocks: x.Blocks}
 		}
 	}
 	return err
 }
 
-// appliedImports implements reclaim.Imports.
+// appliedImports implements disk.Imports.
 type appliedImports struct{ *Importer }
 
-func (m appliedImports) List() []reclaim.Import {
+func (m appliedImports) List() []disk.Import {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.DeleteFunc(slices.Collect(maps.Values(m.applied)), func(x reclaim.Import) bool { return m.busyLocked(x.ID) })
+	return slices.DeleteFunc(slices.Collect(maps.Values(m.applied)), func(x disk.Import) bool { return m.busyLocked(x.ID) })
 }
 
 func (m appliedImports) Remove(id string) { m.remove(id) }

@@ -14,10 +14,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -26,7 +26,7 @@ const (
 	indexFile    = "index"
 	uploadSuffix = ".upload"
 
-	// filesKind is the name under which import files are served to other nodes; see files.Kind.
+	// filesKind is the name under which import files are served to other nodes; see transport.FileKind.
 	filesKind = "import"
 	// leaseTTL is how long an import's files are kept after another member has fetched one of them.
 	// That member may still need the others, and its FSM stops if no node has them.
@@ -123,9 +123,9 @@ func (s *store) checkFiles(x entry.Import, full bool) (bool, error) {
 	return true, nil
 }
 
-// files returns the files.Kind that serves complete imports to other nodes.
-func (s *store) files() files.Kind {
-	return files.Kind{Keep: leaseTTL, Open: func(id string) (set files.Set, err error) {
+// files returns the transport.FileKind that serves complete imports to other nodes.
+func (s *store) files() transport.FileKind {
+	return transport.FileKind{Keep: leaseTTL, Open: func(id string) (set transport.FileSet, err error) {
 		if err := (entry.Import{ID: id}).Check(); err != nil {
 			return set, errors.Join(err, os.ErrNotExist)
 		}
@@ -133,7 +133,7 @@ func (s *store) files() files.Kind {
 		if err != nil {
 			return set, err
 		}
-		set = files.Set{Dir: s.path(id), Files: map[string]blocks.File{}, Release: func() error { return nil }}
+		set = transport.FileSet{Dir: s.path(id), Files: map[string]blocks.File{}, Release: func() error { return nil }}
 		set.AddBlocks("", x.Blocks)
 		return set, nil
 	}}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 const (
@@ -29,14 +29,14 @@ func (m *Importer) repairIfSuperseded(ctx context.Context, index uint64) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, supersededTimeout)
 		defer cancel()
-		yes, err := wire.CallJSON[bool](ctx, m.cluster.Calls(), id, callSuperseded, index)
+		yes, err := transport.CallJSON[bool](ctx, m.cluster.Calls(), id, callSuperseded, index)
 		return err == nil && yes
 	})
 	if !superseded {
 		return nil
 	}
 	m.logger.Warn("The other nodes have replaced an import with a snapshot; this node will restart to catch up from it", "index", index)
-	if err := snapshots.DropAfter(filepath.Dir(m.dir), index-1); err != nil {
+	if err := snapshotstore.DropAfter(filepath.Dir(m.dir), index-1); err != nil {
 		return err
 	}
 	m.fsm.Diverged()

@@ -17,7 +17,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // maxImportFiles limits the number of files in an import. Most are 512 MiB chunk segments.

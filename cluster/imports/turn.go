@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/parallel"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 const (
@@ -59,11 +59,11 @@ func (m *Importer) otherClaim(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, turnCallTimeout)
 	defer cancel()
 	ids := m.cluster.Servers()
-	claims, _ := parallel.All(ids, func(id string) (bool, error) {
+	claims, _ := peers.AskAll(ids, func(id string) (bool, error) {
 		if id == m.cluster.ID() || !m.cluster.Alive(id) {
 			return false, nil
 		}
-		return wire.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{})
+		return transport.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{})
 	})
 	if i := slices.Index(claims, true); i >= 0 {
 		return ids[i]

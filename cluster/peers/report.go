@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/health"
 )
 
 // Values of Status.Role.
@@ -53,7 +53,7 @@ type Report struct {
 
 	Times
 	// Fitness, Process and Candidacy are only for use within this module.
-	Fitness   fitness.Report `json:"fitness,omitzero"`
+	Fitness   health.Fitness `json:"fitness,omitzero"`
 	Process   Process        `json:"process,omitzero"`
 	Candidacy Candidacy      `json:"candidacy,omitzero"`
 	// Told holds the encoded node attributes and, if they were requested, the status fields. Read
@@ -93,12 +93,12 @@ type Candidacy struct {
 
 // readings holds the values of a Report that change all the time.
 type readings struct {
-	Applied     uint64          `json:"applied"`
-	Commit      uint64          `json:"commit"`
-	Last        uint64          `json:"last"`
-	ClockOffset float64         `json:"offset,omitempty"`
-	Fsync       fitness.Latency `json:"fsync,omitzero"`
-	WantsWrite  bool            `json:"wants_write,omitempty"` // Follows each slow write.
+	Applied     uint64         `json:"applied"`
+	Commit      uint64         `json:"commit"`
+	Last        uint64         `json:"last"`
+	ClockOffset float64        `json:"offset,omitempty"`
+	Fsync       health.Latency `json:"fsync,omitzero"`
+	WantsWrite  bool           `json:"wants_write,omitempty"` // Follows each slow write.
 	Times
 }
 
@@ -189,7 +189,7 @@ func (s *Status) UnmarshalJSON(b []byte) error {
 func (s Status) MarshalJSON() ([]byte, error) {
 	type plain Status
 	attributes := s.Told
-	s.Told, s.Times, s.Fitness, s.Process, s.Candidacy = nil, Times{}, fitness.Report{}, Process{}, Candidacy{}
+	s.Told, s.Times, s.Fitness, s.Process, s.Candidacy = nil, Times{}, health.Fitness{}, Process{}, Candidacy{}
 	b, err := json.Marshal(plain(s))
 	if err != nil || len(attributes) == 0 {
 		return b, err

@@ -7,8 +7,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // maxResponseHolds limits the duration of a request, in units of its hold time. The requester dates
@@ -18,7 +18,7 @@ const maxResponseHolds = 30
 // Serve registers the handler for the requests of other nodes. Once running is done, it no longer
 // holds requests open.
 func (t *Table) Serve(running context.Context) {
-	wire.HandleSequence(t.calls, Call, func(ctx context.Context, req watchRequest, send func(any) error) {
+	transport.HandleSequence(t.calls, Call, func(ctx context.Context, req watchRequest, send func(any) error) {
 		start := time.Now()
 		if t.receive(req) {
 			holding, cancel := context.WithCancel(ctx)
@@ -70,7 +70,7 @@ func (t *Table) sendPublished(ctx context.Context, req watchRequest, start time.
 // awaitPublication returns the next report that differs from version, or else the first one after
 // the next multiple of hold. All responses thus share the wakeup and the report of the health check.
 func (t *Table) awaitPublication(ctx context.Context, version uint64, hold time.Duration) (publication, bool) {
-	wait := tick.Until(hold)
+	wait := timeutil.Until(hold)
 	due, overdue := time.Now().Add(wait), time.NewTimer(wait+hold/10)
 	defer overdue.Stop()
 	for {

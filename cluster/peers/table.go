@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -59,11 +59,11 @@ type Options struct {
 
 // Table holds the latest report and the liveness of each node. Safe for concurrent use.
 type Table struct {
-	calls     *wire.RPC
+	calls     *transport.RPC
 	clock     *Clock
 	observer  attribute.Observer // May be nil.
 	opts      Options
-	awake     tick.AwakeClock
+	awake     timeutil.AwakeClock
 	createdAt time.Time
 
 	publishMu sync.Mutex // Keeps an older report of the local node from replacing a newer one.
@@ -77,7 +77,7 @@ type Table struct {
 }
 
 // NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
-func NewTable(calls *wire.RPC, clock *Clock) *Table {
+func NewTable(calls *transport.RPC, clock *Clock) *Table {
 	return &Table{
 		calls: calls, clock: clock, opts: Options{Timeout: StaleAfter}, createdAt: time.Now(),
 		members: make(map[string]*member), changed: make(chan struct{}), version: 1, published: make(chan struct{}),

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // minRetryDelay is the delay after the first failed exchange. It is short because the next attempt
@@ -194,7 +194,7 @@ func (t *Table) exchange(ctx context.Context, id string, req watchRequest, recei
 	start, awakeStart := time.Now(), t.awake.Now()
 	isLocal := id == t.opts.ID // Only Publish may store the local report, because it counts the changes.
 	var previous watchResponse
-	err := wire.CallSequence(ctx, t.calls, id, Call, req, func(resp watchResponse) bool {
+	err := transport.CallSequence(ctx, t.calls, id, Call, req, func(resp watchResponse) bool {
 		if resp.Readings != nil {
 			resp.Report, resp.Version = previous.Report, previous.Version
 			resp.setReadings(*resp.Readings)
@@ -217,7 +217,7 @@ func (t *Table) exchange(ctx context.Context, id string, req watchRequest, recei
 	defer t.mu.Unlock()
 	m := t.memberLocked(id)
 	switch {
-	case errors.Is(err, wire.ErrRemote) && !errors.Is(err, wire.ErrWrongNode):
+	case errors.Is(err, transport.ErrRemote) && !errors.Is(err, transport.ErrWrongNode):
 		t.respondedLocked(m)
 	case errors.Is(err, syscall.ECONNREFUSED) && m.refusedAt.IsZero() && !m.respondedAt.After(awakeStart):
 		m.refusedAt = t.awake.Now()

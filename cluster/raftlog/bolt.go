@@ -19,8 +19,8 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/mapped"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 // openBolt creates or verifies a bbolt file, and opens it with raft-boltdb; see checkBolt. inspect
@@ -92,7 +92,7 @@ func catchPanic(fn func() error) (err error) {
 			err = fmt.Errorf("panic: %v", r)
 		}
 	}()
-	fault := mapped.Catch(func() { err = fn() })
+	fault := fileutil.CatchFault(func() { err = fn() })
 	return cmp.Or(fault, err)
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -105,7 +105,7 @@ func (m *endMarker) advance(index, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.dirty {
-		time.AfterFunc(tick.Until(endMarkerInterval), m.flush)
+		time.AfterFunc(timeutil.Until(endMarkerInterval), m.flush)
 	}
 	m.index, m.term, m.dirty = index, term, true
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/residue"
+	"github.com/deucaliondb/deucalion/test/testkit/residue"
 )
 
 func TestTruncatedEntriesLeaveTheDisk(t *testing.T) {

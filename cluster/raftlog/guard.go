@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 )
 
 // exitWait is how long a failed read blocks Raft so that the process can exit cleanly.
@@ -135,15 +135,15 @@ func (g *guard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l})
 
 func (g *guard) StoreLogs(ls []*raft.Log) error {
 	start := time.Now()
-	fault.Point(fault.LogBeforeWrite)
+	failpoint.Point(failpoint.LogBeforeWrite)
 	err := g.do("log write", func() error {
-		fault.Point(fault.LogHang)
+		failpoint.Point(failpoint.LogHang)
 		return g.LogStore.StoreLogs(ls)
 	})
 	if err != nil {
 		return err
 	}
-	fault.Point(fault.LogAfterSync)
+	failpoint.Point(failpoint.LogAfterSync)
 	took := time.Since(start)
 	g.latency.add(took)
 	g.options.Metrics.write.Observe(took.Seconds())
@@ -231,7 +231,7 @@ func (g *guard) DeleteRange(lo, hi uint64) error {
 		g.sizes.limitWeight(last - hi)
 	}
 	err = g.do("log truncation", func() error { return g.LogStore.DeleteRange(lo, hi) })
-	fault.Point(fault.LogAfterTruncate)
+	failpoint.Point(failpoint.LogAfterTruncate)
 	return err
 }
 

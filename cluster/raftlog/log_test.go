@@ -22,8 +22,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -56,7 +56,7 @@ func openTestBolt(t *testing.T, dir string) raft.StableStore {
 
 func openTestWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
 	require.NoError(t, os.MkdirAll(dir, 0o755))
-	w, err := wal.Open(dir, wal.WithSegmentSize(4096), wal.WithLogger(liblog.New(discard, "wal")), wal.WithMetaStore(meta))
+	w, err := wal.Open(dir, wal.WithSegmentSize(4096), wal.WithLogger(logging.New(discard, "wal")), wal.WithMetaStore(meta))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = w.Close() })
 	return w

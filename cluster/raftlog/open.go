@@ -36,10 +36,10 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"go.etcd.io/bbolt"
 
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 // The supported kinds of log store.
@@ -225,7 +225,7 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	files := &keepUnlisted{VFS: walFiles(o.Files, &s.tail)}
 	defer files.opened.Store(true)
 	err = catchPanic(func() error {
-		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(liblog.New(o.Logger, "raft-wal")),
+		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(logging.New(o.Logger, "raft-wal")),
 			wal.WithSegmentFiler(endingFiler{segment.NewFiler(path, files), &s.endSegment}))
 		if err != nil {
 			return err

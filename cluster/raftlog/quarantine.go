@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // The parts of the Raft state that can be quarantined independently.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"sort"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // Segment is a part of the log whose disk space can only be freed as a whole.

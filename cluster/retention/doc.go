@@ -51,13 +51,13 @@
 //
 // This package only decides, and proposes log entries. From the settings to the freed space:
 //
-//   - internal/lifecycle/expiry parses the policy file, and defines the replicated state: which
+//   - storage/expiry parses the policy file, and defines the replicated state: which
 //     samples are hidden, and which may be removed.
-//   - server/internal/retentionpreview estimates what a policy would remove, or has hidden.
-//   - cluster/internal/settingsvote finds the settings of a majority.
+//   - server estimates what a policy would remove, or has hidden.
+//   - cluster/settings finds the settings of a majority.
 //   - fsm applies the entries on every node (cutoff.go, apply_expiry.go).
 //   - storage hides expired samples from queries (expiry.go), drops the blocks below the cutoff
 //     (state.go), and rewrites blocks in which only some series have expired (purge.go).
-//   - cluster/internal/disk/reclaim frees the dropped blocks that Raft snapshots still link.
-//   - history/ship expires and rewrites the blocks in the bucket.
+//   - cluster/disk frees the dropped blocks that Raft snapshots still link.
+//   - history/shipper expires and rewrites the blocks in the bucket.
 package retention

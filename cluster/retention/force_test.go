@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 )
 
 func lowOnSpace(v cluster.RetentionVote) cluster.RetentionVote {
@@ -21,13 +21,13 @@ func lowOnSpace(v cluster.RetentionVote) cluster.RetentionVote {
 
 // asking makes a voter, whose blocks each span a day, ask for a cutoff to free its disk.
 func (c *fakeCluster) asking(v cluster.RetentionVote, cutoff time.Duration) cluster.RetentionVote {
-	r := blockspace.Request{Cutoff: c.ago(cutoff)}
+	r := disk.Request{Cutoff: c.ago(cutoff)}
 	for d := 10 * day; d >= 0; d -= day {
 		r.BlockEnds = append(r.BlockEnds, c.ago(d))
 	}
 	text, err := json.Marshal(r)
 	require.NoError(c, err)
-	v.Report.Told = map[string]json.RawMessage{blockspace.RequestAttr.Name(): text}
+	v.Report.Told = map[string]json.RawMessage{disk.RequestAttr.Name(): text}
 	return v
 }
 

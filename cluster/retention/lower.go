@@ -8,9 +8,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -34,7 +34,7 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 // a leader change between the two entries does not lose the record.
 func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
 	bytes := v.settings().Size.AtLeast
-	hasLimit := bytes > 0 && bytes != settingsvote.Unlimited
+	hasLimit := bytes > 0 && bytes != settings.Unlimited
 	if !hasLimit {
 		return nil
 	}
@@ -78,7 +78,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 		return nil
 	}
 	want := storage.NoTime
-	if age != settingsvote.Unlimited {
+	if age != settings.Unlimited {
 		// timeCutoff uses the earlier of this node's and the cluster's clock. Using the later one
 		// here keeps a wrong clock from moving the cutoff back and forth.
 		_, never := rc.cluster.Newest()
@@ -106,5 +106,5 @@ func formatCutoff(t int64) string {
 	if t == storage.NoTime {
 		return "none"
 	}
-	return timefmt.Millis(t)
+	return timeutil.FormatMillis(t)
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -24,7 +24,7 @@ type policyFetcher func(ctx context.Context, hash string) (expiry.Policy, error)
 
 // sharePolicy serves this node's policy to the leader, whose own file may be in the minority.
 func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
-	wire.HandleJSON(n.Calls(), callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
+	transport.HandleJSON(n.Calls(), callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
 	return func(ctx context.Context, hash string) (_ expiry.Policy, failed error) {
 		if p := own(); p.Hash() == hash {
 			return p, nil
@@ -34,7 +34,7 @@ func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
 				continue
 			}
 			call, cancel := context.WithTimeout(ctx, policyCallTimeout)
-			p, err := wire.CallJSON[expiry.Policy](call, n.Calls(), id, callPolicy, struct{}{})
+			p, err := transport.CallJSON[expiry.Policy](call, n.Calls(), id, callPolicy, struct{}{})
 			cancel()
 			if err == nil && p.Hash() == hash {
 				return p, nil

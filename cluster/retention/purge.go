@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // purgedAttr is published by a node that has rewritten its blocks for the latest purge.
@@ -82,7 +82,7 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 	deferred, dropsBlocks := state.Deferred()
 	s.dropsBlocks, s.hiddenBefore, s.wholeBlocks = dropsBlocks, deferred.Cutoff, hidesByTimeOnly(state)
 	if s.wholeBlocks {
-		s.blockEnds = blockspace.EndsOf(rc.fsm.Storage().BlockMetas(), rc.fsm.Cutoff())
+		s.blockEnds = disk.EndsOf(rc.fsm.Storage().BlockMetas(), rc.fsm.Cutoff())
 	}
 	times, confirmed := v.settings().Times(state.Times, state.Policy)
 	s.confirmed = confirmed && times == state.Times && !rc.paused

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/disk"
 )
 
 // fittedSize provides the size limit against which this node measures its blocks. The node still
@@ -15,12 +15,12 @@ import (
 // use.
 type fittedSize struct {
 	limits Limits
-	volume func() blockspace.Volume
+	volume func() disk.Volume
 	logger *slog.Logger
 
 	mu      sync.Mutex // Protects the fields below, which hold the latest logged result.
 	limit   int64
-	verdict blockspace.Verdict
+	verdict disk.Verdict
 }
 
 // bytes returns the limit, or 0 if there is none. It follows reloads and resized volumes.
@@ -36,14 +36,14 @@ func (s *fittedSize) bytes() int64 {
 	}
 	logger := s.logger.With("configured_bytes", configured, "volume_bytes", volume.Size, "min_free", volume.MinFree)
 	switch verdict {
-	case blockspace.Fits:
-	case blockspace.Lowered:
+	case disk.Fits:
+	case disk.Lowered:
 		logger.Warn("Lowered the retention size to leave space for the Raft log, snapshots and --storage.min-free; "+
 			"enlarge the volume to keep more samples", "limit_bytes", limit)
-	case blockspace.ExceedsVolume:
+	case disk.ExceedsVolume:
 		logger.Warn("The retention size exceeds the volume, so it cannot keep the disk from filling up; " +
 			"lower --storage.tsdb.retention.size, or check that the right volume is mounted")
-	case blockspace.MinFreeTooHigh:
+	case disk.MinFreeTooHigh:
 		logger.Warn("Writes may stop below the retention size, because --storage.min-free takes more than half of the volume; " +
 			"lower one of them, or enlarge the volume")
 	}
@@ -52,7 +52,7 @@ func (s *fittedSize) bytes() int64 {
 
 // changed reports whether a result is worth logging. The size of some file systems varies slightly,
 // hence the margin of 1%.
-func (s *fittedSize) changed(limit int64, verdict blockspace.Verdict) bool {
+func (s *fittedSize) changed(limit int64, verdict disk.Verdict) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	difference := max(limit-s.limit, s.limit-limit)

@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 const (
@@ -58,8 +58,10 @@ func (rc *controller) uploads(v votes) uploads {
 }
 
 // rangeStart and rangeEnd return the bounds of the two-hour upload range that contains t.
-func rangeStart(t int64) int64 { return plan.Window(t, plan.Partition) * plan.Partition }
-func rangeEnd(t int64) int64   { return rangeStart(t) + plan.Partition }
+func rangeStart(t int64) int64 {
+	return compaction.Window(t, compaction.Partition) * compaction.Partition
+}
+func rangeEnd(t int64) int64 { return rangeStart(t) + compaction.Partition }
 
 // stall is the replicated record of uploads that make no progress.
 type stall struct {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // maxWindowSkew is how far the end of an undo window may be beyond its expected time before it is

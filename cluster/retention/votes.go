@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/internal/util/tally"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -31,23 +30,23 @@ const watchInterval = time.Second
 type votes []cluster.RetentionVote
 
 // settings returns the tally of the voters' settings. The other methods count their measurements.
-func (v votes) settings() settingsvote.Retention {
-	var values []settingsvote.Values
+func (v votes) settings() settings.RetentionTally {
+	var values []settings.Values
 	for _, vote := range v {
 		if !vote.Known {
 			continue
 		}
 		r := vote.Retention
-		values = append(values, settingsvote.Values{
+		values = append(values, settings.Values{
 			RetentionTime: r.Time, RetentionSize: r.Size, RetentionPolicy: r.Policy, UndoWindow: r.UndoWindow,
 			Bucket: vote.Bucket, BucketRetention: vote.BucketRetention,
 		})
 	}
-	return settingsvote.TallyRetention(len(v), values)
+	return settings.TallyRetention(len(v), values)
 }
 
-func (v votes) tally() tally.Tally[cluster.RetentionVote] {
-	return tally.Tally[cluster.RetentionVote]{Voters: len(v), Votes: v}
+func (v votes) tally() peers.Tally[cluster.RetentionVote] {
+	return peers.Tally[cluster.RetentionVote]{Voters: len(v), Votes: v}
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
@@ -56,7 +55,7 @@ func (v votes) tally() tally.Tally[cluster.RetentionVote] {
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
-		cluster.Sleep(term, tick.Until(watchInterval))
+		cluster.Sleep(term, timeutil.Until(watchInterval))
 		now := fmt.Sprint(f.Settings().Bucket, len(f.RetentionState().Previous()))
 		if len(f.RetentionState().Hiding()) > 0 { // The cutoffs follow the newest sample, which an import can move.
 			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
@@ -101,7 +100,7 @@ func (v votes) sizeCutoff() int64 {
 // also just before and after one. So it only supports the whole limit if it staysLow.
 func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
 	return v.atLeast(func(vote cluster.RetentionVote) int64 {
-		request := blockspace.RequestAttr.Get(vote.Report)
+		request := disk.RequestAttr.Get(vote.Report)
 		switch {
 		case request.State == attribute.Present:
 			return request.Value.BlockEnds.Toward(request.Value.Cutoff, limit)
@@ -114,7 +113,7 @@ func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
 
 // requester is a voter that asks for space.
 type requester struct {
-	blockspace.Request
+	disk.Request
 	low      bool // The voter is below the --storage.min-free of a majority.
 	critical bool // The voter may have stopped replicating.
 	applied  uint64
@@ -122,11 +121,11 @@ type requester struct {
 
 func (v votes) requesters() (all []requester) {
 	for _, vote := range v {
-		request := blockspace.RequestAttr.Get(vote.Report)
+		request := disk.RequestAttr.Get(vote.Report)
 		if request.State == attribute.Present {
 			all = append(all, requester{
 				Request: request.Value, low: vote.Report.Disk != "" && !request.Value.AboveMinFree,
-				critical: vote.Report.Disk == diskspace.Critical.String(), applied: vote.Report.AppliedIndex,
+				critical: vote.Report.Disk == disk.Critical.String(), applied: vote.Report.AppliedIndex,
 			})
 		}
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 // clusterAccess holds the flags that select how the nodes of a cluster authenticate each other.
@@ -57,20 +57,20 @@ func (o *options) checkAccess() error {
 	case node.ExpectsPeers() || o.server.Cluster.Kubernetes:
 		return errNoKey
 	case !o.clusterListenSet:
-		node.ListenAddress = defaults.SingleNodeAddress
+		node.ListenAddress = config.SingleNodeAddress
 	}
 	return nil
 }
 
 // credentials returns the TLS credentials of the node with the given ID.
-func (a clusterAccess) credentials(id string) (*wire.Credentials, error) {
+func (a clusterAccess) credentials(id string) (*transport.Credentials, error) {
 	switch {
 	case a.keyFile != "":
-		return wire.KeyFileCredentials(a.keyFile, id)
+		return transport.KeyFileCredentials(a.keyFile, id)
 	case a.tlsConfig != "":
-		return wire.TLSFileCredentials(a.tlsConfig)
+		return transport.TLSFileCredentials(a.tlsConfig)
 	case a.insecure:
-		return wire.InsecureCredentials(id)
+		return transport.InsecureCredentials(id)
 	}
-	return wire.RandomCredentials(id)
+	return transport.RandomCredentials(id)
 }

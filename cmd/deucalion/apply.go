@@ -14,13 +14,11 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/apply"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ctl"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ctl"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // packageFile is the package in a cluster directory, which new machines get.
@@ -29,7 +27,7 @@ const packageFile = "deucalion.deb"
 func applyCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion apply", "Bring the flags, users, keys and certificates of a cluster directory to all its machines, through your ssh and sudo. "+
 		"It runs \"deucalion init\", checks all machines, and shows the changes. It fails if it has missed a machine.")
-	o := apply.Options{Run: remote.SSH, Out: stdout}
+	o := provision.ApplyOptions{Run: provision.SSH, Out: stdout}
 	dir := app.Arg("dir", "Directory that \"deucalion init\" has written.").Required().String()
 	app.Flag("package", "Debian package to install on all nodes, even if it is an older version. It is saved as "+packageFile+" in the directory, which new machines get by default.").
 		PlaceHolder("<file>").StringVar(&o.Package)
@@ -38,8 +36,8 @@ func applyCommand(stdout, _ io.Writer) cli.Job {
 	app.Flag("force", "Replace the files of a machine even if they are newer, were edited there, were not installed by this command, or belong to another node.").BoolVar(&o.Force)
 	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files. It begins again while the node reports that its start progresses.").Default("1m").Duration()
 	return cli.Job{App: app, Action: "applying the directory", Work: func(ctx context.Context) error {
-		o.Update = func(supersede []nodefiles.Generation) (*clusterdir.Result, error) {
-			result, err := updateDirectory(ctx, clusterdir.Options{Dir: *dir, Supersede: supersede})
+		o.Update = func(supersede []config.Generation) (*provision.Result, error) {
+			result, err := updateDirectory(ctx, provision.Options{Dir: *dir, Supersede: supersede})
 			if err == nil && supersede == nil {
 				printNotes(stdout, result)
 			}
@@ -49,7 +47,7 @@ func applyCommand(stdout, _ io.Writer) cli.Job {
 		if err != nil {
 			return err
 		}
-		r, err := apply.Run(ctx, o)
+		r, err := provision.Apply(ctx, o)
 		if err != nil {
 			return err
 		}
@@ -61,13 +59,13 @@ func applyCommand(stdout, _ io.Writer) cli.Job {
 		if newPackage != nil {
 			saveErr = durable.ReplaceFile(filepath.Join(*dir, packageFile), newPackage)
 		}
-		activation := ctl.Activation{Result: r, Dir: *dir, NewPackage: o.Reinstall, Timeout: *timeout, Stdout: stdout}
+		activation := ctl.Activation{ApplyResult: r, Dir: *dir, NewPackage: o.Reinstall, Timeout: *timeout, Stdout: stdout}
 		return errors.Join(activation.Run(ctx), saveErr)
 	}}
 }
 
 // choosePackage completes o, and returns the contents of --package, or nil without that flag.
-func choosePackage(o *apply.Options, dir string) ([]byte, error) {
+func choosePackage(o *provision.ApplyOptions, dir string) ([]byte, error) {
 	if o.Package == "" {
 		o.Package = filepath.Join(dir, packageFile)
 		return nil, nil

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 // yamlFiles has a valid file of each kind that a node reads, with an indented second line. mistake

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
 func writeNodeFiles(t *testing.T, files map[string]string) {

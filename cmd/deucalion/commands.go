@@ -7,8 +7,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ctl"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ctl"
 )
 
 // commands returns the root of all subcommands, which are sorted by name.

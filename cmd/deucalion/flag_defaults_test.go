@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/server"
 )
 
@@ -23,8 +23,8 @@ func TestFlagDefaultsMatchDefaultConfig(t *testing.T) {
 
 	want := server.DefaultConfig()
 	// The server applies these defaults.
-	want.File.Path, want.File.Optional = defaults.ConfigFile, true
-	want.Cluster.Node.ListenAddress = defaults.SingleNodeAddress
+	want.File.Path, want.File.Optional = config.DefaultFile, true
+	want.Cluster.Node.ListenAddress = config.SingleNodeAddress
 	want.DeriveMemoryLimit = false // The command sets GOMEMLIMIT, unless --auto-gomemlimit is off.
 	require.Equal(t, want, got)
 }

@@ -21,10 +21,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/server"
 )
@@ -127,7 +127,7 @@ func (o *options) flags(app *kingpin.Application) {
 
 func (o *options) webFlags(app *kingpin.Application) {
 	app.Flag("config.file", "Prometheus configuration file path. If this flag is not given and the default file does not exist, the built-in defaults are used.").
-		Default(defaults.ConfigFile).IsSetByUser(&o.configFileSet).StringVar(&o.server.File.Path)
+		Default(config.DefaultFile).IsSetByUser(&o.configFileSet).StringVar(&o.server.File.Path)
 	app.Flag("config.source", "Where the Prometheus configuration comes from: \"file\" reads --config.file, and \"cluster\" runs what \"deucalion config push\" has stored and ignores that file.").
 		Default("file").EnumVar(&o.configSource, "file", "cluster")
 	app.Flag("config.auto-reload", "Enable automatic configuration file reloading. See also --config.auto-reload-interval.").

@@ -12,7 +12,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/version"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
 func commandsHelp() string {

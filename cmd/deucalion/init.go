@@ -14,16 +14,15 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/argfile"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
 )
 
 func initCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion init", "Write the keys, certificates, passwords and flags of a cluster, into one directory for each machine and one for you. "+
 		"It contacts no machine: \"deucalion apply\" copies the files. Run again, it takes up your changes to operator/roles.yml and operator/extra.args, "+
 		"and renews the certificates that expire within 180 days. It never replaces a secret.")
-	var o clusterdir.Options
+	var o provision.Options
 	var balancerSet, programSet, backupSet bool
 	app.Arg("dir", "Directory of the cluster's files. It is created if it does not exist.").Required().StringVar(&o.Dir)
 	app.Arg("node", "Host names or IP addresses of the nodes to add. Later runs remember them.").StringsVar(&o.Add)
@@ -32,7 +31,7 @@ func initCommand(stdout, _ io.Writer) cli.Job {
 		PlaceHolder("<host>").IsSetByUser(&balancerSet).String()
 	program := app.Flag("balancer-program", "Program that \"deucalion apply\" installs on the load balancer: haproxy, nginx, or none if you set it up yourself. "+
 		"Later runs remember it. Default: haproxy, unless the machine has the files of nginx.").
-		PlaceHolder("<program>").IsSetByUser(&programSet).Enum(clusterdir.HAProxy, clusterdir.Nginx, clusterdir.NoProgram)
+		PlaceHolder("<program>").IsSetByUser(&programSet).Enum(provision.HAProxy, provision.Nginx, provision.NoProgram)
 	app.Flag("dns-name", "Additional name or IP address for the certificates of all machines, such as an alias or a name for round-robin DNS. Can be repeated, and replaces the earlier list. "+
 		"Later runs remember the list, and an empty value drops it.").PlaceHolder("<name>").StringsVar(&o.DNSNames)
 	backup := app.Flag("backup", "Destination of daily backups, of which 30 are kept: the absolute path of a directory that all nodes share, "+
@@ -61,10 +60,10 @@ func initCommand(stdout, _ io.Writer) cli.Job {
 	}}
 }
 
-func updateDirectory(ctx context.Context, o clusterdir.Options) (*clusterdir.Result, error) {
+func updateDirectory(ctx context.Context, o provision.Options) (*provision.Result, error) {
 	o.Now, o.ReadFlags, o.CheckFlags = time.Now(), readServerFlags, checkServerFlags
-	o.FullNames = func(names []string) map[string]string { return clusterdir.FullNames(ctx, names) }
-	return clusterdir.Update(o)
+	o.FullNames = func(names []string) map[string]string { return provision.FullNames(ctx, names) }
+	return provision.Update(o)
 }
 
 func checkServerFlags(args []string) error {
@@ -82,7 +81,7 @@ func checkServerFlags(args []string) error {
 func readServerFlags(file string) ([]string, error) {
 	app := kingpin.New("deucalion", "")
 	(&options{}).flags(app)
-	args, err := argfile.Expand([]string{"@" + file}, app)
+	args, err := cli.ExpandArgFiles([]string{"@" + file}, app)
 	if err != nil {
 		return nil, err
 	}
@@ -94,10 +93,10 @@ func readServerFlags(file string) ([]string, error) {
 			return nil, fmt.Errorf("%s: this is not a flag; write flags as --name=value, and start comments with #", arg.Place())
 		}
 	}
-	return argfile.Texts(args), nil
+	return cli.Texts(args), nil
 }
 
-func printInitResult(w io.Writer, dir string, r *clusterdir.Result) {
+func printInitResult(w io.Writer, dir string, r *provision.Result) {
 	if r.Created {
 		fmt.Fprintf(w, "Created the files of a new cluster in %s. Back the directory up, because it holds all secrets.\n", dir)
 	}
@@ -126,7 +125,7 @@ func printInitResult(w io.Writer, dir string, r *clusterdir.Result) {
 	fmt.Fprintf(w, "\nThe files have generation %s. To bring them to the machines, run:\n  %s\n", r.Generation, strings.Join(steps, "\n  "))
 }
 
-func printNotes(w io.Writer, r *clusterdir.Result) {
+func printNotes(w io.Writer, r *provision.Result) {
 	for _, note := range r.Notes {
 		fmt.Fprintf(w, "Note: %s\n", note)
 	}

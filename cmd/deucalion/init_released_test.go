@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
-	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
 )
 
 // TestInitUpdatesReleasedDirectory adds a node to the directory that each release has written. The
@@ -59,7 +59,7 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 	certificate := read("n1/node.pem")
 	installed := installedGeneration(t, filepath.Join(dir, "n1"))
 
-	result, err := clusterdir.Update(clusterdir.Options{
+	result, err := provision.Update(provision.Options{
 		Dir: dir, Add: []string{"n4"}, Now: now, ReadFlags: readServerFlags, CheckFlags: checkServerFlags,
 	})
 	require.NoError(t, err)
@@ -80,9 +80,9 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 }
 
 // installedGeneration returns the generation of a node that has the files in dir.
-func installedGeneration(t *testing.T, dir string) nodefiles.Generation {
+func installedGeneration(t *testing.T, dir string) config.Generation {
 	t.Helper()
-	status := nodefiles.NewReporter(dir).Status()
+	status := config.NewNodeFilesReporter(dir).Status()
 	require.Empty(t, status.Edited)
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
@@ -90,7 +90,7 @@ func installedGeneration(t *testing.T, dir string) nodefiles.Generation {
 	for _, e := range entries {
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
 		require.NoError(t, err)
-		checksums[e.Name()] = nodefiles.Checksum(content)
+		checksums[e.Name()] = config.Checksum(content)
 	}
-	return cmp.Or(status.Generation, clusterdir.ImpliedGeneration(checksums))
+	return cmp.Or(status.Generation, provision.ImpliedGeneration(checksums))
 }

@@ -19,15 +19,14 @@ import (
 
 	"github.com/prometheus/common/version"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/volumeowner"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
 func main() {
 	setDefaultVersion()
 	// Subcommands are checked too, because some of them change the data directory.
-	if err := volumeowner.ClaimFromEnvironment(); err != nil {
+	if err := claimVolumes(); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
 		os.Exit(cli.ExitFailed)
 	}
@@ -51,5 +50,5 @@ func main() {
 // setDefaultVersion sets the version of a binary that was built without -ldflags. It is not part of
 // run, which tests call concurrently.
 func setDefaultVersion() {
-	version.Version = cmp.Or(version.Version, defaults.Version)
+	version.Version = cmp.Or(version.Version, config.DefaultVersion)
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/history/migrate"
 )
 
 const migrationDoneMessage = "Migration from Prometheus is complete"
@@ -82,7 +82,7 @@ func TestMigrationWithTheUsualExpiredBlock(t *testing.T) {
 // waits for the end of the migration. repair restores that block.
 func migrateWithCorruptBlock(t *testing.T, dir string) (p *process, repair func()) {
 	writePrometheusData(t, dir, "old", 7)
-	indexFile := filepath.Join(adopt.Blocks(dir)[0], "index")
+	indexFile := filepath.Join(migrate.Blocks(dir)[0], "index")
 	index, err := os.ReadFile(indexFile)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(indexFile, index[:len(index)/2], 0o666))
@@ -96,7 +96,7 @@ func migrateWithCorruptBlock(t *testing.T, dir string) (p *process, repair func(
 func TestMigrationReportsUnreadableData(t *testing.T) {
 	dir := t.TempDir()
 	p, _ := migrateWithCorruptBlock(t, dir)
-	base, block := p.ready(t), adopt.Blocks(dir)[0]
+	base, block := p.ready(t), migrate.Blocks(dir)[0]
 	require.Contains(t, p.log.String(), `err="`+filepath.Base(block))
 	require.NotContains(t, p.log.String(), migrationDoneMessage)
 	_, metrics, err := get(base + "/metrics")
@@ -115,7 +115,7 @@ func TestImportFollowsSymbolicLinks(t *testing.T) {
 	base := p.ready(t)
 	repair()
 	links := t.TempDir()
-	for _, target := range append(adopt.Blocks(dir), filepath.Join(dir, "wal"), filepath.Join(dir, "unmounted", "01ARZ3NDEKTSV4RRFFQ69G5FAV")) {
+	for _, target := range append(migrate.Blocks(dir), filepath.Join(dir, "wal"), filepath.Join(dir, "unmounted", "01ARZ3NDEKTSV4RRFFQ69G5FAV")) {
 		require.NoError(t, os.Symlink(target, filepath.Join(links, filepath.Base(target))))
 	}
 	modified := time.Unix(1, 0)

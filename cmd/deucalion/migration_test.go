@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/history/migrate"
 )
 
 // writePrometheusData fills dir like the data directory of a Prometheus server. It writes one
@@ -70,7 +70,7 @@ func TestMigratePrometheusDataDir(t *testing.T) {
 	dir := t.TempDir()
 	writePrometheusData(t, dir, "old", 7)
 	before := prometheusFileSums(t, dir)
-	require.NotEmpty(t, adopt.Blocks(dir))
+	require.NotEmpty(t, migrate.Blocks(dir))
 	have := func(base, name, want string) {
 		t.Helper()
 		require.Eventually(t, func() bool {

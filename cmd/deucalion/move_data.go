@@ -17,9 +17,9 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/internal/util/dirlock"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 func moveDataCommand(stdout, _ io.Writer) cli.Job {
@@ -51,7 +51,7 @@ func moveData(from, to string, uid, gid int) error {
 	if err := checkMove(from, to); err != nil {
 		return err
 	}
-	lock, err := dirlock.Lock(from)
+	lock, err := fileutil.LockDir(from)
 	if err != nil {
 		return fmt.Errorf("stop the server first: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/dirlock"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 // holdOpen starts a process that has a file open, and returns its ID.
@@ -36,8 +36,8 @@ func TestPrometheusWithoutLockFileKeepsItsDirectory(t *testing.T) {
 
 	want := fmt.Sprintf("(process ID %d) is writing to running/wal", prometheus)
 	require.ErrorContains(t, moveData("running", "new", os.Getuid(), os.Getgid()), want)
-	require.NoFileExists(t, "running/"+dirlock.File)
-	_, err := dirlock.Lock("running") // As a node does before it migrates the directory.
+	require.NoFileExists(t, "running/"+fileutil.LockFile)
+	_, err := fileutil.LockDir("running") // As a node does before it migrates the directory.
 	require.ErrorContains(t, err, want)
 
 	require.NoError(t, moveData("stopped", "new", os.Getuid(), os.Getgid()))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/dirlock"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 func TestMoveData(t *testing.T) {
@@ -20,7 +20,7 @@ func TestMoveData(t *testing.T) {
 	move := func(from, to string) error { return moveData(from, to, os.Getuid(), os.Getgid()) }
 	require.ErrorContains(t, move(".", "new"), "no data directory")
 	require.ErrorContains(t, move("old", "used"), "is not empty")
-	lock, err := dirlock.Lock("old")
+	lock, err := fileutil.LockDir("old")
 	require.NoError(t, err)
 	require.ErrorContains(t, move("old", "new"), "stop the server first")
 	require.NoError(t, lock.Release())

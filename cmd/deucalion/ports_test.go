@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // freePort reserves a loopback port until the end of the test.

@@ -19,8 +19,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"go.yaml.in/yaml/v2"
 
-	"github.com/deucaliondb/deucalion/internal/util/cgroups"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
 // processOptions holds the flags that configure the Go runtime. They are the same as in Prometheus.
@@ -55,7 +54,7 @@ func (p *processOptions) apply(logger *slog.Logger) {
 	_, err := memlimit.Set(
 		memlimit.WithRatio(p.memLimitRatio),
 		memlimit.WithRefreshInterval(context.Background(), time.Duration(p.memLimitInterval)),
-		memlimit.WithProvider(cgroups.CapAtMemoryHigh(os.DirFS("/"), hardLimit)),
+		memlimit.WithProvider(memory.CapAtMemoryHigh(os.DirFS("/"), hardLimit)),
 		memlimit.WithLogger(logger.With("component", "automemlimit")),
 	)
 	if err != nil {

@@ -22,11 +22,11 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/deucaliondb/deucalion/cluster/survivor"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/util/dirlock"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -57,7 +57,7 @@ func recoverCommand(stdout, stderr io.Writer) cli.Job {
 
 func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr io.Writer) error {
 	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	best, bestDir := (*survivor.DataDir)(nil), ""
+	best, bestDir := (*recovery.DataDir)(nil), ""
 	for _, dir := range r.dirs[1:] {
 		other, release, err := inspectDir(ctx, dir, stdout, logger)
 		if err != nil {
@@ -106,13 +106,13 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 	return nil
 }
 
-func compareLogs(a, b *survivor.DataDir) int {
+func compareLogs(a, b *recovery.DataDir) int {
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
 }
 
 // preferOther returns the error for a chosen node that ranks below another. If each has data that
 // the other lacks, it leaves the choice to the operator.
-func preferOther(chosen, other *survivor.DataDir, otherDir string) error {
+func preferOther(chosen, other *recovery.DataDir, otherDir string) error {
 	order := compareLogs(other, chosen)
 	advantage := "a smaller possible loss"
 	if order > 0 {
@@ -132,7 +132,7 @@ func preferOther(chosen, other *survivor.DataDir, otherDir string) error {
 
 // inspectDir replays the Raft log in dir and prints a summary of the node. The caller must call
 // release.
-func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.Logger) (_ *survivor.DataDir, release func(), err error) {
+func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.Logger) (_ *recovery.DataDir, release func(), err error) {
 	remains, release, err := openDataDir(dir, logger)
 	if err != nil {
 		return nil, nil, err
@@ -148,18 +148,18 @@ func inspectDir(ctx context.Context, dir string, stdout io.Writer, logger *slog.
 
 // openDataDir locks and opens the data directory of a node. It fails if the node is running. The
 // returned function closes and unlocks the directory.
-func openDataDir(dir string, logger *slog.Logger) (*survivor.DataDir, func(), error) {
+func openDataDir(dir string, logger *slog.Logger) (*recovery.DataDir, func(), error) {
 	if _, err := os.Stat(filepath.Join(dir, "raft")); err != nil {
 		return nil, nil, fmt.Errorf("%s is not the data directory of a node: %w", dir, err)
 	}
 	if err := checkOwner(dir); err != nil {
 		return nil, nil, err
 	}
-	lock, err := dirlock.Lock(dir)
+	lock, err := fileutil.LockDir(dir)
 	if err != nil {
 		return nil, nil, fmt.Errorf("stop the node first: %w", err)
 	}
-	remains, err := survivor.Open(dir, logger)
+	remains, err := recovery.Open(dir, logger)
 	if err != nil {
 		return nil, nil, errors.Join(err, lock.Release())
 	}
@@ -188,10 +188,10 @@ func checkOwner(dir string) error {
 	return fmt.Errorf("%s belongs to user %s; run the command as that user: sudo -u '%s' deucalion recover %s", dir, name, name, dir)
 }
 
-func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
+func printNodeSummary(w io.Writer, dir string, remains *recovery.DataDir) {
 	newest := "none"
 	if remains.Newest != storage.NoTime {
-		newest = timefmt.Millis(remains.Newest)
+		newest = timeutil.FormatMillis(remains.Newest)
 	}
 	written := "at an unknown time"
 	if !remains.Written.IsZero() {
@@ -214,7 +214,7 @@ func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
 }
 
 // confirm prints the consequences of the recovery and, unless --yes is set, asks for confirmation.
-func (r *recoverOptions) confirm(remains *survivor.DataDir, in io.Reader, w io.Writer) error {
+func (r *recoverOptions) confirm(remains *recovery.DataDir, in io.Reader, w io.Writer) error {
 	others := cmp.Or(strings.Join(remains.Others(), ", "), "other nodes")
 	fmt.Fprintf(w, "This permanently turns node %s into a single-node cluster. Data that only %s had is lost. The last log entries are kept, even if they were never acknowledged to a client.\n"+
 		"If a quorum of the nodes is intact, start them instead, and nothing is lost. After the recovery, the other nodes cannot rejoin with their old data.\n", remains.NodeID, others)
@@ -232,10 +232,10 @@ func (r *recoverOptions) confirm(remains *survivor.DataDir, in io.Reader, w io.W
 }
 
 // ownedBlocks returns the number of blocks in long-term storage that the cluster may delete.
-func ownedBlocks(remains *survivor.DataDir) (n int) {
-	c, _ := catalog.Of(remains.State()) // The node changes no block while its catalog is unreadable.
+func ownedBlocks(remains *recovery.DataDir) (n int) {
+	c, _ := bucket.CatalogOf(remains.State()) // The node changes no block while its catalog is unreadable.
 	for _, b := range c.Blocks {
-		if b.Owner != catalog.Foreign {
+		if b.Owner != bucket.Foreign {
 			n++
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
 
 // SIGHUP and a changed file both trigger a reload. An invalid file leaves the old configuration in

@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
-	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
 // launchThree starts a cluster without a supervisor. All nodes also read the flags in argsFile.
@@ -79,7 +79,7 @@ func TestRestartAppliesNewFlagsUnderWrites(t *testing.T) {
 	stopWriting()
 	writer.Wait()
 	require.Zero(t, code, stdout+stderr)
-	require.Equal(t, 3, strings.Count(stdout, "with version "+defaults.Version), stdout)
+	require.Equal(t, 3, strings.Count(stdout, "with version "+config.DefaultVersion), stdout)
 
 	require.Positive(t, acknowledged)
 	for i, base := range bases {
@@ -119,7 +119,7 @@ func requestRestart(t *testing.T, base, id string) int {
 	_, status, err := get(base + "/api/v1/cluster")
 	require.NoError(t, err)
 	var response struct {
-		Data struct{ Nodes []restart.Member }
+		Data struct{ Nodes []maintenance.RestartMember }
 	}
 	require.NoError(t, json.Unmarshal([]byte(status), &response))
 	run := "unknown"

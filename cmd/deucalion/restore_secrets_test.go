@@ -15,15 +15,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
 // requireNoSecret checks the JSON of a backup's manifest, or of the call that supplies it.
 func requireNoSecret(t *testing.T, text string) {
 	t.Helper()
 	var found struct {
-		Config *bundle.Stored
-		Data   struct{ Config *bundle.Stored }
+		Config *config.Stored
+		Data   struct{ Config *config.Stored }
 	}
 	require.NoError(t, json.Unmarshal([]byte(text), &found))
 	if found.Config == nil {
@@ -31,7 +31,7 @@ func requireNoSecret(t *testing.T, text string) {
 	}
 	files, err := found.Config.Files()
 	require.NoError(t, err)
-	require.Contains(t, files, bundle.MainFile)
+	require.Contains(t, files, config.MainFile)
 	for name, content := range files {
 		require.NotContains(t, string(content), "hunter2", name)
 	}

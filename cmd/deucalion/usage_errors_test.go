@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
 func TestMistakesNameTheFlag(t *testing.T) {

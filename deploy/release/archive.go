@@ -15,7 +15,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
+	"github.com/deucaliondb/deucalion/deploy/release/licenses"
 )
 
 // entry is a file, directory or symbolic link in an archive. The name of a directory ends with a

@@ -16,7 +16,7 @@ import (
 
 	cyclonedx "github.com/CycloneDX/cyclonedx-go"
 
-	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
+	"github.com/deucaliondb/deucalion/deploy/release/licenses"
 )
 
 var exampleInventory = licenses.Inventory{

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
+	"github.com/deucaliondb/deucalion/deploy/release/licenses"
 )
 
 type release struct {

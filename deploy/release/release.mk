@@ -6,7 +6,7 @@
 .PHONY: image-root image release check-tag publish
 
 # The tool runs on this machine, even if GOOS and GOARCH select another platform for the image.
-LICENSES = GOOS= GOARCH= $(GO) run -C deploy/release ./licenses
+LICENSES = GOOS= GOARCH= $(GO) run -C deploy/release ./checklicenses
 
 # Assembles the files of the container image. It starts from a copy of bin/deucalion, which saves the
 # link if that is up to date.

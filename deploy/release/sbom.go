@@ -15,7 +15,7 @@ import (
 	"github.com/CycloneDX/cyclonedx-gomod/pkg/generate/bin"
 	"github.com/rs/zerolog"
 
-	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
+	"github.com/deucaliondb/deucalion/deploy/release/licenses"
 )
 
 // sbom writes a software bill of materials in CycloneDX JSON format. The list of modules comes from

@@ -153,7 +153,7 @@ type Append struct {
 	Series       []record.RefSeries
 	Metadata     []Metadata
 	Claim        WriteOptions
-	// Replica is the name of the HA replica that sent the samples, or empty. See package pairs.
+	// Replica is the name of the HA replica that sent the samples, or empty. See package dedup.
 	Replica string
 	// Defines means that the entry has no samples, and creates its Series for a later entry that
 	// would be too large with their labels. DefinedAt precedes the samples of that entry. It needs

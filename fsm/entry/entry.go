@@ -19,7 +19,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Expiry is an entry that replaces the retention policy and the cutoffs of its rules, and ends any

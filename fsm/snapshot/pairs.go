@@ -9,14 +9,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
 )
 
 // Pair is the HA deduplication state of the series with the given ID.
 type Pair struct {
 	ID uint64
-	pairs.Pair
+	dedup.Pair
 }
 
 // putPairs appends a batch of pairs to b: their number, the fields of each pair, and an append
@@ -51,10 +51,10 @@ func (s *State) readPairs(p []byte) error {
 	from := len(s.Pairs)
 	for n := d.Uvarint64(); n > 0 && d.Err() == nil; n-- {
 		x := Pair{ID: d.Uvarint64()}
-		for _, r := range []*pairs.Replica{&x.Holder, &x.Newest, &x.Last} {
-			*r = pairs.Replica(d.Uvarint64())
+		for _, r := range []*dedup.Replica{&x.Holder, &x.Newest, &x.Last} {
+			*r = dedup.Replica(d.Uvarint64())
 		}
-		x.Every, x.Ago, x.Spare.By = uint32(d.Uvarint64()), uint32(d.Uvarint64()), pairs.Replica(d.Uvarint64())
+		x.Every, x.Ago, x.Spare.By = uint32(d.Uvarint64()), uint32(d.Uvarint64()), dedup.Replica(d.Uvarint64())
 		flags := d.Uvarint64()
 		x.Spare.Timely, x.Odd = flags&1 != 0, flags&2 != 0
 		x.Since, x.Alone = d.Varint64(), d.Varint64()

@@ -9,7 +9,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // ReadPartialState reads the complete sections in the first size bytes of a state file, except for

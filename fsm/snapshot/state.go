@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/fsm/pairs"
 )
 
 // ErrUnusable means that a snapshot directory is corrupt or was written by a newer version.
@@ -24,7 +24,7 @@ const (
 	//
 	//   - 1: the manifest, the state file and blocks.
 	//   - 2: the time range and log position of each block, and recent deletes in the header.
-	//   - 3: memtable files for the newest samples (see package storage/mem).
+	//   - 3: memtable files for the newest samples (see package storage/memtable).
 	//   - 4: HA deduplication state.
 	//   - 5: HA deduplication state per metric family.
 	//   - 6: label segments, to which the state file and the memtable file refer by series ID.
@@ -46,7 +46,7 @@ type State struct {
 	Owners    []Owner
 	Values    map[string][]byte // The replicated key-value store.
 	Pairs     []Pair            // Sorted by ID.
-	Elections [][]byte          // Replaces Pairs from log format level 11 on. See package election.
+	Elections [][]byte          // Replaces Pairs from log format level 11 on. See package dedup.
 	// Pushed is the encoded set of the series whose newest sample a client has written. Digests
 	// omit it, because old snapshots lack it.
 	Pushed []byte
@@ -87,8 +87,8 @@ type Header struct {
 	// StampedTo is the newest timestamp that a node has assigned to a sample from its own clock.
 	StampedTo int64 `json:"stamped_to,omitempty"`
 	// Replicas are the known HA replicas, and LastReplica is the last replica number assigned.
-	Replicas    []pairs.ReplicaInfo `json:"replicas,omitempty"`
-	LastReplica pairs.Replica       `json:"last_replica,omitempty"`
+	Replicas    []dedup.ReplicaInfo `json:"replicas,omitempty"`
+	LastReplica dedup.Replica       `json:"last_replica,omitempty"`
 }
 
 // Delete is the log index and encoded payload of a delete entry.

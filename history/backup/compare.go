@@ -16,18 +16,17 @@ import (
 	"github.com/dustin/go-humanize/english"
 	promstorage "github.com/prometheus/prometheus/storage"
 
-	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/util/retry"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // expiryMargin excludes the samples that may expire during the comparison.
@@ -49,17 +48,17 @@ var (
 
 // digestOf hashes the samples of the given block directories in a time range, in the same way as
 // the nodes do.
-func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Range, error) {
+func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (fsm.DigestRange, error) {
 	var qs []promstorage.Querier
 	for _, dir := range dirs {
-		q, err := blockread.OpenQuerier(dir, x.Mint, x.Maxt)
+		q, err := blockfile.OpenQuerier(dir, x.Mint, x.Maxt)
 		if err != nil {
-			return digest.Range{}, err
+			return fsm.DigestRange{}, err
 		}
 		defer q.Close()
 		qs = append(qs, q)
 	}
-	return digest.Samples(ctx, rankmerge.Queriers(view.Overlay, qs...), x, digest.NewPacer(true))
+	return fsm.DigestSamples(ctx, seriesutil.MergeQueriers(querier.Overlay, qs...), x, fsm.NewPacer(true))
 }
 
 // confirm compares imported blocks with the target, and records the differences. newerFollow reports
@@ -72,7 +71,7 @@ func (t *restoreTarget) confirm(ctx context.Context, staged []*stagedBlock, newe
 	case errors.Is(err, errExpiring) && newerFollow:
 	case errors.Is(err, errExpiring), errors.Is(err, errDiffers):
 		t.report.unconfirmed = append(t.report.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
-			timefmt.Millis(staged[0].mint), timefmt.Millis(staged[len(staged)-1].maxt), err))
+			timeutil.FormatMillis(staged[0].mint), timeutil.FormatMillis(staged[len(staged)-1].maxt), err))
 	default:
 		return fmt.Errorf("check the imported samples: %w", err)
 	}
@@ -111,7 +110,7 @@ func (t *restoreTarget) compare(ctx context.Context, staged []*stagedBlock) erro
 		}
 		isOnNodes := b.proofs != nil && !t.hasBucket()
 		if equal || isOnNodes { // The nodes' digest is cheaper to check again than an export.
-			b.proofs = []proof{{Range: got.Ranges[i]}}
+			b.proofs = []proof{{DigestRange: got.Ranges[i]}}
 		}
 	}
 	if d.changed > 0 {
@@ -128,8 +127,8 @@ func (t *restoreTarget) compare(ctx context.Context, staged []*stagedBlock) erro
 
 // hasDigest reports whether the samples of b that the policy retains have the given digest. It decodes
 // the block only if its first digest does not settle that.
-func (b *stagedBlock) hasDigest(ctx context.Context, got digest.Range, policy expiry.Policy) (bool, error) {
-	var known digest.Range
+func (b *stagedBlock) hasDigest(ctx context.Context, got fsm.DigestRange, policy expiry.Policy) (bool, error) {
+	var known fsm.DigestRange
 	if len(b.parts) == 1 {
 		known = b.parts[0].digest
 	}
@@ -159,7 +158,7 @@ func (t *restoreTarget) agreedDigests(ctx context.Context, ranges []entry.TimeRa
 			b := n.Result.Ranges[i]
 			if a != b {
 				return nil, fmt.Errorf("from %s, node %s has %d samples (hash %s), but node %s has %d (hash %s); run \"deucalion digest\"",
-					timefmt.Millis(a.Mint), first.ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
+					timeutil.FormatMillis(a.Mint), first.ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
 			}
 		}
 	}
@@ -168,7 +167,7 @@ func (t *restoreTarget) agreedDigests(ctx context.Context, ranges []entry.TimeRa
 
 // nodeDigests returns the digests of the nodes that respond, which must be at least half of them. The
 // others get the same blocks through the log, and verify their checksums.
-func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]report.Node, error) {
+func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]consistency.Node, error) {
 	form := url.Values{}
 	for _, x := range ranges {
 		form.Add("start", client.Seconds(x.Mint))
@@ -181,7 +180,7 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 	if len(got.Nodes) == 0 {
 		return nil, errors.New("no node returned a digest")
 	}
-	var checked, absent []report.Node
+	var checked, absent []consistency.Node
 	for _, n := range got.Nodes {
 		switch {
 		case n.Result == nil:
@@ -208,12 +207,12 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 
 // requestDigests asks again while a node is busy with another digest, because each node computes one
 // at a time. That wait is a stall, although each request is answered.
-func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *report.Report, err error) {
-	isBusy := func(n report.Node) bool { return n.Result != nil && n.Result.Busy }
+func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *consistency.Report, err error) {
+	isBusy := func(n consistency.Node) bool { return n.Result != nil && n.Result.Busy }
 	deadline := time.Now().Add(stallLimit)
-	err = retry.Loop(ctx, retry.Doubling(minDigestPause, maxDigestPause), func() error {
+	err = progress.RetryLoop(ctx, progress.Doubling(minDigestPause, maxDigestPause), func() error {
 		err := t.node.Do(ctx, func() (err error) {
-			got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
+			got, err = client.PostForm[consistency.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
 			return err
 		})
 		if err != nil || !slices.ContainsFunc(got.Nodes, isBusy) || time.Now().After(deadline) {

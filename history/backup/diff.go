@@ -15,12 +15,12 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // diffWindow is the time range, in milliseconds, that the target exports at once for a comparison.
@@ -33,7 +33,7 @@ type difference struct {
 }
 
 // export downloads what the target serves from its nodes and its bucket to dir, and hashes it.
-func (t *restoreTarget) export(ctx context.Context, p client.Partition, dir string) (found bool, d digest.Range, err error) {
+func (t *restoreTarget) export(ctx context.Context, p client.Partition, dir string) (found bool, d fsm.DigestRange, err error) {
 	d.TimeRange = entry.TimeRange{Mint: p.Start, Maxt: p.End - 1}
 	found, err = t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.url, p, t.state.Index, dir) })
 	if err == nil && found {
@@ -56,7 +56,7 @@ func (t *restoreTarget) diff(ctx context.Context, b *stagedBlock, mint int64, d 
 		if err != nil {
 			return err
 		}
-		proofs = append(proofs, proof{Range: served, Exported: true})
+		proofs = append(proofs, proof{DigestRange: served, Exported: true})
 		// The cutoffs must be at least as recent as the export.
 		if err := t.refresh(ctx); err != nil {
 			return err
@@ -119,7 +119,7 @@ func (d *difference) add(s storage.Series, have chunkenc.Iterator, cutoff int64)
 			continue
 		}
 		if d.example == "" {
-			d.example = fmt.Sprintf("%s at %s", s.Labels(), timefmt.Millis(t))
+			d.example = fmt.Sprintf("%s at %s", s.Labels(), timeutil.FormatMillis(t))
 		}
 	}
 	return errors.Join(want.Err(), have.Err())

@@ -18,14 +18,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/fsm/digest"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/internal/query/samplecount"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/store"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // exclusionCounter counts the samples that a restore leaves out on purpose: because of
@@ -37,8 +37,8 @@ type exclusionCounter struct {
 	stager *stager
 	report *restoreReport
 
-	imported []importedBlock // See countOverSize.
-	restored []digest.Range  // See addRestored.
+	imported []importedBlock   // See countOverSize.
+	restored []fsm.DigestRange // See addRestored.
 }
 
 // countAfterUntil adds the samples of the ranges that are later than Until to the result.
@@ -58,7 +58,7 @@ func (c *exclusionCounter) countAfterUntil(ctx context.Context, all []blockRange
 func (c *exclusionCounter) countSkipped(ctx context.Context, p blockRange) int64 {
 	n, err := c.stager.samplesIn(ctx, p)
 	if err != nil {
-		c.report.addUncounted(catalog.Block{ULID: p.block.ULID, MinTime: p.mint, MaxTime: p.maxt + 1}, err.Error())
+		c.report.addUncounted(bucket.Block{ULID: p.block.ULID, MinTime: p.mint, MaxTime: p.maxt + 1}, err.Error())
 		return 0
 	}
 	return int64(n)
@@ -79,7 +79,7 @@ func (c *exclusionCounter) countsOverSize() bool {
 // addRestored records samples that the target already had, because later imports may displace them.
 func (c *exclusionCounter) addRestored(proofs []proof) {
 	for _, p := range proofs {
-		c.restored = append(c.restored, p.Range)
+		c.restored = append(c.restored, p.DigestRange)
 	}
 }
 
@@ -92,10 +92,10 @@ func (c *exclusionCounter) countOverSize(ctx context.Context, batch []*stagedBlo
 	cutoff := max(expectedCutoff, c.target.state.Retention.Cutoff, c.report.result.OverSizeBefore.UnixMilli())
 	for _, b := range batch {
 		mint := max(b.mint, from)
-		all, err := samplecount.Count(ctx, b.dir, mint, b.maxt)
-		var dropped samplecount.Stats
+		all, err := blockfile.CountSamples(ctx, b.dir, mint, b.maxt)
+		var dropped blockfile.SampleStats
 		if err == nil && mint < cutoff {
-			dropped, err = samplecount.Count(ctx, b.dir, mint, cutoff-1)
+			dropped, err = blockfile.CountSamples(ctx, b.dir, mint, cutoff-1)
 		}
 		if err != nil {
 			return fmt.Errorf("count the samples that exceed the size limit: %w", err)
@@ -188,7 +188,7 @@ func (c *exclusionCounter) checkDefaultRetention(oldest int64) error {
 	}
 	return fmt.Errorf("no samples were restored: %w, and those from %s to %s are older than the retention; "+
 		"set --storage.tsdb.retention.time on all nodes or in prometheus.yml, or restore only the newer samples with --accept-gaps",
-		imports.ErrDefaultRetention, timefmt.Millis(oldest), timefmt.Millis(cutoffFor(imports.DefaultRetention)))
+		imports.ErrDefaultRetention, timeutil.FormatMillis(oldest), timeutil.FormatMillis(cutoffFor(imports.DefaultRetention)))
 }
 
 // exceedsSizeLimit reports whether the target's size limit drops samples of the source. It may have
@@ -220,7 +220,7 @@ func (c *exclusionCounter) sourceKeptLonger(oldest int64) bool {
 		return b.Retention.Longest > c.target.localRetention || otherSeries > imports.DefaultRetention
 	}
 	// The first block starts up to one partition before the cutoff, which itself lags.
-	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*plan.Partition
+	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*compaction.Partition
 }
 
 // recordDeleted adds the number of samples that the later deletes leave out to the result.
@@ -242,20 +242,20 @@ func (c *exclusionCounter) recordDeleted(ctx context.Context) {
 // countDeleted queries long-term storage with and without the later deletes. This reads only the
 // series that they select, whereas a download would fetch every block in their time range.
 func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
-	work, err := workdir.New(c.opts.TempDir)
+	work, err := fileutil.NewWorkDir(c.opts.TempDir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, work.Remove()) }()
-	store, err := cold.Open(cold.Options{
+	store, err := store.Open(store.Options{
 		Bucket: c.source.longTerm.from, Dir: work.Path, Bytes: cacheBytes, Logger: c.opts.Logger, Registerer: prometheus.NewRegistry(),
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	var all, foreign []catalog.Block
-	var affected catalog.Ranges
+	var all, foreign []bucket.Block
+	var affected bucket.Ranges
 	for _, x := range c.source.catalog().Blocks {
 		if x.Sizes, err = c.source.meta(x.ULID).Sizes(ctx, c.source.longTerm.from); err != nil {
 			return err
@@ -265,11 +265,11 @@ func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
 			foreign = append(foreign, x)
 		}
 		if len(c.source.later.Hiding(x)) > 0 {
-			affected = affected.Add(catalog.Range{From: x.MinTime, To: x.MaxTime})
+			affected = affected.Add(bucket.Range{From: x.MinTime, To: x.MaxTime})
 		}
 	}
 	// In this range, the backup itself brings back the cluster's own samples.
-	held := catalog.Range{From: c.source.kept, To: c.source.backup.Time.UnixMilli()}
+	held := bucket.Range{From: c.source.kept, To: c.source.backup.Time.UnixMilli()}
 	if c.source.backup.SelfContained {
 		held.From = math.MinInt64
 	}
@@ -278,17 +278,17 @@ func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
 		err = errors.Join(err, c.countDeletedIn(ctx, store, all, x))
 	}
 	for _, x := range affected {
-		err = errors.Join(err, c.countDeletedIn(ctx, store, foreign, catalog.Range{From: max(x.From, held.From), To: min(x.To, held.To)}))
+		err = errors.Join(err, c.countDeletedIn(ctx, store, foreign, bucket.Range{From: max(x.From, held.From), To: min(x.To, held.To)}))
 	}
 	return err
 }
 
-func (c *exclusionCounter) countDeletedIn(ctx context.Context, store *cold.Store, in []catalog.Block, x catalog.Range) error {
+func (c *exclusionCounter) countDeletedIn(ctx context.Context, store *store.Store, in []bucket.Block, x bucket.Range) error {
 	var selectors [][]*labels.Matcher
 	for _, m := range slices.Concat(c.source.later.Masks, c.source.later.InheritedMasks) {
 		selectors = append(selectors, m.Selectors...)
 	}
-	slices.SortFunc(in, func(a, b catalog.Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
+	slices.SortFunc(in, func(a, b bucket.Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
 	before, after := c.source.earlier, c.source.catalog()
 	before.Blocks, after.Blocks = in, in
 	last := min(x.To-1, c.opts.until())

@@ -20,15 +20,13 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 const restoreMetadataPath = "api/v1/admin/tsdb/restore_metadata"
 
 // writeLimit is the size of one request with exemplars or metadata. It is far below the server's
 // limit for the body, because a node with little memory rejects smaller requests too.
-var writeLimit = batch.Size{Count: 1000, Bytes: 1 << 20}
+var writeLimit = BatchSize{Count: 1000, Bytes: 1 << 20}
 
 // maxExemplarBytes limits the size of a backup's exemplars as JSON, because they are part of the
 // manifest, which every command reads into memory.
@@ -71,14 +69,14 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 		"start": {client.Seconds(start.UnixMilli())},
 		"end":   {client.Seconds(end.UnixMilli())},
 	}.Encode()
-	var all apiresponse.Response[[]Exemplars]
+	var all client.Response[[]Exemplars]
 	var refusal error
 	err := n.Do(ctx, func() error {
 		resp, err := client.Do(ctx, &at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
 		if err != nil {
 			return err
 		}
-		all, err = apiresponse.ReadUpTo[[]Exemplars](resp, maxExemplarBytes)
+		all, err = client.ReadResponseUpTo[[]Exemplars](resp, maxExemplarBytes)
 		if isMemoryShortage(err) {
 			refusal = err // A retry would make the node flush again, and is unlikely to fit.
 			return nil
@@ -88,7 +86,7 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 	switch {
 	case refusal != nil:
 		return nil, fmt.Errorf("%w: %w", errTooManyExemplars, refusal)
-	case errors.Is(err, apiresponse.ErrTooLarge):
+	case errors.Is(err, client.ErrTooLarge):
 		return nil, fmt.Errorf("%w: they take more than %d MiB", errTooManyExemplars, maxExemplarBytes>>20)
 	case err != nil:
 		return nil, err
@@ -99,7 +97,7 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 // isMemoryShortage reports whether a node has refused a read that can never fit in its memory, or that
 // has waited for memory in vain. On a full node, ingestion may hold that memory at all times.
 func isMemoryShortage(err error) bool {
-	status, ok := errors.AsType[*apiresponse.StatusError](err)
+	status, ok := errors.AsType[*client.StatusError](err)
 	if !ok {
 		return false
 	}
@@ -110,10 +108,10 @@ func isMemoryShortage(err error) bool {
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses the format of remote
 // write, because blocks hold neither.
 func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
-	seriesSize := func(s prompb.TimeSeries) batch.Size {
-		return batch.Size{Count: len(s.Exemplars), Bytes: int64(s.Size())}
+	seriesSize := func(s prompb.TimeSeries) BatchSize {
+		return BatchSize{Count: len(s.Exemplars), Bytes: int64(s.Size())}
 	}
-	for _, some := range batch.Split(pbExemplars(b.Exemplars), writeLimit, seriesSize) {
+	for _, some := range SplitBatches(pbExemplars(b.Exemplars), writeLimit, seriesSize) {
 		if err := t.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
 			return fmt.Errorf("restore exemplars: %w", err)
 		}
@@ -126,8 +124,8 @@ func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup
 			})
 		}
 	}
-	metadataSize := func(m prompb.MetricMetadata) batch.Size { return batch.Size{Count: 1, Bytes: int64(m.Size())} }
-	for _, some := range batch.Split(known, writeLimit, metadataSize) {
+	metadataSize := func(m prompb.MetricMetadata) BatchSize { return BatchSize{Count: 1, Bytes: int64(m.Size())} }
+	for _, some := range SplitBatches(known, writeLimit, metadataSize) {
 		if err := t.write(ctx, &prompb.WriteRequest{Metadata: some}); err != nil {
 			return fmt.Errorf("restore metadata: %w", err)
 		}
@@ -168,6 +166,6 @@ func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error
 	body := snappy.Encode(nil, raw)
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
 	return t.node.Do(ctx, func() error {
-		return apiresponse.Discard(client.Do(ctx, t.node.url, http.MethodPost, restoreMetadataPath, header, bytes.NewReader(body)))
+		return client.Discard(client.Do(ctx, t.node.url, http.MethodPost, restoreMetadataPath, header, bytes.NewReader(body)))
 	})
 }

@@ -30,18 +30,18 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/history/shipper"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -72,7 +72,7 @@ type fakeCluster struct {
 
 	intercept    func(http.ResponseWriter, *http.Request) (handled bool)
 	beforeExport func(partition int)
-	editDigest   func(*report.Report)
+	editDigest   func(*consistency.Report)
 }
 
 type fakePartition struct {
@@ -130,18 +130,18 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		c.listedPartitions += len(listed)
 		for i, p := range listed {
-			start := int64(i) * plan.Partition
+			start := int64(i) * compaction.Partition
 			h.Partitions = append(h.Partitions, client.Partition{
-				Start: start, End: start + plan.Partition, Changed: p.changedAt > since,
+				Start: start, End: start + compaction.Partition, Changed: p.changedAt > since,
 			})
 		}
 		data = h
 	case "restore":
-		var change rulegroups.Change
+		var change rulestore.Change
 		assert.NoError(c.t, json.NewDecoder(r.Body).Decode(&change))
 		c.RuleGroups = append(c.RuleGroups, change.Set...)
 	case "export":
-		i := int(millis(r.FormValue("start")) / plan.Partition)
+		i := int(millis(r.FormValue("start")) / compaction.Partition)
 		if c.exports++; c.beforeExport != nil {
 			c.beforeExport(i)
 		}
@@ -162,11 +162,11 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			data = c.flags
 		}
 	case "blocks":
-		listed, err := catalog.Decode(c.LongTerm.Blocks)
+		listed, err := bucket.DecodeBlocks(c.LongTerm.Blocks)
 		assert.NoError(c.t, err)
-		var all ship.Inventory
+		var all shipper.Inventory
 		for _, x := range listed {
-			all.Blocks = append(all.Blocks, ship.BlockInfo{ULID: x.ULID, Needed: true, State: cmp.Or(c.bucketFault, "ok")})
+			all.Blocks = append(all.Blocks, shipper.BlockInfo{ULID: x.ULID, Needed: true, State: cmp.Or(c.bucketFault, "ok")})
 		}
 		data = all
 	case "verify":
@@ -198,7 +198,7 @@ func (c *fakeCluster) exportServed(w http.ResponseWriter, r *http.Request) {
 		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 		assert.NoError(c.t, err)
 		defer b.Close()
-		q, err := blockread.NewQuerier(b, m.MinTime, m.MaxTime-1)
+		q, err := blockfile.NewQuerier(b, m.MinTime, m.MaxTime-1)
 		assert.NoError(c.t, err)
 		defer q.Close()
 		qs = append(qs, q)
@@ -233,7 +233,7 @@ func (c *fakeCluster) unpack(body io.Reader) {
 	}
 }
 
-func (c *fakeCluster) digest(r *http.Request) *report.Report {
+func (c *fakeCluster) digest(r *http.Request) *consistency.Report {
 	assert.NoError(c.t, r.ParseForm())
 	assert.LessOrEqual(c.t, len(r.Form["start"]), 16, "a node refuses more ranges")
 	result := &fsm.DigestResult{}
@@ -242,7 +242,7 @@ func (c *fakeCluster) digest(r *http.Request) *report.Report {
 		assert.NoError(c.t, err)
 		result.Ranges = append(result.Ranges, d)
 	}
-	out := &report.Report{Nodes: []report.Node{{ID: "n1", Result: result}}}
+	out := &consistency.Report{Nodes: []consistency.Node{{ID: "n1", Result: result}}}
 	if c.editDigest != nil {
 		c.editDigest(out)
 	}
@@ -301,8 +301,8 @@ func millis(seconds string) int64 {
 }
 
 func writeBlock(t *testing.T, partition int, metric string, samples int) string {
-	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
-	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition},
+	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*compaction.Partition
+	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + compaction.Partition},
 		func() storage.SeriesSet {
 			return &oneSeries{
 				series:    storage.NewListSeries(labels.FromStrings("__name__", metric), chunks.GenerateSamples(int(start), samples)),

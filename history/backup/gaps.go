@@ -16,10 +16,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Gap is a time range that may lack samples which nobody chose to leave out. Times are in
@@ -57,7 +56,7 @@ const maxNamedBlocks = 10
 
 // String describes the gap in one line.
 func (g Gap) String() string {
-	text := fmt.Sprintf("samples from %s to %s", timefmt.Millis(g.MinTime), timefmt.Millis(g.MaxTime))
+	text := fmt.Sprintf("samples from %s to %s", timeutil.FormatMillis(g.MinTime), timeutil.FormatMillis(g.MaxTime))
 	switch n := len(g.Blocks); {
 	case n > maxNamedBlocks:
 		text = fmt.Sprintf("%d blocks with %s, the first of them %v", n, text, g.Blocks[:maxNamedBlocks])
@@ -81,7 +80,7 @@ func (g *gapFinder) findHoles(parts []blockRange) {
 	if g.source.backup != nil || len(parts) == 0 {
 		return
 	}
-	const minHole = plan.Partition / 2 // The blocks of Prometheus begin at their first sample.
+	const minHole = compaction.Partition / 2 // The blocks of Prometheus begin at their first sample.
 	end := parts[0].mint
 	for _, p := range parts {
 		wanted := p.mint > g.target.cutoff() && end <= g.opts.until()
@@ -95,7 +94,7 @@ func (g *gapFinder) findHoles(parts []blockRange) {
 // findGaps accounts for each block that the backup refers to, and records a gap for those whose
 // samples are neither available nor excluded on purpose. It returns the blocks that hold the
 // available samples.
-func (g *gapFinder) findGaps(ctx context.Context) (holders []catalog.Block) {
+func (g *gapFinder) findGaps(ctx context.Context) (holders []bucket.Block) {
 	needed := slices.Clone(g.source.references)
 	emptied := sync.OnceValue(func() map[ulid.ULID]*bucket.Origin { return g.readEmptied(ctx) })
 	for i := 0; i < len(needed); i++ {
@@ -163,7 +162,7 @@ func (g *gapFinder) readEmptied(ctx context.Context) map[ulid.ULID]*bucket.Origi
 }
 
 // appendParts adds the blocks to needed that replace x together with a successor of the origin o.
-func appendParts(needed []catalog.Block, x catalog.Block, o *bucket.Origin) []catalog.Block {
+func appendParts(needed []bucket.Block, x bucket.Block, o *bucket.Origin) []bucket.Block {
 	if o == nil {
 		return needed
 	}
@@ -179,7 +178,7 @@ func appendParts(needed []catalog.Block, x catalog.Block, o *bucket.Origin) []ca
 }
 
 // whyUnwanted returns why all samples of the missing block x are excluded on purpose, or "".
-func (g *gapFinder) whyUnwanted(x catalog.Block) string {
+func (g *gapFinder) whyUnwanted(x bucket.Block) string {
 	everySample := expiry.Policy{{Cutoff: x.MaxTime}}
 	switch {
 	case x.MinTime > g.opts.until():
@@ -195,7 +194,7 @@ func (g *gapFinder) whyUnwanted(x catalog.Block) string {
 }
 
 // recordRewrite records x as uncounted if its successor, of the origin o, reflects a later delete.
-func (g *gapFinder) recordRewrite(x catalog.Block, o *bucket.Origin) {
+func (g *gapFinder) recordRewrite(x bucket.Block, o *bucket.Origin) {
 	switch {
 	case o == nil || o.Removals.NewestDelete <= g.source.backup.Index:
 	case g.source.meta(x.ULID) != nil && !g.source.hasRecord():
@@ -209,7 +208,7 @@ func (g *gapFinder) recordRewrite(x catalog.Block, o *bucket.Origin) {
 // that recorded no catalog.
 func (g *gapFinder) findUnlistedGaps() {
 	for _, x := range g.source.catalog().Blocks {
-		reflects := func(m catalog.Mask) bool { return m.Index <= x.Index && x.Overlaps(m.Mint, m.Maxt) }
+		reflects := func(m bucket.Mask) bool { return m.Index <= x.Index && x.Overlaps(m.Mint, m.Maxt) }
 		if x.MinTime < g.source.kept && slices.ContainsFunc(g.source.later.Masks, reflects) {
 			g.report.addGap(x, causeNoCatalog)
 		}
@@ -217,7 +216,7 @@ func (g *gapFinder) findUnlistedGaps() {
 }
 
 // successorOf returns a block that has all wanted samples of x, or else the cause of the gap.
-func (g *gapFinder) successorOf(x catalog.Block) (_ catalog.Block, cause string) {
+func (g *gapFinder) successorOf(x bucket.Block) (_ bucket.Block, cause string) {
 	longTerm := g.source.longTerm
 	switch {
 	case longTerm.contents.Unreadable[x.ULID] != nil:
@@ -240,11 +239,11 @@ func (g *gapFinder) successorOf(x catalog.Block) (_ catalog.Block, cause string)
 	if g.source.meta(x.ULID) != nil && !g.source.hasRecord() && !g.opts.IgnoreLaterDeletes {
 		cause = causeNoRecord
 	}
-	return catalog.Block{}, cause
+	return bucket.Block{}, cause
 }
 
 // whyIncomplete returns why a successor with the origin o may lack wanted samples of x, or "".
-func (g *gapFinder) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
+func (g *gapFinder) whyIncomplete(o *bucket.Origin, x bucket.Block) string {
 	if o == nil { // A compaction by Thanos keeps all samples.
 		return ""
 	}
@@ -265,7 +264,7 @@ func (g *gapFinder) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
 
 // excludes reports whether the samples of x that p expires are unwanted, because the source did not
 // serve them at its backup, or because the target's policy expires them too.
-func (g *gapFinder) excludes(p expiry.Policy, x catalog.Block) bool {
+func (g *gapFinder) excludes(p expiry.Policy, x bucket.Block) bool {
 	p = slices.Clone(p)
 	for i, rule := range p {
 		p[i].Cutoff = min(rule.Cutoff, x.MaxTime)

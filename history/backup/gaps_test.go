@@ -19,20 +19,19 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // refer makes the source's next backup refer to blocks whose samples have left the nodes.
-func (s source) refer(listed ...catalog.Block) {
-	s.LongTerm = &client.LongTerm{Kept: 500 * minute, Blocks: catalog.Encode(listed)}
+func (s source) refer(listed ...bucket.Block) {
+	s.LongTerm = &client.LongTerm{Kept: 500 * minute, Blocks: bucket.EncodeBlocks(listed)}
 	s.record("a", 1, 300)
 }
 
 // replace uploads the successor of a block in partition 0, and marks that block.
-func (s source) replace(x catalog.Block, content samples, removals *bucket.Removals) {
+func (s source) replace(x bucket.Block, content samples, removals *bucket.Removals) {
 	origin := s.mirror(150)
 	origin.Removals = removals
 	edit(s.t, s.bucket, s.upload(0, content, origin).ULID.String()+"/meta.json", func(text string) string {
@@ -61,7 +60,7 @@ func TestLaterDeletes(t *testing.T) {
 			s := newSource(t)
 			x := s.upload(0, samples{"earlier": {1}, "later": {2, 3}, "kept": {4}}, s.mirror(50))
 			s.refer(x)
-			s.LongTerm.Deletes = []catalog.Mask{deleted("earlier", 90)}
+			s.LongTerm.Deletes = []bucket.Mask{deleted("earlier", 90)}
 			at := s.backUp(s.bucket).Time.UnixMilli()
 			left, count := samples{"kept": {4}}, 2
 			switch state {
@@ -234,7 +233,7 @@ func TestDefaultRetentionIsNoDecision(t *testing.T) {
 		s := newSource(t, samples{"old": {1}})
 		s.Retention = &client.Retention{Longest: c.source}
 		s.backUp(s.bucket)
-		recent := time.Now().Add(-24*time.Hour).UnixMilli() / plan.Partition
+		recent := time.Now().Add(-24*time.Hour).UnixMilli() / compaction.Partition
 		s.upload(int(recent), samples{"recent": {recent * 120}}, nil)
 		target := newCluster(t, "new", "eu")
 		target.retention, target.flags = "15d", map[string]string{"storage.tsdb.retention.time": c.flag}
@@ -285,7 +284,7 @@ func TestBackupFolderIsNoLongTermStorage(t *testing.T) {
 func TestUploadBesideAMergedImportIsRead(t *testing.T) {
 	s := newSource(t)
 	x := s.upload(0, samples{"uploaded": {1}}, s.mirror(50))
-	x.Owner, x.Mirror, x.Index = catalog.Own, true, 50
+	x.Owner, x.Mirror, x.Index = bucket.Own, true, 50
 	s.refer(x)
 	s.LongTerm.Kept = 0
 	s.backUp(s.bucket)

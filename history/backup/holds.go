@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Hold protects the last backup before a loss of samples from pruning, for one undo window.
@@ -101,7 +101,7 @@ func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, 
 
 // deletedSince reports whether b records a delete that came after old.
 func deletedSince(old, b *Backup) bool {
-	isLater := func(m catalog.Mask) bool { return m.Index > old.Index }
+	isLater := func(m bucket.Mask) bool { return m.Index > old.Index }
 	return b.LongTerm != nil && slices.ContainsFunc(b.LongTerm.Deletes, isLater)
 }
 

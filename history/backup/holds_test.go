@@ -10,16 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 func TestPruneKeepsTheLastCompleteBackup(t *testing.T) {
 	rule := expiry.Rule{Matchers: deleted("m", 0).Selectors[0], Retention: time.Hour, Cutoff: 5}
-	moved := func(retention time.Duration, listed ...catalog.Block) func(*fakeCluster) {
+	moved := func(retention time.Duration, listed ...bucket.Block) func(*fakeCluster) {
 		return func(c *fakeCluster) {
-			c.partitions, c.LongTerm = nil, &client.LongTerm{Blocks: catalog.Encode(listed)}
+			c.partitions, c.LongTerm = nil, &client.LongTerm{Blocks: bucket.EncodeBlocks(listed)}
 			c.Retention.Cutoff, c.Retention.Bucket, c.Retention.BucketRetention = 120*minute, true, retention
 		}
 	}
@@ -36,11 +36,11 @@ func TestPruneKeepsTheLastCompleteBackup(t *testing.T) {
 		"lower size":              {func(c *fakeCluster) { c.Retention.SizeBytes, c.Retention.Cutoff = 500, 10 }, true},
 		"higher size":             {func(c *fakeCluster) { c.Retention.SizeBytes *= 2 }, false},
 		"delete and growth":       {func(c *fakeCluster) { c.set(0, "other"); c.partitions[0].samples++ }, true},
-		"moved to the bucket":     {moved(0, catalog.Block{MaxTime: 120 * minute}), false},
+		"moved to the bucket":     {moved(0, bucket.Block{MaxTime: 120 * minute}), false},
 		"expired in the bucket":   {moved(time.Hour), false},
 		"lost in the bucket":      {moved(0), true},
 		"local delete":            {func(c *fakeCluster) { c.set(0, "m"); c.partitions[0].samples-- }, true},
-		"delete in the bucket":    {func(c *fakeCluster) { c.LongTerm = &client.LongTerm{Deletes: []catalog.Mask{deleted("x", c.Index)}} }, true},
+		"delete in the bucket":    {func(c *fakeCluster) { c.LongTerm = &client.LongTerm{Deletes: []bucket.Mask{deleted("x", c.Index)}} }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, cluster := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m")

@@ -13,14 +13,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // importLimit is how much is staged on the local disk and imported at once.
-var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
+var importLimit = BatchSize{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
 
 // The shares of a batch that count as done after its download and after its import. The rest is for
 // the comparison.
@@ -63,9 +62,9 @@ func bytesOf(parts []blockRange) (n int64) {
 // splitRanges divides block ranges, which must be sorted by time, into the batches to import.
 // Overlapping ranges stay together and count as one block, because they are merged first.
 func splitRanges(parts []blockRange) (batches [][]blockRange) {
-	groups := batch.Overlapping(parts, blockRange.bounds)
-	sizeOf := func(group []blockRange) batch.Size { return batch.Size{Count: 1, Bytes: bytesOf(group)} }
-	for _, some := range batch.Split(groups, importLimit, sizeOf) {
+	groups := Overlapping(parts, blockRange.bounds)
+	sizeOf := func(group []blockRange) BatchSize { return BatchSize{Count: 1, Bytes: bytesOf(group)} }
+	for _, some := range SplitBatches(groups, importLimit, sizeOf) {
 		batches = append(batches, slices.Concat(some...))
 	}
 	return batches
@@ -112,7 +111,7 @@ func (r *restorer) withoutRestored(ctx context.Context, units []restoreUnit, isL
 
 // importBatch downloads and imports the units, and compares the result with the source.
 func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast bool, m meter) (err error) {
-	work, err := workdir.New(r.opts.TempDir)
+	work, err := fileutil.NewWorkDir(r.opts.TempDir)
 	if err != nil {
 		return err
 	}
@@ -172,7 +171,7 @@ func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (m
 			}
 			p.digest, err = r.stager.stage(ctx, p, p.stagedDir(work))
 			if err != nil {
-				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, timefmt.Millis(p.block.MinTime), timefmt.Millis(p.block.MaxTime), err)
+				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, timeutil.FormatMillis(p.block.MinTime), timeutil.FormatMillis(p.block.MaxTime), err)
 				if !errors.Is(err, bucket.ErrCorrupt) {
 					return err
 				}

@@ -11,9 +11,8 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 // passOnDeletes hands the deletes in the backup to a cluster that replaces the source. That cluster
@@ -26,7 +25,7 @@ func (t *restoreTarget) passOnDeletes(ctx context.Context, b *Backup) {
 }
 
 func (t *restoreTarget) sendDeletes(ctx context.Context, b *Backup) error {
-	for _, some := range batch.Split(t.unknownDeletes(b), jsonLimit, jsonSize) {
+	for _, some := range SplitBatches(t.unknownDeletes(b), jsonLimit, jsonSize) {
 		text, err := json.Marshal(some)
 		if err != nil {
 			return err
@@ -43,7 +42,7 @@ func (t *restoreTarget) sendDeletes(ctx context.Context, b *Backup) error {
 	return nil
 }
 
-func (t *restoreTarget) unknownDeletes(b *Backup) []catalog.Mask {
+func (t *restoreTarget) unknownDeletes(b *Backup) []bucket.Mask {
 	if b == nil || b.LongTerm == nil || !t.hasBucket() {
 		return nil
 	}
@@ -51,11 +50,11 @@ func (t *restoreTarget) unknownDeletes(b *Backup) []catalog.Mask {
 	if !replacesSource {
 		return nil
 	}
-	var known []catalog.Mask
+	var known []bucket.Mask
 	if t.state.LongTerm != nil {
 		known = slices.Concat(t.state.LongTerm.Deletes, t.state.LongTerm.Inherited)
 	}
-	return slices.DeleteFunc(slices.Concat(b.LongTerm.Deletes, b.LongTerm.Inherited), func(m catalog.Mask) bool {
-		return slices.ContainsFunc(known, func(x catalog.Mask) bool { return x.Index == m.Index && x.Time == m.Time })
+	return slices.DeleteFunc(slices.Concat(b.LongTerm.Deletes, b.LongTerm.Inherited), func(m bucket.Mask) bool {
+		return slices.ContainsFunc(known, func(x bucket.Mask) bool { return x.Index == m.Index && x.Time == m.Time })
 	})
 }

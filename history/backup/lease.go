@@ -17,9 +17,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/retry"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Leases keep a prune from removing the blocks of a running backup, without conditional writes:
@@ -66,7 +65,7 @@ func (r *Repository) acquire(ctx context.Context, object string) (*lease, error)
 	ctx, l.cancel = context.WithCancel(ctx)
 	go func() {
 		defer close(l.done)
-		for tick.Sleep(ctx, leaseRenewal) {
+		for timeutil.Sleep(ctx, leaseRenewal) {
 			if err := l.renew(ctx); err != nil && ctx.Err() == nil {
 				r.logger.Warn("Failed to renew lease, will retry", "err", err)
 			}
@@ -159,7 +158,7 @@ func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 	ctx, cancel := progress.Watch(ctx, stallLimit/2)
 	defer cancel()
 	began, name, fewest := time.Now(), prunes[0], math.MaxInt
-	err = retry.Loop(ctx, retry.Doubling(time.Second, maxPrunePause), func() error {
+	err = progress.RetryLoop(ctx, progress.Doubling(time.Second, maxPrunePause), func() error {
 		prunes, _, err := l.others(untracked(ctx), pruningSuffix)
 		if err != nil || len(prunes) == 0 {
 			return backoff.Permanent(err)

@@ -25,15 +25,14 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // lowerLimit replaces a limit for the duration of a test, which must not be parallel.
-func lowerLimit(t *testing.T, limit *batch.Size, to batch.Size) {
+func lowerLimit(t *testing.T, limit *BatchSize, to BatchSize) {
 	before := *limit
 	t.Cleanup(func() { *limit = before })
 	*limit = to
@@ -43,7 +42,7 @@ func TestTenYearsFitTheLimitsOfAnImport(t *testing.T) {
 	for _, bytes := range []int64{1 << 10, 100 << 20} {
 		var parts []blockRange
 		for i := range int64(10 * 365 * 12) {
-			parts = append(parts, fullRange(Block{MinTime: i * plan.Partition, MaxTime: (i + 1) * plan.Partition, Bytes: bytes}, false))
+			parts = append(parts, fullRange(Block{MinTime: i * compaction.Partition, MaxTime: (i + 1) * compaction.Partition, Bytes: bytes}, false))
 		}
 		batches := splitRanges(parts)
 		for _, some := range batches {
@@ -99,7 +98,7 @@ func TestBackupStaysWithOneCluster(t *testing.T) {
 }
 
 func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
-	lowerLimit(t, &importLimit, batch.Size{Count: 2, Bytes: imports.BatchBytes})
+	lowerLimit(t, &importLimit, BatchSize{Count: 2, Bytes: imports.BatchBytes})
 	b := objstore.NewInMemBucket()
 	newCluster(t, "a", "eu", "m0", "m1", "m2", "m3", "m4").backUp(b)
 	target := newCluster(t, "new", "eu")
@@ -114,13 +113,13 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 }
 
 func TestOldestBatchMayExpireDuringRestore(t *testing.T) {
-	lowerLimit(t, &importLimit, batch.Size{Count: 1, Bytes: imports.BatchBytes})
+	lowerLimit(t, &importLimit, BatchSize{Count: 1, Bytes: imports.BatchBytes})
 	b := objstore.NewInMemBucket()
 	newCluster(t, "a", "eu", "m0", "m1").backUp(b)
 	target := newCluster(t, "new", "eu")
-	target.retention = (time.Since(time.UnixMilli(plan.Partition)) + expiryMargin/2).Truncate(time.Second).String()
+	target.retention = (time.Since(time.UnixMilli(compaction.Partition)) + expiryMargin/2).Truncate(time.Second).String()
 	require.NoError(t, target.restore(b, Restore{}))
-	require.ErrorIs(t, target.restore(b, Restore{Until: time.UnixMilli(plan.Partition - 1)}), errExpiring)
+	require.ErrorIs(t, target.restore(b, Restore{Until: time.UnixMilli(compaction.Partition - 1)}), errExpiring)
 }
 
 // The second attempt finds that the size limit has already dropped the samples of the first.
@@ -129,7 +128,7 @@ func TestRestoreFailsAgainWhileTheSizeLimitIsTooLow(t *testing.T) {
 	s.backUp(s.bucket)
 	for id, fails := range map[string]bool{"new": true, s.ClusterID: false} {
 		target := newCluster(t, id, "eu")
-		target.Retention = &client.Retention{Cutoff: plan.Partition, SizeBytes: 1 << 30}
+		target.Retention = &client.Retention{Cutoff: compaction.Partition, SizeBytes: 1 << 30}
 		if err := target.restore(s.bucket, Restore{}); fails {
 			require.ErrorContains(t, err, "raise --storage.tsdb.retention.size")
 		} else {
@@ -207,11 +206,11 @@ func TestRestoreSplitsExemplarsMetadataRulesAndDeletes(t *testing.T) {
 	b, long := objstore.NewInMemBucket(), strings.Repeat("<", 1200)
 	made := newCluster(t, "a", "eu", "m0").backUp(b)
 	made.Exemplars = []Exemplars{{SeriesLabels: model.LabelSet{"__name__": "m0"}, Exemplars: make([]v1.Exemplar, many)}}
-	made.Metadata, made.LongTerm = map[string][]v1.Metadata{}, &client.LongTerm{Blocks: catalog.Encode(nil)}
+	made.Metadata, made.LongTerm = map[string][]v1.Metadata{}, &client.LongTerm{Blocks: bucket.EncodeBlocks(nil)}
 	for i := range many {
 		name := strconv.Itoa(i)
 		made.Metadata[name] = []v1.Metadata{{Help: long}}
-		made.RuleGroups = append(made.RuleGroups, rulegroups.Group{ID: rulegroups.ID{Namespace: long[:200], Name: name}})
+		made.RuleGroups = append(made.RuleGroups, rulestore.Group{ID: rulestore.ID{Namespace: long[:200], Name: name}})
 		made.LongTerm.Deletes = append(made.LongTerm.Deletes, deleted(long[:200], uint64(i)))
 	}
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))

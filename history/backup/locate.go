@@ -13,8 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // location is a bucket that may be the long-term storage of the source cluster.
@@ -22,7 +21,7 @@ type location struct {
 	from      objstore.Bucket // With retries.
 	contents  *bucket.Contents
 	metas     map[ulid.ULID]*bucket.Meta // Includes the blocks that are marked for deletion.
-	recovered *ship.Recovered
+	recovered *shipper.Recovered
 }
 
 // readContents lists a bucket, without its downsampled blocks.
@@ -37,7 +36,7 @@ func (s *restoreSource) readContents(ctx context.Context, in objstore.Bucket) (*
 
 // examine reconstructs the catalog of the source cluster from a bucket.
 func (s *restoreSource) examine(ctx context.Context, in objstore.Bucket, contents *bucket.Contents) (l location, err error) {
-	wanted := ship.Source{Labels: s.labels, ReplicaLabels: s.target.state.ReplicaLabels, Target: s.target.state.ClusterID}
+	wanted := shipper.Source{Labels: s.labels, ReplicaLabels: s.target.state.ReplicaLabels, Target: s.target.state.ClusterID}
 	if b := s.backup; b != nil {
 		wanted.Backup = &bucket.Origin{Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli()}
 		wanted.LongTerm = b.LongTerm
@@ -46,14 +45,14 @@ func (s *restoreSource) examine(ctx context.Context, in objstore.Bucket, content
 	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
 		l.metas[m.ULID] = m
 	}
-	if l.recovered, err = ship.Recover(ctx, in, contents.Whole, wanted); err != nil {
+	if l.recovered, err = shipper.Recover(ctx, in, contents.Whole, wanted); err != nil {
 		return l, fmt.Errorf("read the catalog of the source cluster: %w", err)
 	}
 	return l, nil
 }
 
 // lacks returns how many of the blocks are not in the location.
-func (l location) lacks(wanted []catalog.Block) (n int) {
+func (l location) lacks(wanted []bucket.Block) (n int) {
 	for _, x := range wanted {
 		if l.metas[x.ULID] == nil {
 			n++

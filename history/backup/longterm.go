@@ -20,9 +20,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // longTermRanges returns the block ranges in long-term storage that the backup is not known to
@@ -53,11 +52,11 @@ func (s *restoreSource) longTermRanges(ctx context.Context, contents *bucket.Con
 
 // overridesImport reports whether the upload x takes precedence over a merge of uploads and imports.
 // The backup cannot stand in for x then, because it ranks after that merge.
-func (s *restoreSource) overridesImport(x catalog.Block) bool {
-	return x.MaxTime > s.kept && slices.ContainsFunc(s.catalog().Blocks, func(other catalog.Block) bool {
+func (s *restoreSource) overridesImport(x bucket.Block) bool {
+	return x.MaxTime > s.kept && slices.ContainsFunc(s.catalog().Blocks, func(other bucket.Block) bool {
 		o := s.meta(other.ULID).Origin()
 		mixed := o != nil && o.Removals != nil && !o.Mirror && !o.Imported
-		return mixed && x.Overlaps(other.MinTime, other.MaxTime-1) && catalog.ComparePrecedence(x, other) < 0
+		return mixed && x.Overlaps(other.MinTime, other.MaxTime-1) && bucket.ComparePrecedence(x, other) < 0
 	})
 }
 
@@ -84,7 +83,7 @@ func (s *restoreSource) readLongTerm(ctx context.Context, contents *bucket.Conte
 	}
 	c := &s.longTerm.recovered.Catalog
 	if b != nil && b.SelfContained {
-		c.Blocks = slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool { return hasBlock(s.longTerm.recovered.Listed, x.ULID) })
+		c.Blocks = slices.DeleteFunc(c.Blocks, func(x bucket.Block) bool { return hasBlock(s.longTerm.recovered.Listed, x.ULID) })
 	}
 	if s.opts.IgnoreLaterDeletes {
 		c.Masks, c.InheritedMasks = s.earlier.Masks, s.earlier.InheritedMasks
@@ -94,18 +93,18 @@ func (s *restoreSource) readLongTerm(ctx context.Context, contents *bucket.Conte
 
 // referencesOf returns the blocks of long-term storage from which the cluster served samples that
 // its backup does not hold. b may be nil.
-func referencesOf(b *Backup) ([]catalog.Block, error) {
+func referencesOf(b *Backup) ([]bucket.Block, error) {
 	if b == nil || b.SelfContained || !b.hadBucket() {
 		return nil, nil
 	}
 	c, err := catalogOf(b.LongTerm)
-	return slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool {
+	return slices.DeleteFunc(c.Blocks, func(x bucket.Block) bool {
 		return x.Mirrored() && x.MinTime >= c.Kept || c.Hiding(x).CoversBlock(x)
 	}), err
 }
 
-func hasBlock(list []catalog.Block, id ulid.ULID) bool {
-	return slices.ContainsFunc(list, func(x catalog.Block) bool { return x.ULID == id })
+func hasBlock(list []bucket.Block, id ulid.ULID) bool {
+	return slices.ContainsFunc(list, func(x bucket.Block) bool { return x.ULID == id })
 }
 
 // checkUnreadable reports the blocks without a valid meta.json. Their labels are unknown, so they
@@ -131,7 +130,7 @@ func (s *restoreSource) keptFrom(ctx context.Context) (int64, error) {
 	case b != nil && b.LongTerm != nil:
 		return b.LongTerm.Kept, nil
 	case b == nil || len(b.Blocks) == 0 ||
-		!slices.ContainsFunc(s.catalog().Blocks, func(x catalog.Block) bool { return x.Mirror }):
+		!slices.ContainsFunc(s.catalog().Blocks, func(x bucket.Block) bool { return x.Mirror }):
 		return math.MaxInt64, nil
 	}
 	// The first block spans a whole partition, but the retention may have dropped its start.
@@ -156,7 +155,7 @@ func (s *restoreSource) keptFrom(ctx context.Context) (int64, error) {
 }
 
 func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) error {
-	q, err := blockread.OpenQuerier(dir, mint, maxt)
+	q, err := blockfile.OpenQuerier(dir, mint, maxt)
 	if err != nil {
 		return err
 	}
@@ -169,7 +168,7 @@ func (s *restoreSource) checkUnmatched() {
 	if s.opts.Labels.IsEmpty() { // Otherwise the user has chosen one of the source's label sets.
 		for _, m := range s.longTerm.recovered.Relabeled {
 			cause := "written by the source cluster under other external labels; restore again with " + labelFlags(labels.FromMap(m.Thanos.Labels))
-			s.report.addGap(catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime}, cause)
+			s.report.addGap(bucket.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime}, cause)
 		}
 	}
 	if len(s.longTerm.recovered.Unmatched) == 0 {
@@ -223,7 +222,7 @@ func (s *restoreSource) addReplaced(ctx context.Context) error {
 	}
 	c := &s.longTerm.recovered.Catalog
 	for _, x := range slices.Concat(s.references, candidates) {
-		if hasBlock(c.Blocks, x.ULID) || s.meta(x.ULID) == nil || !x.Readable() || x.Owner == catalog.Unclassified {
+		if hasBlock(c.Blocks, x.ULID) || s.meta(x.ULID) == nil || !x.Readable() || x.Owner == bucket.Unclassified {
 			continue
 		}
 		switch err := bucket.Check(ctx, s.longTerm.from, s.meta(x.ULID)); {
@@ -239,9 +238,9 @@ func (s *restoreSource) addReplaced(ctx context.Context) error {
 }
 
 // asForeign returns a block of the source to which the deletes of later clusters apply.
-func asForeign(x catalog.Block) catalog.Block {
-	if x.Owner == catalog.Own {
-		x.Owner = catalog.Foreign
+func asForeign(x bucket.Block) bucket.Block {
+	if x.Owner == bucket.Own {
+		x.Owner = bucket.Foreign
 	}
 	return x
 }
@@ -266,7 +265,7 @@ func rangesToRestore(b *Backup, longTerm []blockRange, until time.Time) []blockR
 }
 
 // deletes returns the deletes that the restore applies to a block of long-term storage.
-func (s *restoreSource) deletes(b catalog.Block) catalog.Deletes { return s.catalog().Hiding(b) }
+func (s *restoreSource) deletes(b bucket.Block) bucket.Deletes { return s.catalog().Hiding(b) }
 
 // splitDeletes sorts the recorded deletes into s.earlier and s.later.
 func (s *restoreSource) splitDeletes() {
@@ -283,7 +282,7 @@ func (s *restoreSource) splitDeletes() {
 		}
 	}
 	for _, m := range s.catalog().InheritedMasks {
-		applied := slices.ContainsFunc(recorded.Inherited, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index })
+		applied := slices.ContainsFunc(recorded.Inherited, func(x bucket.Mask) bool { return x.Record == m.Record && x.Index == m.Index })
 		// The clocks of two machines only decide if the backup has no catalog.
 		if applied || len(s.longTerm.recovered.Listed) == 0 && m.Time <= b.Time.UnixMilli() {
 			s.earlier.InheritedMasks = append(s.earlier.InheritedMasks, m)
@@ -294,7 +293,7 @@ func (s *restoreSource) splitDeletes() {
 }
 
 // deletedUploads returns the marked blocks that the source wrote between its backup and a delete.
-func (s *restoreSource) deletedUploads(ctx context.Context) ([]catalog.Block, error) {
+func (s *restoreSource) deletedUploads(ctx context.Context) ([]bucket.Block, error) {
 	if len(s.later.Masks) == 0 {
 		return nil, nil
 	}
@@ -306,19 +305,19 @@ func (s *restoreSource) deletedUploads(ctx context.Context) ([]catalog.Block, er
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(l.recovered.Catalog.Blocks, func(x catalog.Block) bool { return len(s.later.Pending(x)) == 0 }), nil
+	return slices.DeleteFunc(l.recovered.Catalog.Blocks, func(x bucket.Block) bool { return len(s.later.Pending(x)) == 0 }), nil
 }
 
 // countDeletes returns the number of deletes in c that may affect any of the blocks.
-func countDeletes(c catalog.Catalog, in []catalog.Block) (n int) {
-	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
+func countDeletes(c bucket.Catalog, in []bucket.Block) (n int) {
+	count := func(masks []bucket.Mask, concerns func(bucket.Block, bucket.Mask) bool) {
 		for _, m := range masks {
-			if slices.ContainsFunc(in, func(x catalog.Block) bool { return concerns(asForeign(x), m) }) {
+			if slices.ContainsFunc(in, func(x bucket.Block) bool { return concerns(asForeign(x), m) }) {
 				n++
 			}
 		}
 	}
-	count(c.Masks, func(b catalog.Block, m catalog.Mask) bool { return b.Predates(m.Change) })
-	count(c.InheritedMasks, catalog.Block.Inherits)
+	count(c.Masks, func(b bucket.Block, m bucket.Mask) bool { return b.Predates(m.Change) })
+	count(c.InheritedMasks, bucket.Block.Inherits)
 	return n
 }

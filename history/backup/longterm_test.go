@@ -25,10 +25,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // samples maps metric names to timestamps in minutes. Partition n starts at minute 120*n.
@@ -48,8 +47,8 @@ func (s shifted) F() float64 { return s.Sample.F() + s.offset }
 
 // writeWith writes a block in which each value is the timestamp plus offset.
 func (s samples) writeWith(t *testing.T, partition int, offset float64) string {
-	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*plan.Partition
-	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + plan.Partition},
+	dir, start := filepath.Join(t.TempDir(), "block"), int64(partition)*compaction.Partition
+	_, err := blocks.Write(t.Context(), dir, tsdb.BlockMeta{MinTime: start, MaxTime: start + compaction.Partition},
 		func() storage.SeriesSet {
 			var sets []storage.SeriesSet
 			for name, times := range s {
@@ -85,11 +84,11 @@ func (s source) mirror(index uint64) *bucket.Origin {
 
 // upload stores a block in long-term storage. Without an origin, it looks like the block of a
 // Thanos sidecar.
-func (s source) upload(partition int, content samples, origin *bucket.Origin, extraLabels ...string) catalog.Block {
+func (s source) upload(partition int, content samples, origin *bucket.Origin, extraLabels ...string) bucket.Block {
 	return s.uploadDir(content.write(s.t, partition), origin, extraLabels...)
 }
 
-func (s source) uploadDir(dir string, origin *bucket.Origin, extraLabels ...string) catalog.Block {
+func (s source) uploadDir(dir string, origin *bucket.Origin, extraLabels ...string) bucket.Block {
 	m := bucket.Meta{Thanos: bucket.Thanos{Labels: labels.FromStrings(append(extraLabels, "cluster", "eu")...).Map()}}
 	m.Thanos.Extensions.Origin = origin
 	var err error
@@ -98,21 +97,21 @@ func (s source) uploadDir(dir string, origin *bucket.Origin, extraLabels ...stri
 	require.NoError(s.t, m.Describe(dir))
 	m.SetID(ulid.Make())
 	require.NoError(s.t, bucket.Put(s.t.Context(), s.bucket, dir, &m))
-	return catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Owner: catalog.Foreign}
+	return bucket.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Owner: bucket.Foreign}
 }
 
 // record writes the owner record of a cluster that ran from created to lastSeen.
-func (s source) record(id string, created, lastSeen int64, deletes ...catalog.Mask) {
+func (s source) record(id string, created, lastSeen int64, deletes ...bucket.Mask) {
 	text, err := json.Marshal(map[string]any{
 		"version": 1, "created": created, "deletes": deletes, "origin": bucket.Origin{Cluster: id, Index: 200, Terms: s.Terms, Time: lastSeen},
 	})
 	require.NoError(s.t, err)
-	put(s.t, s.bucket, fmt.Sprintf("deucalion/%016x-%s.json", catalog.ScopeOf(labels.FromMap(s.Labels)), id), string(text))
+	put(s.t, s.bucket, fmt.Sprintf("deucalion/%016x-%s.json", bucket.ScopeOf(labels.FromMap(s.Labels)), id), string(text))
 }
 
 // deleted returns a mask that deletes a metric. The log index also serves as the time of the
 // delete.
-func deleted(metric string, index uint64) (m catalog.Mask) {
+func deleted(metric string, index uint64) (m bucket.Mask) {
 	m.Index, m.Time, m.Mint, m.Maxt = index, int64(index), math.MinInt64, math.MaxInt64
 	m.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "__name__", metric)}}
 	return m
@@ -202,10 +201,10 @@ func TestRestoreDeduplicatesPairs(t *testing.T) {
 
 	// Only a backup can show that the cluster queried blocks with other labels.
 	adopted := s.upload(1, samples{"adopted": {130}}, nil, "server", "x")
-	adopted.Owner = catalog.Adopted
+	adopted.Owner = bucket.Adopted
 	require.ErrorContains(t, newCluster(t, "new", "eu").restore(s.bucket, Restore{}), `{cluster="eu", server="x"} were not restored`)
 	s.requireRestored(want, Restore{Labels: labels.FromMap(s.Labels)})
-	s.LongTerm = &client.LongTerm{Blocks: catalog.Encode([]catalog.Block{adopted})}
+	s.LongTerm = &client.LongTerm{Blocks: bucket.EncodeBlocks([]bucket.Block{adopted})}
 	s.backUp(s.bucket)
 	want["adopted"], want["local"] = []int64{130}, []int64{1}
 	s.requireRestored(want, Restore{})
@@ -226,7 +225,7 @@ func TestRestoreAppliesDeletes(t *testing.T) {
 
 	// The backup identifies the source, even if the trial has outlived it.
 	s.record("trial", 95, 400, deleted("kept", 96))
-	s.LongTerm = &client.LongTerm{Deletes: []catalog.Mask{deleted("own", 90)}, Inherited: []catalog.Mask{deleted("inherited", 10)}}
+	s.LongTerm = &client.LongTerm{Deletes: []bucket.Mask{deleted("own", 90)}, Inherited: []bucket.Mask{deleted("inherited", 10)}}
 	s.backUp(s.bucket)
 	s.requireRestored(samples{"kept": {124}, "own": {241}, "later": {1}}, Restore{})
 
@@ -249,7 +248,7 @@ func TestRestoreSkipsBlocksThatTheTargetServes(t *testing.T) {
 	s.upload(1, samples{"m": {121}}, nil)
 	s.upload(2, samples{"m": {350}}, nil)
 	target := newCluster(t, "new", "eu")
-	target.LongTerm = &client.LongTerm{Blocks: catalog.Encode([]catalog.Block{served})}
+	target.LongTerm = &client.LongTerm{Blocks: bucket.EncodeBlocks([]bucket.Block{served})}
 	age := time.Since(time.UnixMilli(250 * minute)).Truncate(time.Second)
 	target.retention, target.Retention = age.String(), &client.Retention{Bucket: true, BucketRetention: age}
 	var p Plan

@@ -12,8 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 var errLost = errors.New("samples were deleted or lost")
@@ -47,7 +46,7 @@ func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
 	for _, o := range old.Blocks {
 		uncovered := within(expected, o)
 		for _, x := range t.backup.overlapping(o) {
-			uncovered = uncovered.Remove(catalog.Range{From: x.MinTime, To: x.MaxTime})
+			uncovered = uncovered.Remove(bucket.Range{From: x.MinTime, To: x.MaxTime})
 		}
 		if err := t.compareRanges(ctx, []Block{o}, uncovered, storage.NoopQuerier()); err != nil {
 			return err
@@ -58,7 +57,7 @@ func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
 
 // compareRanges returns errLost if have lacks an unexpired sample that the old blocks have in the
 // ranges.
-func (t *backupRun) compareRanges(ctx context.Context, old []Block, ranges catalog.Ranges, have storage.Querier) error {
+func (t *backupRun) compareRanges(ctx context.Context, old []Block, ranges bucket.Ranges, have storage.Querier) error {
 	for _, x := range old {
 		for _, part := range within(ranges, x) {
 			var d difference
@@ -80,19 +79,19 @@ func (t *backupRun) compareRanges(ctx context.Context, old []Block, ranges catal
 
 // expectedRanges returns the time ranges that have neither expired nor been left to long-term
 // storage.
-func (b *Backup) expectedRanges() (catalog.Ranges, error) {
+func (b *Backup) expectedRanges() (bucket.Ranges, error) {
 	local := b.Retention.Cutoff
 	if !b.hadBucket() {
-		return catalog.Ranges{{From: local, To: math.MaxInt64}}, nil
+		return bucket.Ranges{{From: local, To: math.MaxInt64}}, nil
 	}
 	inBucket := cutoffFor(b.Retention.BucketRetention) + expiryMargin.Milliseconds()
-	expected := catalog.Ranges{{From: min(local, inBucket), To: math.MaxInt64}}
+	expected := bucket.Ranges{{From: min(local, inBucket), To: math.MaxInt64}}
 	if b.SelfContained {
 		return expected, nil
 	}
 	c, err := catalogOf(b.LongTerm)
 	for _, x := range c.Blocks {
-		left := catalog.Range{From: x.MinTime, To: min(x.MaxTime, max(local, c.Kept))}
+		left := bucket.Range{From: x.MinTime, To: min(x.MaxTime, max(local, c.Kept))}
 		if x.Readable() && left.From < left.To {
 			expected = expected.Remove(left)
 		}
@@ -101,7 +100,7 @@ func (b *Backup) expectedRanges() (catalog.Ranges, error) {
 }
 
 // within returns the parts of the ranges that the block x covers.
-func within(ranges catalog.Ranges, x Block) catalog.Ranges {
-	before, after := catalog.Range{From: math.MinInt64, To: x.MinTime}, catalog.Range{From: x.MaxTime, To: math.MaxInt64}
+func within(ranges bucket.Ranges, x Block) bucket.Ranges {
+	before, after := bucket.Range{From: math.MinInt64, To: x.MinTime}, bucket.Range{From: x.MaxTime, To: math.MaxInt64}
 	return ranges.Remove(before).Remove(after)
 }

@@ -22,15 +22,15 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -62,9 +62,9 @@ type Backup struct {
 	// RetentionPolicy has the cutoffs after the last export. The blocks may lack older samples.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 	// RuleGroups are the groups of the rules API.
-	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
+	RuleGroups []rulestore.Group `json:"rule_groups,omitempty"`
 	// Config is the pushed configuration, or nil. Only older manifests have its secrets.
-	Config *bundle.Stored `json:"config,omitempty"`
+	Config *config.Stored `json:"config,omitempty"`
 	// Retention is the cluster's retention after the last export.
 	Retention *client.Retention `json:"retention,omitempty"`
 	// Holds name the earlier backups that pruning must keep for now.
@@ -105,8 +105,8 @@ func factsOf(ctx context.Context, dir string, x Block) (blockFacts, error) {
 	return blockFacts{Series: d.Series, Samples: d.Samples, Hash: d.Hash}, err
 }
 
-func (f blockFacts) digest(x Block) digest.Range {
-	return digest.Range{TimeRange: x.timeRange(), Series: f.Series, Samples: f.Samples, Hash: f.Hash}
+func (f blockFacts) digest(x Block) fsm.DigestRange {
+	return fsm.DigestRange{TimeRange: x.timeRange(), Series: f.Series, Samples: f.Samples, Hash: f.Hash}
 }
 
 // Block is one block of a backup. Times are in milliseconds, and MaxTime is exclusive.
@@ -125,7 +125,7 @@ func (x Block) timeRange() entry.TimeRange {
 type Exemplars = v1.ExemplarQueryResult
 
 // newName returns a name that is unique even if several backups start in the same second.
-func newName(t time.Time) string { return t.UTC().Format(timeLayout) + "-" + identity.Random(4) }
+func newName(t time.Time) string { return t.UTC().Format(timeLayout) + "-" + gossip.RandomID(4) }
 
 // Name identifies the backup in its repository.
 func (b *Backup) Name() string {
@@ -186,7 +186,7 @@ func (b *Backup) follows(old *Backup) bool {
 	case !maps.Equal(b.Labels, old.Labels):
 		return false
 	case b.ClusterID != old.ClusterID:
-		return identity.Replaces(b.ClusterID, old.ClusterID)
+		return gossip.Replaces(b.ClusterID, old.ClusterID)
 	case b.Index < old.Index:
 		return false
 	}
@@ -195,7 +195,7 @@ func (b *Backup) follows(old *Backup) bool {
 
 // sharesLog reports whether the log indexes of o, which may be nil, can be compared with b.Index.
 func (b *Backup) sharesLog(o *bucket.Origin) bool {
-	if o == nil || o.Cluster != b.ClusterID && !identity.Replaces(o.Cluster, b.ClusterID) {
+	if o == nil || o.Cluster != b.ClusterID && !gossip.Replaces(o.Cluster, b.ClusterID) {
 		return false
 	}
 	return b.Terms.Shared(o.Index, o.Terms) >= min(b.Index, o.Index)

@@ -23,16 +23,14 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/history/store"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// cacheBytes bounds the page cache through which package cold reads blocks.
+// cacheBytes bounds the page cache through which package store reads blocks.
 const cacheBytes = 256 << 20
 
 var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
@@ -56,7 +54,7 @@ func (p blockRange) rank() uint64 {
 // comparePrecedence orders block ranges as queries do. The blocks of HA replicas only fill gaps.
 func comparePrecedence(a, b blockRange) int {
 	isReplica := func(p blockRange) int { return min(len(p.entry.Replica), 1) }
-	return cmp.Or(isReplica(a)-isReplica(b), cmp.Compare(a.rank(), b.rank()), catalog.ComparePrecedence(a.entry, b.entry))
+	return cmp.Or(isReplica(a)-isReplica(b), cmp.Compare(a.rank(), b.rank()), bucket.ComparePrecedence(a.entry, b.entry))
 }
 
 // stagedBlock is a block on the local disk that is ready to be imported.
@@ -84,7 +82,7 @@ func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (me
 	if m.store != nil {
 		defer func() { err = errors.Join(err, m.store.Close()) }()
 	}
-	for _, group := range batch.Overlapping(parts, blockRange.bounds) {
+	for _, group := range Overlapping(parts, blockRange.bounds) {
 		end := group[0].maxt
 		for _, p := range group {
 			end = max(end, p.maxt)
@@ -111,8 +109,8 @@ type merger struct {
 	work string
 	// store deduplicates the blocks of HA pairs, which pairs lists, in the same way as for queries.
 	// It is nil if there are no such blocks.
-	store *cold.Store
-	pairs catalog.Catalog
+	store *store.Store
+	pairs bucket.Catalog
 }
 
 // openPairs opens m.store for the staged blocks that replicas of an HA pair wrote, if there are
@@ -136,7 +134,7 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 		m.pairs.Blocks = append(m.pairs.Blocks, p.entry)
 	}
 	if len(m.pairs.Blocks) > 0 {
-		m.store, err = cold.Open(cold.Options{
+		m.store, err = store.Open(store.Options{
 			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: cacheBytes,
 			Logger: logger, Registerer: prometheus.NewRegistry(),
 		})
@@ -158,20 +156,20 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		if p.entry.Replica != "" {
 			continue
 		}
-		q, err := blockread.OpenQuerier(p.stagedDir(m.work), p.mint, p.maxt)
+		q, err := blockfile.OpenQuerier(p.stagedDir(m.work), p.mint, p.maxt)
 		if err != nil {
 			return false, err
 		}
 		qs = append(qs, q)
 	}
 	if m.store != nil {
-		stored := borrowedQuerier{rankmerge.Queriers(view.Overlay, qs...)}
+		stored := borrowedQuerier{seriesutil.MergeQueriers(querier.Overlay, qs...)}
 		q := m.store.ReplicaQuerier(m.pairs, storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return stored, nil }), mint, maxt)
 		qs = append(qs, q)
 	}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
 		func() storage.SeriesSet {
-			return view.NonEmpty(view.WithoutStartTimestamps(rankmerge.Queriers(view.Overlay, qs...).Select(ctx, true, nil, everySeries)), 0)
+			return querier.NonEmpty(querier.WithoutStartTimestamps(seriesutil.MergeQueriers(querier.Overlay, qs...).Select(ctx, true, nil, everySeries)), 0)
 		})
 	return meta.Stats.NumSamples > 0, err
 }
@@ -181,7 +179,7 @@ type borrowedQuerier struct{ storage.Querier }
 
 func (borrowedQuerier) Close() error { return nil }
 
-// stagedBucket presents a directory of downloaded blocks to package cold.
+// stagedBucket presents a directory of downloaded blocks to package store.
 type stagedBucket string
 
 func (b stagedBucket) GetRange(_ context.Context, name string, off, length int64) (io.ReadCloser, error) {

@@ -5,7 +5,7 @@ package backup
 
 import (
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // All releases have written manifests of version 1, and have only added fields. Most absent fields

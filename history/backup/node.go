@@ -12,19 +12,18 @@ import (
 	"net/url"
 	"os"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 // jsonLimit is the size of one request with rule groups or deletes. The server allows much more than
 // one of them, but not as much as all of them can take once they are escaped.
-var jsonLimit = batch.Size{Count: 1000, Bytes: 1 << 20}
+var jsonLimit = BatchSize{Count: 1000, Bytes: 1 << 20}
 
 // jsonSize returns the size of an element of a JSON array. A failure is left to the request.
-func jsonSize[T any](x T) batch.Size {
+func jsonSize[T any](x T) BatchSize {
 	text, _ := json.Marshal(x)
-	return batch.Size{Count: 1, Bytes: int64(len(text))}
+	return BatchSize{Count: 1, Bytes: int64(len(text))}
 }
 
 // node is the HTTP API of a cluster. Its requests are retried after transient failures.
@@ -52,7 +51,7 @@ func (n *node) readHistory(ctx context.Context, params url.Values) (h *client.Hi
 }
 
 // readConfig returns the pushed configuration without its secrets, or nil if there is none.
-func (n *node) readConfig(ctx context.Context) (*bundle.Stored, error) {
+func (n *node) readConfig(ctx context.Context) (*config.Stored, error) {
 	h, err := n.readHistory(ctx, url.Values{"config": {"true"}, "partitions": {"false"}, "start": {"0"}, "end": {"0"}})
 	if err != nil || h.Config == nil {
 		return nil, err

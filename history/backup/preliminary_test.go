@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
 // kindsIn describes the backups of a repository, oldest first.
@@ -33,7 +33,7 @@ func kindsIn(t *testing.T, repo *Repository) (kinds []string) {
 }
 
 // addWindows gives the bucket one more block for each of n windows, and returns all of its blocks.
-func (s source) addWindows(listed []catalog.Block, n int) []catalog.Block {
+func (s source) addWindows(listed []bucket.Block, n int) []bucket.Block {
 	for range n {
 		partition := 24 * (len(listed) + 1)
 		content := samples{"old": {int64(120*partition + 1)}}

@@ -15,8 +15,8 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // garbageSuffix marks a list of the blocks of a removed or abandoned backup. Only blocks on such a
@@ -59,7 +59,7 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		h, held := newest.holdOn(b.Name())
 		if held {
 			r.logger.Warn("Keeping the last complete backup during the undo window; \"deucalion backup delete\" removes it earlier",
-				"name", b.Name(), "reason", h.Reason, "until", timefmt.Millis(h.Until.UnixMilli()))
+				"name", b.Name(), "reason", h.Reason, "until", timeutil.FormatMillis(h.Until.UnixMilli()))
 			continue
 		}
 		if err := r.discard(ctx, b); err != nil {

@@ -13,14 +13,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
 )
 
 // restoreConfig pushes the configuration of a backup, if the target cluster follows pushes and has
 // none. It must run before the samples are imported, because the configuration can set the retention
 // and the external labels.
-func (t *restoreTarget) restoreConfig(ctx context.Context, stored bundle.Stored, opts *Restore) error {
+func (t *restoreTarget) restoreConfig(ctx context.Context, stored config.Stored, opts *Restore) error {
 	status, err := get[clusterStatus](ctx, t.node, "api/v1/cluster", nil)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (t *restoreTarget) restoreConfig(ctx context.Context, stored bundle.Stored,
 		t.report.plan.Config = fmt.Sprintf("not restored, because the target cluster has its own %s", current.Version)
 		return nil
 	}
-	err = t.pushConfig(ctx, stored, *cmp.Or(current, &bundle.Stored{}), opts)
+	err = t.pushConfig(ctx, stored, *cmp.Or(current, &config.Stored{}), opts)
 	if err != nil && !errors.Is(err, errRefused) {
 		err = fmt.Errorf("restore the pushed configuration (--skip-config leaves it out): %w", err)
 	}
@@ -52,7 +52,7 @@ func (t *restoreTarget) restoreConfig(ctx context.Context, stored bundle.Stored,
 //
 // If secrets are missing or the receivers are declined, a part is pushed all the same, because the
 // restore of the samples depends on the retention and the external labels.
-func (t *restoreTarget) pushConfig(ctx context.Context, stored, current bundle.Stored, opts *Restore) error {
+func (t *restoreTarget) pushConfig(ctx context.Context, stored, current config.Stored, opts *Restore) error {
 	files, filesErr := stored.Files()
 	currentFiles, currentErr := current.Files()
 	storage, storageErr := files.OnlyStorage()
@@ -61,7 +61,7 @@ func (t *restoreTarget) pushConfig(ctx context.Context, stored, current bundle.S
 		return err
 	}
 	// With this ID, the directory that pushed the files to the lost cluster is not taken for a stale one.
-	request := bundle.Request{ID: stored.Origin}
+	request := config.Request{ID: stored.Origin}
 	if current.Number > 0 {
 		// An earlier push or restore has used that ID. After a rollback, it would count as a conflict.
 		request.ID, request.Base = rand.Text(), current.Number
@@ -94,7 +94,7 @@ func (t *restoreTarget) pushConfig(ctx context.Context, stored, current bundle.S
 }
 
 // hasSameSettings reports whether public is stored without its secrets.
-func hasSameSettings(stored bundle.Stored, public bundle.Bundle) (bool, error) {
+func hasSameSettings(stored config.Stored, public config.Bundle) (bool, error) {
 	stored, err := stored.WithoutSecrets()
 	if err != nil {
 		return false, err
@@ -105,7 +105,7 @@ func hasSameSettings(stored bundle.Stored, public bundle.Bundle) (bool, error) {
 
 // withConfirmedReceivers returns files without their receivers if confirm, which may be nil, declines
 // them. The texts describe the result.
-func withConfirmedReceivers(files bundle.Bundle, confirm func([]string) (bool, error)) (_ bundle.Bundle, omitted, effect string, _ error) {
+func withConfirmedReceivers(files config.Bundle, confirm func([]string) (bool, error)) (_ config.Bundle, omitted, effect string, _ error) {
 	receivers, err := files.Receivers()
 	if err != nil {
 		return nil, "", "", err
@@ -126,7 +126,7 @@ func withConfirmedReceivers(files bundle.Bundle, confirm func([]string) (bool, e
 
 // explainMissingSecrets saves the files of a backup in tempDir, for an operator who has lost the
 // originals, and returns the error with which the restore ends.
-func explainMissingSecrets(files bundle.Bundle, tempDir string) error {
+func explainMissingSecrets(files config.Bundle, tempDir string) error {
 	dir, err := files.SaveTemp(tempDir)
 	alternative := fmt.Sprintf("; if that is lost, add the secrets to the backup's files in %s and push those with --force", dir)
 	if err != nil {
@@ -136,13 +136,13 @@ func explainMissingSecrets(files bundle.Bundle, tempDir string) error {
 		`run "deucalion config push" with your original configuration%s`, strings.Join(files.MissingSecrets(), "\n  "), alternative)
 }
 
-func (n *node) push(ctx context.Context, request bundle.Request) (result *bundle.Result, _ error) {
+func (n *node) push(ctx context.Context, request config.Request) (result *config.Result, _ error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
 	err = n.Do(ctx, func() (err error) {
-		result, err = client.Post[bundle.Result](ctx, n.url, "api/v1/admin/config/push", "application/json", body)
+		result, err = client.Post[config.Result](ctx, n.url, "api/v1/admin/config/push", "application/json", body)
 		return err
 	})
 	return result, err

@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
 // restoreReport collects what the parts of a restore have to tell the user.
@@ -24,17 +24,17 @@ type restoreReport struct {
 }
 
 // addGap records a block as a gap.
-func (r *restoreReport) addGap(x catalog.Block, cause string) {
+func (r *restoreReport) addGap(x bucket.Block, cause string) {
 	r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
 	r.result.Gaps = appendGap(r.result.Gaps, x, cause)
 }
 
-func (r *restoreReport) addUncounted(x catalog.Block, cause string) {
+func (r *restoreReport) addUncounted(x bucket.Block, cause string) {
 	r.result.Uncounted = appendGap(r.result.Uncounted, x, cause)
 }
 
 // appendGap adds a block to gaps. It extends the last gap if that is adjacent.
-func appendGap(gaps []Gap, x catalog.Block, cause string) []Gap {
+func appendGap(gaps []Gap, x bucket.Block, cause string) []Gap {
 	if n := len(gaps); n > 0 {
 		last := &gaps[n-1]
 		if last.Cause == cause && last.MinTime <= x.MinTime && x.MinTime <= last.MaxTime {

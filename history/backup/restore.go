@@ -17,12 +17,12 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Restore loads a new cluster from a backup, and from the blocks that the old cluster uploaded to
@@ -204,7 +204,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err := r.target.readState(ctx); err != nil {
 		return err
 	}
-	journal := workdir.OpenJournal[[]proof](r.opts.TempDir, "restore "+r.target.state.ClusterID, r.opts.Logger)
+	journal := fileutil.OpenJournal[[]proof](r.opts.TempDir, "restore "+r.target.state.ClusterID, r.opts.Logger)
 	defer func() { journal.Close(err == nil && !r.opts.OnlyRuleGroups) }()
 	r.resumer = &resumer{source: r.source, target: r.target, journal: journal, tempDir: r.opts.TempDir}
 	b, longTerm, err := r.source.choose(ctx)
@@ -262,7 +262,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	parts = r.prepare(ctx, parts)
 	if r.excluded.skipsExpired() && r.report.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
-			timefmt.Millis(r.target.cutoff()), r.report.plan.Remedy())
+			timeutil.FormatMillis(r.target.cutoff()), r.report.plan.Remedy())
 	}
 	if r.opts.Planned != nil {
 		r.opts.Planned(r.report.plan)
@@ -282,7 +282,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 // prepare fills in the plan and returns the block ranges to download.
 func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange {
 	cutoff := r.target.cutoff()
-	var retained []catalog.Block
+	var retained []bucket.Block
 	for _, p := range parts {
 		if p.longTerm && p.maxt >= cutoff {
 			retained = append(retained, p.entry)

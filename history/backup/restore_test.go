@@ -13,13 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // uploadBlock uploads a block to long-term storage, and returns its directory in the bucket.
@@ -139,39 +138,39 @@ func TestRestoreCompares(t *testing.T) {
 	// The backup's time is in the middle of its samples, as if the sender's clock were ahead.
 	b := objstore.NewInMemBucket()
 	made := newCluster(t, "a", "eu", "m0", "m1").backUp(b)
-	made.Time = time.UnixMilli(plan.Partition + 4)
+	made.Time = time.UnixMilli(compaction.Partition + 4)
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
-	diverge := func(edit func(*digest.Range)) func(*report.Report) {
-		return func(r *report.Report) {
+	diverge := func(edit func(*fsm.DigestRange)) func(*consistency.Report) {
+		return func(r *consistency.Report) {
 			other := *r.Nodes[0].Result
 			other.Ranges = slices.Clone(other.Ranges)
 			edit(&other.Ranges[0])
-			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Result: &other})
+			r.Nodes = append(r.Nodes, consistency.Node{ID: "n2", Result: &other})
 		}
 	}
 	busyAnswers := 2
 	for name, c := range map[string]struct {
-		edit  func(*report.Report)
+		edit  func(*consistency.Report)
 		fails string
 	}{
 		"equal":          {},
-		"newest missing": {diverge(func(x *digest.Range) { x.Samples-- }), "node n2 has 9"},
-		"other values":   {diverge(func(x *digest.Range) { x.Hash = "x" }), "node n2 has 10 (hash x)"},
-		"additional":     {diverge(func(x *digest.Range) { x.Samples++ }), "node n2 has 11"},
-		"one node is down": {func(r *report.Report) {
-			r.Nodes = []report.Node{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
+		"newest missing": {diverge(func(x *fsm.DigestRange) { x.Samples-- }), "node n2 has 9"},
+		"other values":   {diverge(func(x *fsm.DigestRange) { x.Hash = "x" }), "node n2 has 10 (hash x)"},
+		"additional":     {diverge(func(x *fsm.DigestRange) { x.Samples++ }), "node n2 has 11"},
+		"one node is down": {func(r *consistency.Report) {
+			r.Nodes = []consistency.Node{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
 		}, ""},
-		"most nodes are down": {func(r *report.Report) {
-			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"}, report.Node{ID: "n3", Missing: "it is down"})
+		"most nodes are down": {func(r *consistency.Report) {
+			r.Nodes = append(r.Nodes, consistency.Node{ID: "n2", Missing: "it is down"}, consistency.Node{ID: "n3", Missing: "it is down"})
 		}, "node n2 could not be checked (it is down); make sure that it is running"},
-		"a consistency check is running": {func(r *report.Report) {
+		"a consistency check is running": {func(r *consistency.Report) {
 			if busyAnswers > 0 {
 				busyAnswers--
 				r.Nodes[0].Result = &fsm.DigestResult{Busy: true, Err: "another digest is already running"}
 			}
 		}, ""},
-		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "(bad disk); see its log"},
-		"no nodes":         {func(r *report.Report) { r.Nodes = nil }, "no node"},
+		"node cannot read": {func(r *consistency.Report) { r.Nodes[0].Result.Err = "bad disk" }, "(bad disk); see its log"},
+		"no nodes":         {func(r *consistency.Report) { r.Nodes = nil }, "no node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			target := newCluster(t, "new", "eu")
@@ -210,9 +209,9 @@ func TestRestoreCompares(t *testing.T) {
 
 	t.Run("expired samples are not compared", func(t *testing.T) {
 		target := newCluster(t, "new", "eu")
-		target.retention = time.Since(time.UnixMilli(plan.Partition * 3 / 2)).Truncate(time.Second).String()
-		target.editDigest = func(r *report.Report) {
-			require.Greater(t, r.Nodes[0].Result.Ranges[0].Mint, int64(plan.Partition*3/2))
+		target.retention = time.Since(time.UnixMilli(compaction.Partition * 3 / 2)).Truncate(time.Second).String()
+		target.editDigest = func(r *consistency.Report) {
+			require.Greater(t, r.Nodes[0].Result.Ranges[0].Mint, int64(compaction.Partition*3/2))
 		}
 		var p Plan
 		require.NoError(t, target.restore(b, Restore{Planned: func(got Plan) { p = got }}))

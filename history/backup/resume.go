@@ -11,17 +11,16 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 // proof is a digest that the target has only if it serves all samples of the source in that range.
 // Digests are never trusted without asking the target, because it may have lost samples since.
 type proof struct {
-	digest.Range
+	fsm.DigestRange
 	// Exported reports that the digest is that of an export, because the range may be in the target's
 	// bucket, which the digests of the nodes do not cover.
 	Exported bool `json:"exported,omitempty"`
@@ -41,13 +40,13 @@ type restoreUnit struct {
 type resumer struct {
 	source  *restoreSource
 	target  *restoreTarget
-	journal *workdir.Journal[[]proof]
+	journal *fileutil.Journal[[]proof]
 	tempDir string
 }
 
 // unitsOf groups block ranges that are sorted by time.
 func (r *resumer) unitsOf(parts []blockRange) (units []restoreUnit) {
-	for _, group := range batch.Overlapping(parts, blockRange.bounds) {
+	for _, group := range Overlapping(parts, blockRange.bounds) {
 		u := restoreUnit{parts: group, mint: group[0].mint, maxt: group[0].maxt}
 		var text []byte
 		for _, p := range group {
@@ -75,7 +74,7 @@ func (r *resumer) proofsOf(u restoreUnit) (_ []proof, known bool) {
 	proofs, known := r.journal.Get(u.key)
 	if !known && len(u.parts) == 1 {
 		d := r.source.recordedDigest(u.parts[0])
-		proofs, known = []proof{{Range: d}}, d.Hash != ""
+		proofs, known = []proof{{DigestRange: d}}, d.Hash != ""
 	}
 	proofs = slices.Clone(proofs)
 	for i, p := range proofs {
@@ -100,7 +99,7 @@ func (r *resumer) findRestored(ctx context.Context, units []restoreUnit) (map[st
 			}
 		}
 	}
-	served := map[digest.Range]bool{}
+	served := map[fsm.DigestRange]bool{}
 	for some := range slices.Chunk(onNodes, maxComparedBlocks) {
 		got, err := r.target.agreedDigests(ctx, some)
 		if err != nil {
@@ -112,13 +111,13 @@ func (r *resumer) findRestored(ctx context.Context, units []restoreUnit) (map[st
 	}
 	for key, proofs := range restored {
 		for _, p := range proofs {
-			holds := served[p.Range]
+			holds := served[p.DigestRange]
 			if p.Exported {
 				d, err := r.exportedDigest(ctx, p.TimeRange)
 				if err != nil {
 					return nil, err
 				}
-				holds = d == p.Range
+				holds = d == p.DigestRange
 			}
 			if !holds {
 				delete(restored, key)
@@ -129,10 +128,10 @@ func (r *resumer) findRestored(ctx context.Context, units []restoreUnit) (map[st
 	return restored, nil
 }
 
-func (r *resumer) exportedDigest(ctx context.Context, x entry.TimeRange) (_ digest.Range, err error) {
-	work, err := workdir.New(r.tempDir)
+func (r *resumer) exportedDigest(ctx context.Context, x entry.TimeRange) (_ fsm.DigestRange, err error) {
+	work, err := fileutil.NewWorkDir(r.tempDir)
 	if err != nil {
-		return digest.Range{}, err
+		return fsm.DigestRange{}, err
 	}
 	defer func() { err = errors.Join(err, work.Remove()) }()
 	_, d, err := r.target.export(ctx, client.Partition{Start: x.Mint, End: x.Maxt + 1}, filepath.Join(work.Path, "block"))

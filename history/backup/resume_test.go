@@ -29,8 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // spyBucket counts requests and downloaded blocks. Its hook, if set, runs before each request, and
@@ -255,7 +254,7 @@ func TestBackupOnlyListsOldBlocks(t *testing.T) {
 
 func TestEachBlockHasOneTurnPerPeriod(t *testing.T) {
 	const blocks, days = 3000, 30
-	for _, width := range []int64{plan.Partition, copyWindow} {
+	for _, width := range []int64{compaction.Partition, copyWindow} {
 		turns := map[int64]int{}
 		for day := range days {
 			previous, due := time.Unix(1_800_000_000, 0).Add(time.Duration(day)*24*time.Hour), 0
@@ -324,7 +323,7 @@ func TestKilledVerifyResumes(t *testing.T) {
 }
 
 func TestRepeatedRestoreDownloadsOnlyTheRest(t *testing.T) {
-	lowerLimit(t, &importLimit, batch.Size{Count: 1, Bytes: imports.BatchBytes})
+	lowerLimit(t, &importLimit, BatchSize{Count: 1, Bytes: imports.BatchBytes})
 	withoutFacts := func(b objstore.Bucket) {
 		made := clusterOf(t, 3).backUp(b)
 		made.facts = nil
@@ -382,7 +381,7 @@ func TestRestoreSkipsAnUnreadableBlock(t *testing.T) {
 }
 
 func TestRestoreWaitsForOutages(t *testing.T) {
-	lowerLimit(t, &importLimit, batch.Size{Count: 1, Bytes: imports.BatchBytes})
+	lowerLimit(t, &importLimit, BatchSize{Count: 1, Bytes: imports.BatchBytes})
 	const blocks = 4
 	for _, down := range []string{"cluster", "bucket"} {
 		// The short outages add up to more than the limit.

@@ -19,7 +19,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/internal/util/retry"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // maxReread is about how much a download that breaks off reads again.
@@ -36,7 +36,7 @@ type retryingBucket struct {
 func (b retryingBucket) timed() objstore.Bucket { return bucket.TimeoutBucket{Bucket: b.Bucket} }
 
 func (b retryingBucket) do(ctx context.Context, name string, f func() error) error {
-	return retry.Do(ctx, b.logger.With("object", name), func(err error) bool {
+	return progress.Retry(ctx, b.logger.With("object", name), func(err error) bool {
 		var local *fs.PathError
 		return !b.IsObjNotFoundErr(err) && !b.IsAccessDeniedErr(err) && !errors.As(err, &local) && !errors.Is(err, errNoResume)
 	}, f)

@@ -9,8 +9,7 @@ import (
 	"net/url"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // restoreRuleGroups adds the stored rule groups of b to the target cluster. A group that the target
@@ -20,9 +19,9 @@ func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error 
 	if len(b.RuleGroups) == 0 {
 		return nil
 	}
-	for _, some := range batch.Split(b.RuleGroups, jsonLimit, jsonSize) {
+	for _, some := range SplitBatches(b.RuleGroups, jsonLimit, jsonSize) {
 		err := t.node.Do(ctx, func() error {
-			return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: some})
+			return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulestore.Change{Set: some})
 		})
 		if err != nil {
 			return fmt.Errorf("restore rule groups (they need the feature flags of the old cluster; "+
@@ -33,7 +32,7 @@ func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error 
 	if err != nil {
 		return fmt.Errorf("read back the rule groups: %w", err)
 	}
-	stored := rulegroups.ByID(h.RuleGroups)
+	stored := rulestore.ByID(h.RuleGroups)
 	for _, g := range b.RuleGroups {
 		switch got, ok := stored[g.ID]; {
 		case !ok:

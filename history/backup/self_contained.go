@@ -15,15 +15,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/history/store"
+	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 const (
 	// copyWindow is the time range of a fully compacted block in long-term storage.
-	copyWindow = 24 * plan.Partition
+	copyWindow = 24 * compaction.Partition
 	// unstableCopy takes the place of a fingerprint if the next backup must export the range again.
 	unstableCopy = "unstable"
 	// listingTimeout is how long a copy waits for a cluster's first listing of its bucket.
@@ -41,7 +41,7 @@ func (r *Repository) NeedsCopy(ctx context.Context, node *url.URL) (bool, error)
 	if err != nil || len(c.Blocks) == 0 {
 		return true, err
 	}
-	newest := slices.MaxFunc(c.Blocks, func(a, b catalog.Block) int { return cmp.Compare(a.MaxTime, b.MaxTime) })
+	newest := slices.MaxFunc(c.Blocks, func(a, b bucket.Block) int { return cmp.Compare(a.MaxTime, b.MaxTime) })
 	isHere, err := r.root.Exists(ctx, path.Join(newest.ULID.String(), metaFile))
 	if err != nil && r.root.IsAccessDeniedErr(err) { // The credentials may be limited to the folder.
 		return true, nil
@@ -109,19 +109,19 @@ func (t *backupRun) withLongTerm(local []client.Partition) ([]client.Partition, 
 
 // copyRanges returns sorted, disjoint ranges that cover the local partitions and the blocks of c. A
 // window without local samples is one range, so that a compacted block is read and indexed once.
-func copyRanges(c catalog.Catalog, local []client.Partition) []client.Partition {
+func copyRanges(c bucket.Catalog, local []client.Partition) []client.Partition {
 	hasLocal := map[int64]bool{}
 	for _, p := range local {
-		hasLocal[plan.Window(p.Start, copyWindow)] = true
+		hasLocal[compaction.Window(p.Start, copyWindow)] = true
 	}
 	ranges := map[int64]client.Partition{}
 	for _, x := range c.Blocks {
 		for at := x.MinTime; at < x.MaxTime; {
 			width := int64(copyWindow)
-			if hasLocal[plan.Window(at, copyWindow)] {
-				width = plan.Partition
+			if hasLocal[compaction.Window(at, copyWindow)] {
+				width = compaction.Partition
 			}
-			start := plan.Window(at, width) * width
+			start := compaction.Window(at, width) * width
 			at = start + width
 			ranges[start] = client.Partition{Start: start, End: at}
 		}
@@ -134,7 +134,7 @@ func copyRanges(c catalog.Catalog, local []client.Partition) []client.Partition 
 
 // fingerprint identifies the blocks and deletes that an export of p reads in long-term storage. It
 // is empty if the export reads only local samples.
-func fingerprint(c catalog.Catalog, local []client.Partition, p client.Partition) string {
+func fingerprint(c bucket.Catalog, local []client.Partition, p client.Partition) string {
 	var text []byte
 	for _, x := range c.Blocks {
 		onNodes := x.Mirrored() && p.Start >= c.Kept
@@ -167,7 +167,7 @@ func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
 		return fmt.Errorf("the cluster stopped using its bucket during the backup; %w", errClusterChanged)
 	}
 	c, err := catalogOf(h.LongTerm)
-	tooRecent := p.End > t.backup.Time.Add(-cold.MinBlockAge).UnixMilli()
+	tooRecent := p.End > t.backup.Time.Add(-store.MinBlockAge).UnixMilli()
 	if tooRecent || fingerprint(c, t.local, p) != planned {
 		t.backup.Copied[p.Start] = unstableCopy
 	}
@@ -175,10 +175,10 @@ func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
 }
 
 // catalogOf decodes t, which may be nil.
-func catalogOf(t *client.LongTerm) (catalog.Catalog, error) {
+func catalogOf(t *client.LongTerm) (bucket.Catalog, error) {
 	if t == nil {
-		return catalog.Catalog{}, nil
+		return bucket.Catalog{}, nil
 	}
-	listed, err := catalog.Decode(t.Blocks)
-	return catalog.Catalog{Blocks: listed, Masks: t.Deletes, InheritedMasks: t.Inherited, Kept: t.Kept}, err
+	listed, err := bucket.DecodeBlocks(t.Blocks)
+	return bucket.Catalog{Blocks: listed, Masks: t.Deletes, InheritedMasks: t.Inherited, Kept: t.Kept}, err
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func TestSelfContained(t *testing.T) {
 	s, backups := newSource(t), objstore.NewInMemBucket()
 	repo, withoutBucket := NewRepository(backups, "", quiet), source{s.fakeCluster, backups}
-	var listed []catalog.Block
+	var listed []bucket.Block
 	serve := func(partition int, content samples) {
 		listed, s.inBucket = append(listed, s.upload(partition, content, nil)), append(s.inBucket, content.write(t, partition))
 		s.refer(listed...)
@@ -63,7 +63,7 @@ func TestSelfContained(t *testing.T) {
 
 	m := deleted("a", 90)
 	m.Maxt = 5 * minute
-	s.LongTerm.Deletes, s.inBucket = []catalog.Mask{m}, s.inBucket[1:]
+	s.LongTerm.Deletes, s.inBucket = []bucket.Mask{m}, s.inBucket[1:]
 	take(1)
 	withoutBucket.requireRestored(samples{"b": {2881}, "c": {121}}, Restore{})
 }

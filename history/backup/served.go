@@ -14,10 +14,10 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/shipper"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -29,7 +29,7 @@ type servedFilter struct {
 	report *restoreReport
 	logger *slog.Logger
 
-	inventory map[ulid.ULID]ship.BlockInfo // Nil until it is needed.
+	inventory map[ulid.ULID]shipper.BlockInfo // Nil until it is needed.
 }
 
 // belongsOnNodes reports whether a block range is imported even if the target serves it from its
@@ -41,8 +41,8 @@ func (f *servedFilter) belongsOnNodes(p blockRange) bool {
 
 // queriesBlock reports whether the target cluster queries the block x of long-term storage, and
 // hides no more of it than the restore would. Blocks are immutable, so this needs no comparison.
-func (f *servedFilter) queriesBlock(x catalog.Block) bool {
-	i := slices.IndexFunc(f.target.bucketBlocks, func(b catalog.Block) bool { return b.ULID == x.ULID })
+func (f *servedFilter) queriesBlock(x bucket.Block) bool {
+	i := slices.IndexFunc(f.target.bucketBlocks, func(b bucket.Block) bool { return b.ULID == x.ULID })
 	if i < 0 || !f.target.hasBucket() { // The catalog outlives the bucket.
 		return false
 	}
@@ -53,7 +53,7 @@ func (f *servedFilter) queriesBlock(x catalog.Block) bool {
 	if served.MinTime > x.MinTime || served.MaxTime < x.MaxTime {
 		return false
 	}
-	target := catalog.Catalog{Masks: f.target.state.LongTerm.Deletes, InheritedMasks: f.target.state.LongTerm.Inherited}
+	target := bucket.Catalog{Masks: f.target.state.LongTerm.Deletes, InheritedMasks: f.target.state.LongTerm.Inherited}
 	applied := f.source.deletes(x)
 	for _, d := range append(target.Pending(served), target.Inherited(served)...) {
 		if !slices.ContainsFunc(applied, func(a storage.Deletion) bool {
@@ -68,7 +68,7 @@ func (f *servedFilter) queriesBlock(x catalog.Block) bool {
 // leaveToTarget reports whether the block x needs no import, because the target cluster queries it
 // and has just checked the sizes of its objects. A corrupt copy is recorded as a failure. An import
 // would not help, because queries would still read that copy.
-func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool {
+func (f *servedFilter) leaveToTarget(ctx context.Context, x bucket.Block) bool {
 	if !f.queriesBlock(x) {
 		return false
 	}
@@ -76,14 +76,14 @@ func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool 
 		f.readInventory(ctx)
 	}
 	switch info := f.inventory[x.ULID]; {
-	case strings.HasPrefix(info.State, "ok"), info.State == catalog.NoMeta.String(): // Queries need no meta.json.
+	case strings.HasPrefix(info.State, "ok"), info.State == bucket.NoMeta.String(): // Queries need no meta.json.
 		f.report.plan.Served++
 	case !info.Needed, strings.HasPrefix(info.State, "unreachable"):
 		return false
 	default:
 		f.report.skipped = append(f.report.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
 			`replace its objects and run "deucalion bucket verify", or move it out and run "deucalion bucket forget"`,
-			x.ULID, timefmt.Millis(x.MinTime), timefmt.Millis(x.MaxTime), info.State))
+			x.ULID, timeutil.FormatMillis(x.MinTime), timeutil.FormatMillis(x.MaxTime), info.State))
 	}
 	return true
 }
@@ -125,8 +125,8 @@ func countUnserved(parts []blockRange) (n int) {
 // readInventory has the target cluster list its bucket, as "deucalion bucket ls" does.
 func (f *servedFilter) readInventory(ctx context.Context) {
 	defer progress.Begin(ctx, "Checking the bucket of the target cluster", 0, "blocks").End()
-	f.inventory = map[ulid.ULID]ship.BlockInfo{}
-	all, err := get[ship.Inventory](ctx, f.target.node, "api/v1/admin/bucket/blocks", nil)
+	f.inventory = map[ulid.ULID]shipper.BlockInfo{}
+	all, err := get[shipper.Inventory](ctx, f.target.node, "api/v1/admin/bucket/blocks", nil)
 	if err != nil {
 		f.logger.Warn("The target cluster cannot check the blocks in its bucket; reading the source instead", "err", err)
 		return

@@ -14,15 +14,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // bucketTarget returns a cluster whose catalog lists the given blocks.
-func bucketTarget(t *testing.T, retention string, listed ...catalog.Block) *fakeCluster {
+func bucketTarget(t *testing.T, retention string, listed ...bucket.Block) *fakeCluster {
 	c := newCluster(t, "new", "eu")
 	c.retention, c.Retention = retention, &client.Retention{Cutoff: math.MinInt64, Bucket: true}
-	c.LongTerm = &client.LongTerm{Blocks: catalog.Encode(listed)}
+	c.LongTerm = &client.LongTerm{Blocks: bucket.EncodeBlocks(listed)}
 	return c
 }
 
@@ -64,8 +64,8 @@ func TestRestoreTrustsOnlyUnmaskedBlocks(t *testing.T) {
 		require.Empty(t, target.imported)
 
 		masked, inherited := bucketTarget(t, retention, x), bucketTarget(t, retention, x)
-		masked.LongTerm.Deletes, inherited.LongTerm.Inherited = []catalog.Mask{deleted("m", 5)}, []catalog.Mask{deleted("m", 5)}
-		x.Health = catalog.Corrupt
+		masked.LongTerm.Deletes, inherited.LongTerm.Inherited = []bucket.Mask{deleted("m", 5)}, []bucket.Mask{deleted("m", 5)}
+		x.Health = bucket.Corrupt
 		for _, target := range []*fakeCluster{masked, inherited, bucketTarget(t, retention, x)} {
 			require.NoError(t, target.restore(s.bucket, Restore{}))
 			require.Equal(t, "m", target.restored())
@@ -127,7 +127,7 @@ func TestRestoreReportsExclusions(t *testing.T) {
 func TestRestoreReadsBlocksRewrittenAfterTheBackup(t *testing.T) {
 	s := newSource(t)
 	original := s.upload(0, samples{"expired": {1}, "deleted": {2}, "kept": {3}}, s.mirror(50))
-	s.LongTerm = &client.LongTerm{Kept: 500 * minute, Blocks: catalog.Encode([]catalog.Block{original})}
+	s.LongTerm = &client.LongTerm{Kept: 500 * minute, Blocks: bucket.EncodeBlocks([]bucket.Block{original})}
 	s.backUp(s.bucket)
 	s.record("a", 1, 300, deleted("deleted", 120))
 	s.upload(0, samples{"kept": {3}}, s.mirror(150))

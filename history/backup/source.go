@@ -16,11 +16,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // blockRange is the time range of a block that a restore imports.
@@ -29,11 +28,11 @@ type blockRange struct {
 	longTerm   bool  // The block is from long-term storage, not from the backup.
 	mint, maxt int64 // Both inclusive.
 	// entry is the catalog entry of a block from long-term storage.
-	entry catalog.Block
+	entry bucket.Block
 	// served reports that the target serves the block, which is read only for its precedence in a merge.
 	served bool
 	// digest is set once the range is staged. See stager.stage.
-	digest digest.Range
+	digest fsm.DigestRange
 }
 
 func fullRange(x Block, longTerm bool) blockRange {
@@ -62,22 +61,22 @@ type restoreSource struct {
 	labels labels.Labels // The external labels of the source cluster.
 
 	longTerm       location
-	tried          []string        // The places in which long-term storage was sought.
-	references     []catalog.Block // See referencesOf.
-	kept           int64           // See keptFrom.
-	earlier, later catalog.Catalog // The deletes before and after the backup.
+	tried          []string       // The places in which long-term storage was sought.
+	references     []bucket.Block // See referencesOf.
+	kept           int64          // See keptFrom.
+	earlier, later bucket.Catalog // The deletes before and after the backup.
 }
 
 // catalog returns the blocks to restore from long-term storage, and the deletes to apply.
-func (s *restoreSource) catalog() catalog.Catalog { return s.longTerm.recovered.Catalog }
+func (s *restoreSource) catalog() bucket.Catalog { return s.longTerm.recovered.Catalog }
 
 // meta returns the meta.json of a block in long-term storage, or nil if it has none.
 func (s *restoreSource) meta(id ulid.ULID) *bucket.Meta { return s.longTerm.metas[id] }
 
 // recordedDigest returns the digest that the manifest has for p. Its hash is empty if there is none.
-func (s *restoreSource) recordedDigest(p blockRange) digest.Range {
+func (s *restoreSource) recordedDigest(p blockRange) fsm.DigestRange {
 	if p.longTerm || !p.whole() {
-		return digest.Range{}
+		return fsm.DigestRange{}
 	}
 	return s.backup.facts[p.block.ULID].digest(p.block)
 }
@@ -176,7 +175,7 @@ func hasPredecessor(target *client.History, backups []*Backup, longTerm []*bucke
 		return maps.Equal(b.Labels, target.Labels) && b.ClusterID != target.ClusterID
 	}) || slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool {
 		origin := m.Thanos.Extensions.Origin
-		return ship.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) &&
+		return shipper.Matches(m, labels.FromMap(target.Labels), target.ReplicaLabels) &&
 			(origin == nil || origin.Cluster != target.ClusterID)
 	})
 }
@@ -190,7 +189,7 @@ func chooseLabels(longTerm []*bucket.Meta, want labels.Labels, replicaLabels []s
 		inBucket[ls.String()] = ls
 	}
 	names := slices.Sorted(maps.Keys(inBucket))
-	found := slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool { return ship.Matches(m, want, replicaLabels) })
+	found := slices.ContainsFunc(longTerm, func(m *bucket.Meta) bool { return shipper.Matches(m, want, replicaLabels) })
 	switch {
 	case !want.IsEmpty() && found:
 		return want, nil

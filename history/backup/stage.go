@@ -15,11 +15,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -34,7 +33,7 @@ type stager struct {
 
 // stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
 // returns the digest of the samples that remain. It has no hash if that would need an extra pass.
-func (s *stager) stage(ctx context.Context, p blockRange, dir string) (d digest.Range, err error) {
+func (s *stager) stage(ctx context.Context, p blockRange, dir string) (d fsm.DigestRange, err error) {
 	if !p.longTerm {
 		err = s.source.repo.download(ctx, p.block, dir)
 	} else if err = s.checkRange(p.entry); err == nil {
@@ -94,7 +93,7 @@ func (s *stager) samplesIn(ctx context.Context, p blockRange) (_ uint64, err err
 
 // decode stages a block range temporarily, and returns its number of samples.
 func (s *stager) decode(ctx context.Context, p blockRange) (uint64, error) {
-	work, err := workdir.New(s.tempDir)
+	work, err := fileutil.NewWorkDir(s.tempDir)
 	if err != nil {
 		return 0, err
 	}
@@ -103,7 +102,7 @@ func (s *stager) decode(ctx context.Context, p blockRange) (uint64, error) {
 }
 
 // verifyLongTerm compares a block with its checksums, or decodes it if it has none.
-func (s *stager) verifyLongTerm(ctx context.Context, x catalog.Block) error {
+func (s *stager) verifyLongTerm(ctx context.Context, x bucket.Block) error {
 	if err := s.checkRange(x); err != nil {
 		return err
 	}
@@ -118,7 +117,7 @@ func (s *stager) verifyLongTerm(ctx context.Context, x catalog.Block) error {
 
 // checkRange compares the meta.json of a block of long-term storage, which has no checksum, with
 // the catalog entry x.
-func (s *stager) checkRange(x catalog.Block) error {
+func (s *stager) checkRange(x bucket.Block) error {
 	if m := s.source.meta(x.ULID); m.MinTime > x.MinTime || m.MaxTime < x.MaxTime {
 		return fmt.Errorf("%w: %s/meta.json has a shorter time range than the backup recorded", bucket.ErrCorrupt, x.ULID)
 	}

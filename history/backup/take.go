@@ -19,10 +19,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -220,14 +220,14 @@ func (t *backupRun) add(ctx context.Context, p client.Partition) (transferred bo
 		return transferred, err
 	}
 	if !base.isCheckpoint { // Otherwise its upload was probably interrupted.
-		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", timefmt.Millis(p.Start), "err", err)
+		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", timeutil.FormatMillis(p.Start), "err", err)
 	}
 	return true, t.export(ctx, p)
 }
 
 // export fetches a time range from the cluster, and stores it unless it has no samples.
 func (t *backupRun) export(ctx context.Context, p client.Partition) (err error) {
-	work, err := workdir.New(t.tempDir)
+	work, err := fileutil.NewWorkDir(t.tempDir)
 	if err != nil {
 		return err
 	}
@@ -298,7 +298,7 @@ func (t *backupRun) store(ctx context.Context, x Block, dir string, m tsdb.Block
 	if err != nil && !intact {
 		return err
 	}
-	t.logger.Info("Stored a block", "block", x.ULID, "from", timefmt.Millis(x.MinTime), "bytes", x.Bytes)
+	t.logger.Info("Stored a block", "block", x.ULID, "from", timeutil.FormatMillis(x.MinTime), "bytes", x.Bytes)
 	return t.finishBlock(ctx, x)
 }
 

@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // clusterStatus is the part of /api/v1/cluster that a restore needs.
@@ -24,7 +24,7 @@ type clusterStatus struct {
 }
 
 type nodeStatus struct {
-	PushedConfig *bundle.NodeStatus `json:"pushed_config"`
+	PushedConfig *config.NodeStatus `json:"pushed_config"`
 }
 
 // restoreTarget is the cluster that a restore loads. It knows which samples that cluster retains,
@@ -35,7 +35,7 @@ type restoreTarget struct {
 	logger *slog.Logger
 
 	state        *client.History // See refresh.
-	bucketBlocks []catalog.Block // The blocks that it queried in its bucket before the restore.
+	bucketBlocks []bucket.Block  // The blocks that it queried in its bucket before the restore.
 	absent       []string        // The nodes that have missed a comparison.
 
 	// readRetention sets the following fields.
@@ -101,7 +101,7 @@ func (t *restoreTarget) refresh(ctx context.Context) error {
 // decodeCatalog sets t.bucketBlocks from t.state.
 func (t *restoreTarget) decodeCatalog() (err error) {
 	if t.state.LongTerm != nil {
-		t.bucketBlocks, err = catalog.Decode(t.state.LongTerm.Blocks)
+		t.bucketBlocks, err = bucket.DecodeBlocks(t.state.LongTerm.Blocks)
 	}
 	return err
 }

@@ -13,11 +13,9 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -37,7 +35,7 @@ var errClusterChanged = errors.New("run the backup again")
 
 // watch removes the temporary files of killed commands, and runs a command until it stalls.
 func (r *Repository) watch(ctx context.Context, command func(context.Context) error) error {
-	if err := workdir.Sweep(r.tempDir); err != nil {
+	if err := fileutil.SweepWorkDirs(r.tempDir); err != nil {
 		r.logger.Warn("Failed to remove the temporary files of an earlier command", "err", err)
 	}
 	ctx, cancel := progress.Watch(ctx, stallLimit)
@@ -77,7 +75,7 @@ func (u *unitRunner) run(ctx context.Context, mint, maxt int64, work func() erro
 		if err == nil {
 			return true, nil
 		}
-		err = fmt.Errorf("samples from %s to %s: %w", timefmt.Millis(mint), timefmt.Millis(maxt), err)
+		err = fmt.Errorf("samples from %s to %s: %w", timeutil.FormatMillis(mint), timeutil.FormatMillis(maxt), err)
 		if ctx.Err() != nil || affectsAllUnits(err) || !u.awaitServices(ctx) {
 			return false, err
 		}
@@ -99,7 +97,7 @@ func (u *unitRunner) run(ctx context.Context, mint, maxt int64, work func() erro
 func (u *unitRunner) finishUnit() { u.skipsInARow = 0 }
 
 func affectsAllUnits(err error) bool {
-	status, ok := errors.AsType[*apiresponse.StatusError](err)
+	status, ok := errors.AsType[*client.StatusError](err)
 	if ok && (status.Code == http.StatusUnauthorized || status.Code == http.StatusForbidden) {
 		return true
 	}
@@ -120,7 +118,7 @@ func (u *unitRunner) awaitServices(ctx context.Context) bool {
 		if first {
 			u.logger.Warn("Waiting for the cluster and the object storage to respond", "at_most", stallLimit, "err", err)
 		}
-		if !tick.Sleep(ctx, outagePause) {
+		if !timeutil.Sleep(ctx, outagePause) {
 			return false
 		}
 	}

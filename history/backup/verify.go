@@ -18,12 +18,11 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
-	"github.com/deucaliondb/deucalion/internal/util/workdir"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // maxVerifiedAge is how long a check by an interrupted verification counts.
@@ -89,10 +88,10 @@ func (r *Repository) markSuspect(ctx context.Context, x Block) error {
 }
 
 // verifiedBlocks records when an unfinished verification found each block intact.
-type verifiedBlocks struct{ *workdir.Journal[time.Time] }
+type verifiedBlocks struct{ *fileutil.Journal[time.Time] }
 
 func (r *Repository) openVerified(in objstore.Bucket, b *Backup, kind string) verifiedBlocks {
-	return verifiedBlocks{workdir.OpenJournal[time.Time](r.tempDir, fmt.Sprintln("verify", kind, in.Name(), b.Name()), r.logger)}
+	return verifiedBlocks{fileutil.OpenJournal[time.Time](r.tempDir, fmt.Sprintln("verify", kind, in.Name(), b.Name()), r.logger)}
 }
 
 func (v verifiedBlocks) has(id ulid.ULID) bool {
@@ -143,7 +142,7 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 }
 
 // verifyHolders reads blocks of long-term storage, and records the corrupt ones as gaps.
-func (r *Repository) verifyHolders(ctx context.Context, x *restorer, holders []catalog.Block) (intact int, err error) {
+func (r *Repository) verifyHolders(ctx context.Context, x *restorer, holders []bucket.Block) (intact int, err error) {
 	from := x.source.longTerm.from
 	journal := r.openVerified(from, x.source.backup, "long-term storage")
 	defer func() { journal.Close(err == nil) }()
@@ -176,7 +175,7 @@ func (r *Repository) checkBlock(ctx context.Context, x Block) error {
 
 // withBlock calls f with a temporary, verified copy of a block.
 func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) error) (err error) {
-	work, err := workdir.New(r.tempDir)
+	work, err := fileutil.NewWorkDir(r.tempDir)
 	if err != nil {
 		return err
 	}
@@ -186,7 +185,7 @@ func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) 
 		err = f(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, timefmt.Millis(x.MinTime), timefmt.Millis(x.MaxTime), err)
+		return fmt.Errorf("block %s (%s to %s): %w", x.ULID, timeutil.FormatMillis(x.MinTime), timeutil.FormatMillis(x.MaxTime), err)
 	}
 	return nil
 }

@@ -19,8 +19,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"go.yaml.in/yaml/v2"
 
-	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // Open opens the bucket that text describes, in the YAML format of Thanos. It sends no request to
@@ -47,11 +46,11 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		if endpoint, _ := c.Config["endpoint"].(string); strings.Contains(endpoint, "://") {
 			return nil, errors.New("the S3 endpoint must be HOST or HOST:PORT without a scheme; for plain HTTP, set insecure: true")
 		}
-		b, err = provider.NewS3(config, component, logger)
+		b, err = NewS3(config, component, logger)
 	case string(objstore.GCS):
-		b, err = provider.NewGCS(config, component, logger)
+		b, err = NewGCS(config, component, logger)
 	case string(objstore.AZURE):
-		b, err = provider.NewAzure(config, component)
+		b, err = NewAzure(config, component)
 	case string(objstore.FILESYSTEM):
 		// The prefix is part of the root directory, so that a broken prefix does not look empty.
 		b, err = openFilesystem(config, c.Prefix, logger)
@@ -60,12 +59,12 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s object storage: %w", c.Type, redact.Error(err))
 	}
-	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
+	return objstore.NewPrefixedBucket(Uniform(b), c.Prefix), nil
 }
 
 // openFilesystem only warns about a missing directory, because a new cluster may rely on its creation.
 func openFilesystem(config []byte, prefix string, logger *slog.Logger) (objstore.Bucket, error) {
-	b, err := provider.NewFilesystemFromConfig(config, prefix)
+	b, err := NewFilesystemFromConfig(config, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -90,11 +89,11 @@ func CheckConfig(text []byte, logger *slog.Logger) error {
 	switch c.Type {
 	case string(objstore.GCS):
 		// Only the GCS client looks for credentials before its first request, so it is not opened.
-		return provider.CheckGCS(config)
+		return CheckGCS(config)
 	case string(objstore.S3):
-		err = provider.CheckS3(config)
+		err = CheckS3(config)
 	case string(objstore.AZURE):
-		err = provider.CheckAzure(config)
+		err = CheckAzure(config)
 	}
 	if err != nil {
 		return err
@@ -116,9 +115,9 @@ func OpenPath(path string) (objstore.Bucket, error) {
 	if info, e := os.Stat(path); (e != nil || !info.IsDir()) && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	b, err := provider.NewFilesystem(path, "")
+	b, err := NewFilesystem(path, "")
 	if err != nil {
 		return nil, err
 	}
-	return provider.Uniform(b), nil
+	return Uniform(b), nil
 }

@@ -18,8 +18,7 @@ import (
 	"github.com/thanos-io/objstore/providers/gcs"
 	"github.com/thanos-io/objstore/providers/s3"
 
-	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
-	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
+	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
 // configFile is the top level of the configuration.
@@ -39,13 +38,13 @@ var sectionDecoders = map[objstore.ObjProvider]func(text []byte) (any, error){
 
 // filesystemSection allows an empty prefix, which does not affect the location of the objects.
 type filesystemSection struct {
-	provider.FilesystemConfig `yaml:",inline"`
-	Prefix                    string `yaml:"prefix"`
+	FilesystemConfig `yaml:",inline"`
+	Prefix           string `yaml:"prefix"`
 }
 
 // decodeSection decodes the whole file, so that errors have its line numbers.
 func decodeSection[T any](text []byte) (any, error) {
-	file, err := yamlfile.Decode[struct {
+	file, err := textfile.DecodeYAML[struct {
 		Type, Prefix string
 		Config       T
 	}](text)
@@ -70,16 +69,16 @@ var (
 var passwords = []string{"config.access_key", "config.secret_key", "config.session_token", "config.client_secret"}
 
 // parseConfig parses and checks a configuration, and returns it with Type in upper case.
-func parseConfig(file []byte) (configFile, error) { return yamlfile.Parse(file, parseConfigText) }
+func parseConfig(file []byte) (configFile, error) { return textfile.ParseYAML(file, parseConfigText) }
 
 func parseConfigText(original []byte) (configFile, error) {
 	text, err := expand(original)
 	if err != nil {
 		return configFile{}, err
 	}
-	c, err := yamlfile.Decode[configFile](text)
+	c, err := textfile.DecodeYAML[configFile](text)
 	switch {
-	case errors.Is(err, yamlfile.ErrDocuments):
+	case errors.Is(err, textfile.ErrDocuments):
 		return configFile{}, fmt.Errorf("%w; if the bucket is in use, keep only the first document, which says where its objects are", err)
 	case err != nil:
 		return configFile{}, err

@@ -13,8 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Meta is the meta.json of a block.
@@ -47,7 +46,7 @@ type Origin struct {
 	Cluster string         `json:"cluster"`
 	Index   uint64         `json:"index"` // Raft log index of that state
 	Terms   snapshot.Terms `json:"terms"` // identifies the log that Index refers to
-	// Imported has the meaning of catalog.Block.Imported.
+	// Imported has the meaning of Block.Imported.
 	Imported bool `json:"imported,omitempty"`
 
 	// Version is OriginVersion, or 0 for blocks that 0.2.0 or earlier wrote. The fields below are
@@ -62,7 +61,7 @@ type Origin struct {
 	// Removals is nil unless a compaction after version 0.4.0 wrote the block.
 	Removals *Removals `json:"removals,omitempty"`
 	// Lineage is zero up to version 0.4.0.
-	Lineage catalog.Lineage `json:"lineage,omitzero"`
+	Lineage Lineage `json:"lineage,omitzero"`
 }
 
 // Removals records which samples of its sources a compacted block may lack, over all generations of
@@ -98,12 +97,12 @@ func (m *Meta) Origin() *Origin {
 }
 
 // Precedence returns the fields of the block's lineage that determine its precedence.
-func (m *Meta) Precedence() catalog.Lineage {
+func (m *Meta) Precedence() Lineage {
 	o := m.Origin()
 	if o == nil {
-		return catalog.Lineage{}
+		return Lineage{}
 	}
-	return catalog.Lineage{FirstWritten: o.Lineage.FirstWritten, FirstULID: o.Lineage.FirstULID}
+	return Lineage{FirstWritten: o.Lineage.FirstWritten, FirstULID: o.Lineage.FirstULID}
 }
 
 // SegmentFile returns the path of the nth chunk segment of a block, counting from 1.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // requestTimeout limits how long a request may go without moving a byte or a name.

@@ -22,15 +22,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // minIndexHeader makes the server wait until it has applied the given log index.
@@ -52,7 +50,7 @@ func PostJSON(ctx context.Context, base *url.URL, path string, request any) erro
 	if err != nil {
 		return err
 	}
-	return apiresponse.Discard(Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body)))
+	return Discard(Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/json"}, bytes.NewReader(body)))
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
@@ -77,14 +75,14 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 		req.Header.Set(name, value)
 	}
 	if strings.Contains(path, "/admin/") {
-		return progresshttp.Do(httpClient(ctx), req)
+		return progress.DoRequest(httpClient(ctx), req)
 	}
 	return httpClient(ctx).Do(req)
 }
 
 // dataOf returns the "data" field of a response from Do.
 func dataOf[T any](resp *http.Response, err error) (*T, error) {
-	r, err := apiresponse.Read[T](resp, err)
+	r, err := ReadResponse[T](resp, err)
 	return r.Data, err
 }
 
@@ -189,9 +187,9 @@ type History struct {
 	// RetentionPolicy has the cutoffs below which exports omit samples.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 	// RuleGroups are the groups of the rules API, if the request has asked for them.
-	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
+	RuleGroups []rulestore.Group `json:"rule_groups,omitempty"`
 	// Config is the pushed configuration without its secrets, if there is one and the request has asked.
-	Config *bundle.Stored `json:"config,omitempty"`
+	Config *config.Stored `json:"config,omitempty"`
 	// Retention is how far back the cluster keeps samples.
 	Retention *Retention `json:"retention,omitempty"`
 	// RetentionChosen is imports.Limits.Chosen.
@@ -322,11 +320,11 @@ func Pack(w io.Writer, dir string) error {
 type LongTerm struct {
 	// Kept is the time from which local storage has all samples of the Mirror blocks.
 	Kept int64 `json:"kept"`
-	// Blocks are the blocks that the cluster queries, in the encoding of package catalog.
+	// Blocks are the blocks that the cluster queries, in the encoding of package bucket.
 	Blocks []byte `json:"blocks,omitempty"`
 	// Deletes are the cluster's own. Inherited are those of earlier clusters that it applies.
-	Deletes   []catalog.Mask `json:"deletes,omitempty"`
-	Inherited []catalog.Mask `json:"inherited,omitempty"`
+	Deletes   []bucket.Mask `json:"deletes,omitempty"`
+	Inherited []bucket.Mask `json:"inherited,omitempty"`
 	// ConfigFile is the absolute path of the node's --objstore.config-file. The content of that file
 	// is never recorded, because it holds credentials.
 	ConfigFile string `json:"config_file,omitempty"`

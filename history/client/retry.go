@@ -13,8 +13,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
-	"github.com/deucaliondb/deucalion/internal/util/retry"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // Retrier repeats requests to one server after transient failures. It is not safe for concurrent
@@ -28,14 +27,14 @@ type Retrier struct {
 
 // Do calls request, which must be idempotent, with bounded backoff until it succeeds.
 func (r *Retrier) Do(ctx context.Context, request func() error) error {
-	err := retry.Do(ctx, r.Logger, r.transient, request)
+	err := progress.Retry(ctx, r.Logger, r.transient, request)
 	r.reached = r.reached || err == nil
 	return err
 }
 
 func (r *Retrier) transient(err error) bool {
 	var (
-		status *apiresponse.StatusError
+		status *StatusError
 		local  *fs.PathError
 		conn   *net.OpError
 	)

@@ -6,8 +6,6 @@ package client
 import (
 	"context"
 	"net/http"
-
-	"github.com/deucaliondb/deucalion/internal/util/apiresponse"
 )
 
 type httpClientKey struct{}
@@ -26,5 +24,5 @@ func httpClient(ctx context.Context) *http.Client {
 	return http.DefaultClient
 }
 
-// ResponseError reads the body of an unsuccessful response and returns a *apiresponse.StatusError.
-func ResponseError(resp *http.Response) error { return apiresponse.ReadError(resp) }
+// ResponseError reads the body of an unsuccessful response and returns a *StatusError.
+func ResponseError(resp *http.Response) error { return ReadError(resp) }

@@ -23,7 +23,7 @@ import (
 // alerts start over after every leader change. With another key, each restored alert would be
 // resolved and created again.
 //
-// Tests: TestUpdateAlerts, and TestFailoverPreservesAlerts in monitor/ruler.
+// Tests: TestUpdateAlerts, and TestFailoverPreservesAlerts in monitor/rules.
 //
 // Upstream fix: a method of rules.AlertingRule that sets its active alerts.
 func UpdateAlerts(rule *rules.AlertingRule, update func(map[uint64]*rules.Alert)) error {

@@ -35,12 +35,12 @@ type exception struct{ dir, technique string }
 
 // exceptions lists the uses that are not patches of Prometheus, each with its reason.
 var exceptions = map[exception]string{
-	{"api", initFunc}:                "gRPC requires compressors to be registered during initialization",
-	{"cluster/raftnet", fieldAccess}: "a workaround for hashicorp/raft that sets an exported field of a future",
-	{"history/bucket", fieldAccess}:  "reads the YAML tags of the providers' configuration types, and no values",
+	{"api", initFunc}:                 "gRPC requires compressors to be registered during initialization",
+	{"cluster/raftnode", fieldAccess}: "a workaround for hashicorp/raft that sets an exported field of a future",
+	{"history/bucket", fieldAccess}:   "reads the YAML tags of the providers' configuration types, and no values",
 
-	{"internal/config/bundle", fieldAccess}:      "reads the exported fields of the configuration, to collect the files that it names",
-	{"server/internal/configcheck", fieldAccess}: "reads the exported fields of the configuration, to find the files that it names",
+	{"cluster/config", fieldAccess}: "reads the exported fields of the configuration, to collect the files that it names",
+	{"server", fieldAccess}:         "reads the exported fields of the configuration, to find the files that it names",
 }
 
 // Product code outside this package does not patch libraries or run at import time. Tests, the

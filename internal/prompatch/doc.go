@@ -34,7 +34,7 @@
 //
 // The comment on each patch says why it exists, what it relies on in Prometheus, what happens if
 // that changes, which tests guard it, and which upstream change would make it unnecessary. Some of
-// those tests are in monitor/scraper. TestTableIsComplete compares the table with the code.
+// those tests are in monitor/scrape. TestTableIsComplete compares the table with the code.
 //
 // Importing this package changes nothing. The patches that affect the whole process take effect
 // when their Install function is called. These functions are idempotent, so several servers or
@@ -48,43 +48,43 @@
 // This code relies on the behavior or the formats of Prometheus, so it can still compile after an
 // upgrade that breaks it. The guarding tests are in parentheses.
 //
-//   - internal/query/stream: the engine's arithmetic, series order, sample counts and annotations
+//   - query/stream: the engine's arithmetic, series order, sample counts and annotations
 //     (make test-conformance).
-//   - internal/query/planner: the engine's rough memory per sample, and the order of its Select
+//   - query: the engine's rough memory per sample, and the order of its Select
 //     calls (TestChargeFollowsHeap, TestQueriesOfPrometheusTests).
-//   - internal/query/resultcache: which expressions and annotations depend on other steps (make
+//   - query: which expressions and annotations depend on other steps (make
 //     differential).
-//   - internal/query/fastpath: FloatHistogram.Compact (TestCompactMatchesPrometheus).
-//   - storage/blocks, internal/query/blockfile: index and chunk formats (TestWritersMatchTSDB,
+//   - storage/seriesutil: FloatHistogram.Compact (TestCompactMatchesPrometheus).
+//   - storage/blocks, storage/blockfile: index and chunk formats (TestWritersMatchTSDB,
 //     TestReadsMatchTSDB).
-//   - internal/query/blockread: a panic in tombstone intervals; where a head cuts its chunks
+//   - storage/blockfile: a panic in tombstone intervals; where a head cuts its chunks
 //     (TestTSDBStillPanics, TestHeadCompaction).
-//   - history/adopt: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).
-//   - storage/mem, storage/view: XOR and histogram chunk encodings; series selection
+//   - history/migrate: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).
+//   - storage/memtable, storage/querier: XOR and histogram chunk encodings; series selection
 //     (TestFloatsAreXORChunks, TestXORIterator, TestHistogramIterator, TestSelectMatchesTSDB).
-//   - history/cold: the layout of index and chunk files (TestResultsMatchTSDB).
+//   - history/store: the layout of index and chunk files (TestResultsMatchTSDB).
 //   - api/remotewrite: the wire formats; OTLP translator settings (FuzzDecodeV1, FuzzDecodeV2,
 //     TestOTLPSideBySide).
-//   - api, api/federate: federation, console and lifecycle handlers (TestFederationSideBySide,
+//   - api, api: federation, console and lifecycle handlers (TestFederationSideBySide,
 //     TestRoutesSideBySide).
-//   - monitor/scraper, monitor/ruler: requests to targets and Alertmanagers
+//   - monitor/scrape, monitor/rules: requests to targets and Alertmanagers
 //     (TestTargetsLeaveFaultyNodes, TestNotificationsSideBySide).
-//   - monitor/internal/sd: the behavior and the metrics of file discovery; a discovery manager that
+//   - monitor/discovery: the behavior and the metrics of file discovery; a discovery manager that
 //     starts providers without Run (TestFilesMatchPrometheus, TestHTTPResponsesAreDecodedInTurns).
-//   - monitor/scraper/job_hash.go: the scrape settings that affect samples (no test detects a new
+//   - monitor/scrape/job_hash.go: the scrape settings that affect samples (no test detects a new
 //     setting).
 //   - monitor/island/limit.go: the memory of a TSDB series (TestLocalStoreStaysWithinMemory).
-//   - server/internal/httpserver: the exporter toolkit's web configuration
+//   - api/web: the exporter toolkit's web configuration
 //     (TestAllWebConfigKeysAreApplied).
 //
 // This code matches error texts or metric names:
 //
-//   - monitor/scraper/reachability.go: "server returned HTTP status", "Content-Type"
+//   - monitor/scrape/reachability.go: "server returned HTTP status", "Content-Type"
 //     (TestTargetsLeaveFaultyNodes).
-//   - monitor/remotestore: the HTTP status and body in errors; queue metrics (TestOverlapIsResent,
+//   - monitor/remote: the HTTP status and body in errors; queue metrics (TestOverlapIsResent,
 //     TestForwarding); "WAL" in log messages (TestQueueHasNoWAL).
-//   - storage/errors.go, internal/util/durable: "checksum" (TestScrubOnDemand).
-//   - history/adopt/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
-//   - internal/rules/rulegroups: rule validation errors (TestInvalidGroups).
-//   - internal/util/libmetrics: globally registered metrics (TestSideBySide).
+//   - storage/errors.go, internal/durable: "checksum" (TestScrubOnDemand).
+//   - history/migrate/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
+//   - monitor/rules/rulestore: rule validation errors (TestInvalidGroups).
+//   - internal/prompatch: globally registered metrics (TestSideBySide).
 package prompatch

@@ -22,7 +22,7 @@ type ReplacedExpression struct {
 // It must be called from the engine's last call of Select, and the result of q.Exec must be passed
 // to Finish. evaluate may add to q.Stats().Samples.
 //
-// Why: internal/query/planner evaluates most queries faster or with less memory. They must still
+// Why: query evaluates most queries faster or with less memory. They must still
 // run in the engine, because the engine applies the concurrency limit and the timeout, computes the
 // hints for Select, writes the query log and updates the metrics.
 //

@@ -19,7 +19,7 @@ import (
 //
 // If that changes: QueueManager returns an error, and the server fails to start.
 //
-// Tests: TestQueueManager, and TestQueueManagerIsReachable in monitor/remotestore.
+// Tests: TestQueueManager, and TestQueueManagerIsReachable in monitor/remote.
 //
 // Upstream fix: an accessor for the queues of a WriteStorage, or a constructor of QueueManager
 // that other packages can call.

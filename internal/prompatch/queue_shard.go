@@ -37,7 +37,7 @@ type Shard struct {
 // If that changes: for the fields, CallingShard returns an error, and remote write does not start. If
 // a shard holds more, a failover can lose samples.
 //
-// Tests: TestCallingShard, and TestPositionNeverPassesUnsentSamples in monitor/remotestore.
+// Tests: TestCallingShard, and TestPositionNeverPassesUnsentSamples in monitor/remote.
 //
 // Upstream fix: a callback for the samples that a queue has finished with, and a context for Stop.
 func CallingShard(m *remote.QueueManager) (func() Shard, error) {

@@ -19,7 +19,7 @@ import (
 //
 // If that changes: restore panics.
 //
-// Tests: TestScrapeWithoutTurnIsDiscarded in monitor/scraper.
+// Tests: TestScrapeWithoutTurnIsDiscarded in monitor/scrape.
 //
 // Upstream fix: a setter for the health of a target.
 func SaveHealth(t *scrape.Target) (restore func()) {

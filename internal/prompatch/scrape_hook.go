@@ -66,7 +66,7 @@ var (
 // scrapes, or crash-loop protection. Only the tests detect this.
 //
 // Tests: TestScrapeHook, and TestScrapePanicIsRecovered and TestTargetLimitCountsForCluster in
-// monitor/scraper.
+// monitor/scrape.
 //
 // Upstream fix: a field of scrape.Options for a middleware around each scrape and its steps.
 //

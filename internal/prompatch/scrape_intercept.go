@@ -35,7 +35,7 @@ type ScrapeInterceptor interface {
 // If that changes: Intercept returns an error and changes nothing. Only body_size_limit then bounds
 // the memory of a scrape.
 //
-// Tests: TestScrapeCacheSize, and TestLargeResponses in monitor/scraper.
+// Tests: TestScrapeCacheSize, and TestLargeResponses in monitor/scrape.
 //
 // Upstream fix: fields of scrape.Options for a round tripper and a buffer pool, and a size limit
 // for the scrape cache.

@@ -19,7 +19,7 @@ import (
 // If that changes: SetScrapeHostname returns an error if the field is gone, and the server fails to
 // start. If the field were ignored, a target's scrape times would shift whenever it moves.
 //
-// Tests: TestSetScrapeHostname, and TestNodesShareSlots in monitor/scraper.
+// Tests: TestSetScrapeHostname, and TestNodesShareSlots in monitor/scrape.
 //
 // Upstream fix: a field of scrape.Options that sets the offset seed.
 func SetScrapeHostname(o *scrape.Options, hostname string) error {

@@ -31,7 +31,7 @@ type CacheSize struct {
 //
 // If that changes: Control rejects another layout. A modification would corrupt the stored labels.
 //
-// Tests: TestScrapeCachesShareMemory in monitor/scraper.
+// Tests: TestScrapeCachesShareMemory in monitor/scrape.
 //
 // Upstream fix: a cache that is keyed by hashes, and an appender that returns its labels.
 func (s *ScrapeCache) Share(stored func(labels.Labels) (labels.Labels, bool)) (size CacheSize) {
@@ -119,7 +119,7 @@ func (s *ScrapeCache) scratchPool() *sync.Pool {
 //
 // If that changes: Control rejects another layout. A second reference would be a data race.
 //
-// Tests: TestScrapeCachesShareMemory in monitor/scraper.
+// Tests: TestScrapeCachesShareMemory in monitor/scrape.
 //
 // Upstream fix: track staleness in the cache entries, without maps.
 //

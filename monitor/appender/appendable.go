@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/logging"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -57,7 +57,7 @@ type Clock interface {
 type Appendable struct {
 	opts       Options
 	rejected   *prometheus.CounterVec
-	logLimiter *liblog.Limiter
+	logLimiter *logging.Limiter
 }
 
 // New returns an Appendable and registers its metrics with o.Registerer.
@@ -68,7 +68,7 @@ func New(o Options) *Appendable {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Appendable{opts: o, logLimiter: &liblog.Limiter{}, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
+	a := &Appendable{opts: o, logLimiter: &logging.Limiter{}, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_appender_refused_samples_total",
 		Help: "Samples from scrapes and rules that were rejected, by reason.",
 	}, []string{"reason"})}

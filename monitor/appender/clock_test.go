@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // fixedClock accepts timestamps within 10 seconds of a fixed time.

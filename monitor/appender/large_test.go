@@ -18,7 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // slowLog takes four seconds for each entry, and hangs once it has accepted a number of them.

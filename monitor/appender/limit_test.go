@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // At the series limit, a plain write keeps its existing series and logs the dropped ones once. A

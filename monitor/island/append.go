@@ -20,12 +20,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/copies"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	own "github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // storeKey is the context key for the local store. It is set for rules that run in island mode.
@@ -42,7 +39,7 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
 	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
 		app := r.newLocalAppender(ctx, s)
-		app.fromRule, app.group = true, writers.GroupOf(ctx, app.claim.Owner)
+		app.fromRule, app.group = true, appender.GroupOf(ctx, app.claim.Owner)
 		return app
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
@@ -90,7 +87,7 @@ func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.
 
 // has reports whether a sample is one of the report metrics.
 func (r report) has(ls labels.Labels, t int64) bool {
-	if t != r.at || !writers.IsReportName(ls.Get(model.MetricNameLabel)) {
+	if t != r.at || !appender.IsReportName(ls.Get(model.MetricNameLabel)) {
 		return false
 	}
 	return labels.Equal(labels.NewBuilder(ls).Set(model.MetricNameLabel, "up").Labels(), r.up)
@@ -130,9 +127,9 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 		app := i.newLocalAppender(ctx, e.store)
 		app.episode = e
 		if e.lowDisks.Load() {
-			app.copy = &copies.Scrape{}
+			app.copy = &CopiedScrape{}
 		}
-		_, app.task = e.cpus.Begin(ctx, scheduler.Options{})
+		_, app.task = e.cpus.Begin(ctx, admission.TaskOptions{})
 		return app
 	}
 	return nil
@@ -200,7 +197,7 @@ func (i *Island) expectsIsland() bool {
 
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
-	*localdb.Appender
+	*Appender
 	*trackedSamples
 	ctx      context.Context
 	island   *Island
@@ -208,16 +205,16 @@ type localAppender struct {
 	episode  *episode // Nil for rules.
 	samples  int
 	claim    entry.WriteOptions
-	task     *scheduler.Task // Nil for rules.
+	task     *admission.Task // Nil for rules.
 	report   report          // Zero for rules.
-	copy     *copies.Scrape  // Nil unless the other islands need the samples.
-	received copies.Encoded  // Nil unless the scrape is a copy.
+	copy     *CopiedScrape   // Nil unless the other islands need the samples.
+	received Encoded         // Nil unless the scrape is a copy.
 
 	fromRule      bool
-	group         writers.Writer // Zero for scrapes.
-	limitReported bool           // Whether Append has returned errStoreFull to a rule.
-	hasDenied     bool           // Whether Append has dropped a sample, which the scrape loop cannot know.
-	isOverfull    bool           // See localdb.DB.IsOverfull.
+	group         appender.Writer // Zero for scrapes.
+	limitReported bool            // Whether Append has returned errStoreFull to a rule.
+	hasDenied     bool            // Whether Append has dropped a sample, which the scrape loop cannot know.
+	isOverfull    bool            // See DB.IsOverfull.
 
 	// The part of Island.pendingSeries and Island.pendingBytes that this appender has added.
 	pendingSeries, pendingBytes int64
@@ -225,7 +222,7 @@ type localAppender struct {
 
 // trackedSamples holds the samples that an appender has accepted. Later appenders reuse it.
 type trackedSamples struct {
-	written []writers.Sample
+	written []appender.WriterSample
 	series  []labels.Labels // The labels of each element of written.
 }
 

@@ -17,11 +17,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	own "github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 const (

@@ -18,10 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // cacheTest reads an unmerged outage once a second, and counts the requests to the former island.
@@ -126,10 +125,10 @@ func TestUnmergedSeriesCanBeStreamed(t *testing.T) {
 	scrapeTarget(t, g.cluster, 16_000)
 	q := g.querier(g.reader.Source())
 	defer q.Close()
-	set := q.Select(t.Context(), false, nil, localdb.AllSeries)
+	set := q.Select(t.Context(), false, nil, AllSeries)
 	for range 2 {
 		require.True(t, set.Next())
-		require.Implements(t, (*fastpath.SharedSeries)(nil), set.At())
+		require.Implements(t, (*seriesutil.SharedSeries)(nil), set.At())
 	}
 }
 

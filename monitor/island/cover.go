@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
 // watchCover copies the rule state of the island that covers for this node, because it may crash.
 func (i *Island) watchCover() {
 	every, _ := i.opts.heartbeatTiming()
-	for ctx := i.ctx; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(every)) {
+	for ctx := i.ctx; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(every)) {
 		if time.Since(i.opts.Cluster.LastLeaderContact()) < every && !i.shortage() {
 			i.peerState.Store(nil)
 		} else if i.active.Load() == nil {
@@ -32,7 +32,7 @@ func (i *Island) watchCover() {
 func (i *Island) inheritRuleState(s *store) bool {
 	inherited := i.peerState.Swap(nil)
 	if inherited != nil {
-		merged, err := ruler.MergeStates(i.ruleState(), *inherited)
+		merged, err := rules.MergeStates(i.ruleState(), *inherited)
 		i.reportFailure(i.ctx, "Cannot merge the rule state of an island; some alerts may start over", err)
 		s.put(merged)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/deny"
+	"github.com/deucaliondb/deucalion/fsm/deny"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
 // With low disks, an island still applies the log, so rules can come and go between its scrapes.

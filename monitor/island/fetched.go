@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
-	storageview "github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // fetchedSeries is a series of a former island, with what each evaluation would otherwise have to
@@ -27,7 +27,7 @@ type fetchedSeries struct {
 	first, last int64 // The times of its oldest and newest samples.
 }
 
-var _ fastpath.SharedSeries = (*fetchedSeries)(nil)
+var _ seriesutil.SharedSeries = (*fetchedSeries)(nil)
 
 func newFetchedSeries(from storage.Series) *fetchedSeries {
 	ls := from.Labels()
@@ -37,7 +37,7 @@ func newFetchedSeries(from storage.Series) *fetchedSeries {
 		s.first, s.last = min(s.first, it.AtT()), it.AtT()
 	}
 	if it.Err() != nil { // No range may skip the series, so that its readers get the error.
-		s.last = math.MaxInt64 - writers.MaxJitter
+		s.last = math.MaxInt64 - appender.MaxJitter
 	}
 	return s
 }
@@ -45,7 +45,7 @@ func newFetchedSeries(from storage.Series) *fetchedSeries {
 // Labels implements storage.Series.
 func (s *fetchedSeries) Labels() labels.Labels { return s.labels }
 
-// Shared implements fastpath.SharedSeries.
+// Shared implements seriesutil.SharedSeries.
 func (*fetchedSeries) Shared() {}
 
 // combine returns each series once, and reports whether two islands have different samples of one.
@@ -84,7 +84,7 @@ func sameSamples(a, b *fetchedSeries) bool {
 // extendedBy returns s with the samples that another island has before and after it. The islands have
 // not compared their samples, so those in between would be duplicates.
 func (s *fetchedSeries) extendedBy(other *fetchedSeries) *fetchedSeries {
-	covered := tombstones.Interval{Mint: s.first - writers.MaxJitter, Maxt: s.last + writers.MaxJitter}
+	covered := tombstones.Interval{Mint: s.first - appender.MaxJitter, Maxt: s.last + appender.MaxJitter}
 	both := *s
 	if other.first < covered.Mint {
 		both.first = other.first
@@ -98,6 +98,6 @@ func (s *fetchedSeries) extendedBy(other *fetchedSeries) *fetchedSeries {
 	outside := &storage.SeriesEntry{Lset: s.labels, SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
 		return &tsdb.DeletedIterator{Iter: other.Iterator(nil), Intervals: tombstones.Intervals{covered}}
 	}}
-	both.Series = storageview.Overlay(s, outside)
+	both.Series = querier.Overlay(s, outside)
 	return &both
 }

@@ -16,9 +16,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 const (
@@ -193,7 +193,7 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 // isAlert reports whether s is a series of ALERTS. It ends where the cluster stores the alert's other
 // state, which nodeStatus.Changed does not show.
 func isAlert(s *fetchedSeries) bool {
-	_, found := writers.OtherAlertState(s.Labels())
+	_, found := appender.OtherAlertState(s.Labels())
 	return found
 }
 

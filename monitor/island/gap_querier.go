@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/util/serieslist"
-	storageview "github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 var (
@@ -117,7 +117,7 @@ func fillGap(replicated storage.SeriesSet, local []*fetchedSeries, sorted bool) 
 	for replicated.Next() {
 		s := replicated.At()
 		if n, found := indexes[s.Labels().Hash()]; found {
-			all[n] = storageview.Overlay(s, all[n])
+			all[n] = querier.Overlay(s, all[n])
 		} else {
 			all = append(all, s)
 		}
@@ -125,5 +125,5 @@ func fillGap(replicated storage.SeriesSet, local []*fetchedSeries, sorted bool) 
 	if sorted {
 		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	}
-	return serieslist.New(all, replicated)
+	return seriesutil.NewList(all, replicated)
 }

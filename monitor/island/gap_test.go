@@ -26,12 +26,10 @@ import (
 	"github.com/prometheus/prometheus/util/gate"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // gapTest has a node that reads an outage from a former island. Both have the same replicated state.
@@ -127,7 +125,7 @@ func TestSecondOutageReadsEachIntervalOnce(t *testing.T) {
 	}
 	scrapeTarget(t, g.cluster, 16_004, "x")
 	scrapeTarget(t, g.cluster, 46_004, "x")
-	g.former.active.Load().overlap = writers.Range{From: 16_000, To: 61_000}
+	g.former.active.Load().overlap = appender.Range{From: 16_000, To: 61_000}
 	got, err := selectAll(t, g.querier(g.former.Source()), 0)
 	require.NoError(t, err)
 	want := []int64{16_004, 31_000, 46_004, 76_000}
@@ -184,7 +182,7 @@ func TestUnreadableGap(t *testing.T) {
 			q := g.querier(source)
 			defer q.Close()
 			g.fail = c.fail
-			set := q.Select(ctx, false, nil, localdb.AllSeries)
+			set := q.Select(ctx, false, nil, AllSeries)
 			require.False(t, set.Next())
 			require.Equal(t, c.fails, set.Err() != nil, set.Err())
 			require.Equal(t, !c.fails, len(set.Warnings()) == 1)
@@ -204,7 +202,7 @@ func TestIslandsThatDiffer(t *testing.T) {
 		q, err := s.db.Querier(0, 1<<50)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, q.Close()) })
-		set := q.Select(t.Context(), false, nil, localdb.AllSeries)
+		set := q.Select(t.Context(), false, nil, AllSeries)
 		require.True(t, set.Next())
 		return newFetchedSeries(set.At())
 	}

@@ -23,14 +23,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/logging"
+	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/copies"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
 // MinAfter is the smallest valid value of Options.After, other than 0.
@@ -63,7 +60,7 @@ type Island struct {
 	dropped       prometheus.Counter
 	shortage      func() bool // See cluster.Node.DiskShortage.
 	freeze        func()      // See cluster.Node.FreezeMemtable.
-	logLimiter    liblog.Limiter
+	logLimiter    logging.Limiter
 	running       sync.WaitGroup
 	ctx           context.Context // Canceled by Stop.
 	stop          context.CancelFunc
@@ -72,13 +69,13 @@ type Island struct {
 	leaderTasks []func(context.Context)
 	offer       atomic.Pointer[func(string, uint64)] // See OnMerged. May be nil.
 	clientReads *gate.Gate
-	outbox      copies.Outbox // See sharing.go.
-	fetcher     *copies.Fetcher
+	outbox      Outbox // See sharing.go.
+	fetcher     *CopyFetcher
 	askPeer     func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 
-	active   atomic.Pointer[episode]  // Nil unless the node is in island mode.
-	progress atomic.Pointer[progress] // Never nil.
-	gap      atomic.Pointer[gap]      // The last result of currentGap. May be nil.
+	active   atomic.Pointer[episode]        // Nil unless the node is in island mode.
+	progress atomic.Pointer[progressPeriod] // Never nil.
+	gap      atomic.Pointer[gap]            // The last result of currentGap. May be nil.
 
 	lastShortage atomic.Int64                // When this node last knew of a disk shortage, in Unix milliseconds.
 	lastStall    atomic.Int64                // When this node last started, stalled or lacked a quorum, likewise.
@@ -90,7 +87,7 @@ type Island struct {
 	recordCache   recordCache
 
 	// untilIsland is canceled and replaced by enter, for the scrapes that wait for the log.
-	untilIsland atomic.Pointer[progress]
+	untilIsland atomic.Pointer[progressPeriod]
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
 	memtableReleased            atomic.Int64 // The time of the last releaseMemtable, in Unix milliseconds.
@@ -111,10 +108,10 @@ type episode struct {
 	entered time.Time
 	current bool // Whether scrapes were committed until then.
 	// overlap is the range of earlier samples in the store that the cluster may have scraped too.
-	overlap  writers.Range
+	overlap  appender.Range
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
 	live     liveSeries
-	arrivals writers.Arrivals
+	arrivals appender.Arrivals
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -154,7 +151,7 @@ func New(o Options) *Island {
 	i.untilIsland.Store(newProgress())
 	i.lastStall.Store(time.Now().UnixMilli())
 	i.fetcher = i.newFetcher()
-	o.Cluster.HandlePeers(copies.Path, &i.outbox)
+	o.Cluster.HandlePeers(CopiesPath, &i.outbox)
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	if _, err := os.Stat(i.dir()); err == nil {
@@ -241,22 +238,22 @@ func (i *Island) enter(t *trigger) {
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
 	e.entries.Add(1)
-	e.db.SetMergedFrom(localdb.NothingMerged)
+	e.db.SetMergedFrom(NothingMerged)
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)
 	}
 	oldest, newest := e.db.Bounds()
-	e.overlap = writers.Range{From: oldest, To: min(newest+1, r.Alive.Add(outageMargin).UnixMilli())}
+	e.overlap = appender.Range{From: oldest, To: min(newest+1, r.Alive.Add(outageMargin).UnixMilli())}
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}
 	i.reportFailure(i.ctx, "Cannot read the local store of island mode; series that have ended may stay visible", e.live.load(i.ctx, e.db))
 	inherited := i.inheritRuleState(e.store)
-	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
+	ctx, cancel := context.WithCancel(context.WithValue(rules.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
 	if rulesCanContinue(t, inherited, min(time.Since(r.Alive), time.Since(e.newest()))) {
-		ctx = ruler.WithCurrentSamples(ctx, e.since)
+		ctx = rules.WithCurrentSamples(ctx, e.since)
 	}
 	e.recordArrivals(ctx, newest)
 	e.lowDisks.Store(i.onlyLacksSpace())

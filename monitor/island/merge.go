@@ -17,11 +17,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/fsm/digest"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	work "github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -63,9 +62,9 @@ func (i *Island) mergeSamples(ctx context.Context, req mergeRequest) error {
 		return i.recordMerged(s, entries, 0, true)
 	}
 	latest := min(newest, time.Now().UnixMilli())
-	oldest = max(oldest, latest-localdb.Retention.Milliseconds())
+	oldest = max(oldest, latest-Retention.Milliseconds())
 	end := min(s.db.MergedFrom(), newest+s.db.Writers.Reach()+1)
-	for from := localdb.WindowOf(min(end-1, latest)); from >= req.from; from, end = from-localdb.Window.Milliseconds(), from {
+	for from := WindowOf(min(end-1, latest)); from >= req.from; from, end = from-Window.Milliseconds(), from {
 		err := i.mergeWindow(ctx, s, from, end-1, req)
 		isLast := from <= oldest
 		if err == nil && !req.skipFailed {
@@ -84,7 +83,7 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 		return err
 	}
 	err := s.db.Complete()
-	if err != nil || s.db.MergedFrom() != localdb.NothingMerged {
+	if err != nil || s.db.MergedFrom() != NothingMerged {
 		return err
 	}
 	const failure = "Cannot pass the last writes of island mode to the leader; some series may get no stale markers"
@@ -95,7 +94,7 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 }
 
 // newFilter returns a filter for the samples of s in a closed range.
-func (i *Island) newFilter(s *store, o writers.Options) (*writers.Filter, error) {
+func (i *Island) newFilter(s *store, o appender.FilterOptions) (*appender.Filter, error) {
 	r, err := i.currentRecord()
 	if err != nil {
 		return nil, err
@@ -105,7 +104,7 @@ func (i *Island) newFilter(s *store, o writers.Options) (*writers.Filter, error)
 	}
 	o.Now, o.Newest = time.Now().UnixMilli(), time.Now().Add(peers.MaxAhead).UnixMilli()
 	o.ClusterTargets = i.opts.FSM.ScrapedTargets
-	return writers.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
+	return appender.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
 }
 
 // mergeWindow imports the missing samples in a closed range.
@@ -116,14 +115,14 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 	}
 	defer os.RemoveAll(dir)
 	lastDelete := s.db.LastDelete()
-	pacer := digest.NewPacer(false) // The merge must not slow a cluster that has just recovered.
+	pacer := fsm.NewPacer(false) // The merge must not slow a cluster that has just recovered.
 	tracker := i.mergeProgress.begin(mint, maxt)
-	ctx = work.With(ctx, tracker)
+	ctx = progress.With(ctx, tracker)
 	step := func() {
 		tracker.Tick()
 		_ = pacer.Step(ctx) // The filter checks ctx itself.
 	}
-	filter, err := i.newFilter(s, writers.Options{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
+	filter, err := i.newFilter(s, appender.FilterOptions{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
 	if err != nil {
 		return err
 	}
@@ -158,14 +157,14 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 }
 
 // writeMissing writes the samples of f to a new block in dir. It returns "" if there are none.
-func writeMissing(ctx context.Context, f *writers.Filter, dir string) (block string, _ error) {
+func writeMissing(ctx context.Context, f *appender.Filter, dir string) (block string, _ error) {
 	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: f.Mint, MaxTime: f.Maxt + 1}
 	block = filepath.Join(dir, meta.ULID.String())
 	pass := 0
 	meta, err := blocks.Write(ctx, block, meta, func() storage.SeriesSet {
 		pass++
 		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
-		return f.Select(ctx, sorted, localdb.AllSeries)
+		return f.Select(ctx, sorted, AllSeries)
 	})
 	if err != nil || meta.Stats.NumSamples == 0 {
 		return "", err

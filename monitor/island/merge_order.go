@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 )
 
 // successfulSamples requests a merge without the failed scrapes.
@@ -26,11 +25,11 @@ const successfulSamples = "successful"
 func (s nodeStatus) nextWindow(now time.Time) int64 {
 	switch {
 	case !s.MergedFrom.IsZero():
-		return localdb.WindowOf(s.MergedFrom.UnixMilli() - 1)
+		return WindowOf(s.MergedFrom.UnixMilli() - 1)
 	case s.Newest.IsZero(): // Its samples may be on a disk that it has not opened yet.
-		return localdb.WindowOf(now.UnixMilli())
+		return WindowOf(now.UnixMilli())
 	}
-	return localdb.WindowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
+	return WindowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
 }
 
 // requestMerges has the former islands merge the newest window that is left. It returns errNotYet if

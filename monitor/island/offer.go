@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	work "github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 // Remote write sends the merged samples of an outage before the live ones. This file tells it when the
@@ -43,10 +43,10 @@ func (i *Island) offerMerged(block string, lastDelete uint64) {
 
 // mergeProgress counts the work of this node's merges. The zero value is ready to use.
 type mergeProgress struct {
-	tracker work.Tracker
+	tracker progress.Tracker
 
 	// Only the running merge uses these fields.
-	window   writers.Range
+	window   appender.Range
 	attempts int
 }
 
@@ -55,8 +55,8 @@ func (p *mergeProgress) steps() int64 { return int64(p.tracker.Status().Ticks) }
 
 // begin starts an attempt to merge a window. It returns the tracker for its work, or nil if that does
 // not count.
-func (p *mergeProgress) begin(mint, maxt int64) *work.Tracker {
-	window := writers.Range{From: mint, To: maxt}
+func (p *mergeProgress) begin(mint, maxt int64) *progress.Tracker {
+	window := appender.Range{From: mint, To: maxt}
 	if window != p.window {
 		p.window, p.attempts = window, 0
 	}
@@ -73,11 +73,11 @@ type recordCache struct {
 	mu      sync.Mutex // Protects the fields below.
 	encoded []byte
 	alive   time.Time
-	outages []writers.Range
+	outages []appender.Range
 }
 
 // recordedOutages returns the last heartbeat and the outages before it.
-func (i *Island) recordedOutages() (alive time.Time, outages []writers.Range) {
+func (i *Island) recordedOutages() (alive time.Time, outages []appender.Range) {
 	c := &i.recordCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +86,7 @@ func (i *Island) recordedOutages() (alive time.Time, outages []writers.Range) {
 		r, _ := i.readRecord() // The heartbeats report a record that cannot be decoded.
 		c.encoded, c.alive, c.outages = encoded, r.Alive, nil
 		for _, o := range r.Outages {
-			c.outages = append(c.outages, writers.Range{From: o.From.UnixMilli(), To: o.To.UnixMilli()})
+			c.outages = append(c.outages, appender.Range{From: o.From.UnixMilli(), To: o.To.UnixMilli()})
 		}
 	}
 	return c.alive, slices.Clip(c.outages)
@@ -95,25 +95,25 @@ func (i *Island) recordedOutages() (alive time.Time, outages []writers.Range) {
 // Outages returns the periods in which the cluster committed no samples, from one heartbeat to the next
 // and oldest first. The last one may not be recorded yet, and may then prove to be a mere failover. A
 // disk shortage is included once it is over. The caller must not modify the result.
-func (i *Island) Outages() []writers.Range {
+func (i *Island) Outages() []appender.Range {
 	alive, outages := i.recordedOutages()
 	_, minOutage := i.opts.heartbeatTiming()
 	hasGap := time.Since(alive) >= minOutage || i.lastShortage.Load() > alive.UnixMilli()
 	if hasGap && !alive.IsZero() && !i.shortage() {
-		outages = append(outages, writers.Range{From: alive.UnixMilli(), To: time.Now().UnixMilli()})
+		outages = append(outages, appender.Range{From: alive.UnixMilli(), To: time.Now().UnixMilli()})
 	}
 	return outages
 }
 
 // AwaitMerges waits until the former islands have merged their samples of a result of Outages, or have
 // stopped making progress. It returns false if the outage was a mere failover, or if ctx is done.
-func (i *Island) AwaitMerges(ctx context.Context, outage writers.Range) (wasOutage bool) {
+func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOutage bool) {
 	start := time.Now()
 	lastProgress, steps := start, map[string]int64{}
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, awaitInterval) {
 		alive, recorded := i.recordedOutages()
 		awaitsHeartbeat := alive.UnixMilli() == outage.From
-		if !awaitsHeartbeat && !slices.ContainsFunc(recorded, func(o writers.Range) bool { return o.From == outage.From }) {
+		if !awaitsHeartbeat && !slices.ContainsFunc(recorded, func(o appender.Range) bool { return o.From == outage.From }) {
 			return false
 		}
 		members := i.opts.Cluster.Members()

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/coordination/beat"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
@@ -63,8 +63,8 @@ type outage struct {
 }
 
 // timestamps returns the range of the timestamps that belong to the outage.
-func (o outage) timestamps() writers.Range {
-	return writers.Range{From: o.From.Add(-outageMargin).UnixMilli(), To: o.To.Add(outageMargin).UnixMilli()}
+func (o outage) timestamps() appender.Range {
+	return appender.Range{From: o.From.Add(-outageMargin).UnixMilli(), To: o.To.Add(outageMargin).UnixMilli()}
 }
 
 // recent reports whether the outage ended less than recoveryTimeout ago.
@@ -160,9 +160,9 @@ func (i *Island) wasFailover(alive time.Time) bool {
 // runHeartbeats writes heartbeats until the term is over.
 func (i *Island) runHeartbeats(term context.Context) {
 	every, _ := i.opts.heartbeatTiming()
-	for cluster.Sleep(term, tick.Until(every)); term.Err() == nil; cluster.Sleep(term, tick.Until(every)) {
+	for cluster.Sleep(term, timeutil.Until(every)); term.Err() == nil; cluster.Sleep(term, timeutil.Until(every)) {
 		// It shares a disk sync with the scrapes of this beat.
-		_, err := i.heartbeat(beat.WithSchedule(term, beat.Schedule{Gathered: time.Now().Add(beat.MaxGather)}))
+		_, err := i.heartbeat(entry.WithSchedule(term, entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}))
 		i.reportFailure(term, "Cannot commit a heartbeat to the outage record, will retry", err)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
-	storageview "github.com/deucaliondb/deucalion/storage/view"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // source queries the replicated state and the samples that it still lacks: in island mode those of
@@ -48,7 +48,7 @@ func (s source) Querier(mint, maxt int64) (storage.Querier, error) {
 	if err != nil || !g.overlaps(mint, maxt) {
 		return q, err
 	}
-	warned := &querier{Querier: q, release: func() {}, warnings: annotations.New().Add(errLabelsUnmerged)}
+	warned := &warningQuerier{Querier: q, release: func() {}, warnings: annotations.New().Add(errLabelsUnmerged)}
 	return &gapQuerier{Querier: warned, source: s, gap: g, mint: mint, maxt: maxt}, nil
 }
 
@@ -64,7 +64,7 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 		e.release()
 		return nil, errors.Join(err, replicated.Close())
 	}
-	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, replicated, e.arrivals.Querier(local)), release: e.release}
+	q := &warningQuerier{Querier: seriesutil.MergeQueriers(querier.Overlay, replicated, e.arrivals.Querier(local)), release: e.release}
 	if !s.strict {
 		q.warnings.Add(errors.New(e.notice()))
 	}
@@ -77,7 +77,7 @@ func (i *Island) localQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 	if e.overlap.From > maxt || max(mint, e.overlap.From) >= e.overlap.To {
 		return e.db.Querier(mint, maxt)
 	}
-	filter, err := i.newFilter(e.store, writers.Options{Mint: mint, Maxt: maxt, Final: true})
+	filter, err := i.newFilter(e.store, appender.FilterOptions{Mint: mint, Maxt: maxt, Final: true})
 	if err != nil {
 		return nil, err
 	}
@@ -99,8 +99,8 @@ func (q chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.Se
 	return storage.NewSeriesSetToChunkSet(q.Querier.Select(ctx, sorted, hints, matchers...))
 }
 
-// querier adds warnings to its results.
-type querier struct {
+// warningQuerier adds warnings to its results.
+type warningQuerier struct {
 	storage.Querier
 	release  func()
 	warnings annotations.Annotations
@@ -111,18 +111,18 @@ func join(a, b annotations.Annotations) (all annotations.Annotations) {
 	return all.Merge(b)
 }
 
-func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
+func (q *warningQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
 	return warningSeriesSet{q.Querier.Select(ctx, sorted, hints, matchers...), q.warnings}
 }
 
-func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
+func (q *warningQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
 	values, warnings, err := q.Querier.LabelValues(ctx, name, smallest(hints), matchers...)
 	return values, join(warnings, q.warnings), err
 }
 
-func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints,
+func (q *warningQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
 	names, warnings, err := q.Querier.LabelNames(ctx, smallest(hints), matchers...)
@@ -138,7 +138,7 @@ func smallest(hints *storage.LabelHints) *storage.LabelHints {
 	return &storage.LabelHints{Limit: hints.Limit, LimitSmallest: true}
 }
 
-func (q *querier) Close() error {
+func (q *warningQuerier) Close() error {
 	defer q.release()
 	return q.Querier.Close()
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
@@ -65,7 +65,7 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	filter, err := i.newFilter(s, writers.Options{Mint: query.StartTimestampMs, Maxt: query.EndTimestampMs, Final: true})
+	filter, err := i.newFilter(s, appender.FilterOptions{Mint: query.StartTimestampMs, Maxt: query.EndTimestampMs, Final: true})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

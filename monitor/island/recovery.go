@@ -15,12 +15,11 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/parallel"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/ruler"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
 const (
@@ -46,7 +45,7 @@ func (i *Island) lead(term context.Context) {
 	defer background.Wait()
 	background.Go(func() { i.runHeartbeats(term) })
 	background.Go(func() { i.handOverIfBacklogged(term) })
-	for ; term.Err() == nil; cluster.Sleep(term, tick.Until(checkInterval)) {
+	for ; term.Err() == nil; cluster.Sleep(term, timeutil.Until(checkInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(term)
 			stop := context.AfterFunc(p.ctx, cancel)
@@ -91,14 +90,14 @@ func (i *Island) leadCommitting(ctx context.Context) {
 		if errors.Is(err, errNotYet) {
 			cluster.Sleep(ctx, checkInterval)
 		} else {
-			cluster.Sleep(ctx, tick.Until(every))
+			cluster.Sleep(ctx, timeutil.Until(every))
 		}
 	}
 }
 
 // reportFailure counts and logs an error of background work, unless it is expected.
 func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
-	if err == nil || errors.Is(err, errNotYet) || errors.Is(err, localdb.ErrRetryDelay) || ctx.Err() != nil {
+	if err == nil || errors.Is(err, errNotYet) || errors.Is(err, ErrRetryDelay) || ctx.Err() != nil {
 		return
 	}
 	i.failures.Inc()
@@ -195,14 +194,14 @@ func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
 func (i *Island) fetchRuleState(ctx context.Context, islands []peer) (kv.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	states, errs := parallel.All(islands, func(p peer) (state map[string][]byte, _ error) {
+	states, errs := peers.AskAll(islands, func(p peer) (state map[string][]byte, _ error) {
 		decode := func(_ http.Header, r io.Reader) error { return json.NewDecoder(r).Decode(&state) }
 		if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
 			return state, fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
 		}
 		return state, nil
 	})
-	merged, err := ruler.MergeStates(states...)
+	merged, err := rules.MergeStates(states...)
 	return merged, errors.Join(append(errs, err)...)
 }
 

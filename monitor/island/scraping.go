@@ -5,7 +5,7 @@ package island
 
 import (
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
 // ScraperView is the scraper's view of the cluster, which adds the node's role in island mode.

@@ -6,15 +6,14 @@ package island
 import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/copies"
 )
 
 // While only their disks are low, the nodes still commit who scrapes. So the islands keep sharing the
 // targets, and copy each other's scrapes. A target then gets one request per interval, and every
 // island sees the localhost targets of all machines.
 
-func (i *Island) newFetcher() *copies.Fetcher {
-	return &copies.Fetcher{
+func (i *Island) newFetcher() *CopyFetcher {
+	return &CopyFetcher{
 		Peers: i.sharingPeers, Ask: i.askPeer, Store: i.storeCopy, Patience: 2 * i.opts.Cluster.ElectionTimeout(),
 		Failed: func(err error) {
 			i.reportFailure(i.ctx, "Cannot copy the scrapes of another node while the disks are low; this node scrapes all targets if that persists", err)
@@ -42,7 +41,7 @@ func (i *Island) sharingPeers() (ids []string) {
 	return ids
 }
 
-func (i *Island) storeCopy(s *copies.Scrape) {
+func (i *Island) storeCopy(s *CopiedScrape) {
 	if app := i.localScrape(appender.WithClaim(i.ctx, entry.WriteOptions{Slot: s.Slot()})); app != nil {
 		up, x := s.Up()
 		app.copy, app.received = nil, s.Encoded()

@@ -16,10 +16,9 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/copies"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // A series begins and ends during a disk shortage, so the replicated state never hears of it.
@@ -29,7 +28,7 @@ func TestMovedTargetEndsCopiedSeries(t *testing.T) {
 		before, after := islandOn(t, f), islandOn(t, f)
 		before.active.Load().lowDisks.Store(true)
 		markScraped(before)
-		fetcher := copies.Fetcher{
+		fetcher := CopyFetcher{
 			Peers: func() []string { return []string{"before"} }, Store: after.storeCopy, Failed: func(err error) { t.Error(err) },
 			Ask: func(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
 				w := httptest.NewRecorder()

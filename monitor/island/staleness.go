@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -41,7 +40,7 @@ type scrapedSeries struct {
 
 // load finds the series that an earlier process or episode has left visible. It must be called
 // before l is shared.
-func (l *liveSeries) load(ctx context.Context, db *localdb.DB) error {
+func (l *liveSeries) load(ctx context.Context, db *DB) error {
 	q, err := db.Querier(time.Now().Add(-lookback).UnixMilli(), math.MaxInt64)
 	if err != nil {
 		return err
@@ -49,7 +48,7 @@ func (l *liveSeries) load(ctx context.Context, db *localdb.DB) error {
 	defer q.Close()
 	l.earlier = map[target][]labels.Labels{}
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, nil, localdb.AllSeries)
+	set := q.Select(ctx, false, nil, AllSeries)
 	for set.Next() {
 		ls, isLive := set.At().Labels(), false
 		it = set.At().Iterator(it)

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
-	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
 // nodeStatus is the node attribute that describes a node's island mode.
@@ -47,7 +46,7 @@ var statusAttribute = attribute.NewKey[nodeStatus]("island")
 func (i *Island) status() nodeStatus {
 	status := nodeStatus{Unopened: i.unopened.Load()}
 	if e, err := i.active.Load(), i.opts.Cluster.Ready(); e != nil {
-		status.Since, status.Covers = e.entered, !scraper.MustStopScraping(err) && !i.lacksTargets.Load()
+		status.Since, status.Covers = e.entered, !scrape.MustStopScraping(err) && !i.lacksTargets.Load()
 	} else {
 		// Readiness alone is not enough, because it may tolerate any staleness.
 		_, outage := i.opts.heartbeatTiming()
@@ -59,7 +58,7 @@ func (i *Island) status() nodeStatus {
 		if oldest, newest := s.db.Bounds(); oldest <= newest {
 			status.Oldest = time.UnixMilli(max(oldest, 0))
 		}
-		if from := s.db.MergedFrom(); from != localdb.NothingMerged {
+		if from := s.db.MergedFrom(); from != NothingMerged {
 			status.MergedFrom = time.UnixMilli(from)
 		}
 		if status.hasRejoined() {

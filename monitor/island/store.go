@@ -18,10 +18,9 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // store is the local storage of island mode. Safe for concurrent use. Besides the files of package
@@ -29,8 +28,8 @@ import (
 // key-value store.
 type store struct {
 	dir   string
-	db    *localdb.DB
-	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
+	db    *DB
+	cpus  *admission.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup       // Tracks open appenders and queriers.
 
 	changes changeWatch
@@ -56,13 +55,13 @@ type store struct {
 
 // openStore opens or creates the local store.
 func (i *Island) openStore() *store {
-	db := localdb.Open(localdb.Options{
+	db := OpenDB(DBOptions{
 		Dir: i.dir(), FSM: i.opts.FSM, StartTimestamps: i.opts.StartTimestamps,
 		Shortage: i.shortage, HasCaughtUp: i.opts.Cluster.HasCaughtUp, IsGrowing: func() bool { return i.active.Load() != nil },
 		Failed: func(msg string, err error) { i.reportFailure(i.ctx, msg, err) }, Dropped: i.dropped, Logger: i.logger,
 	})
 	s := &store{
-		dir: i.dir(), db: db, cpus: scheduler.New(scheduler.CPUs),
+		dir: i.dir(), db: db, cpus: admission.NewScheduler(admission.CPUs),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
 		changes: changeWatch{lastScrape: time.Now().UnixMilli()},
 	}
@@ -72,7 +71,7 @@ func (i *Island) openStore() *store {
 
 // runUpkeep maintains the local store, if there is one, until Stop.
 func (i *Island) runUpkeep() {
-	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, tick.Until(saveInterval)) {
+	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, timeutil.Until(saveInterval)) {
 		if s := i.store.Load(); s != nil && s.acquire() {
 			if i.active.Load() != nil {
 				i.releaseMemtable()

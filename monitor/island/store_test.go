@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // islandOn returns a node in island mode that has the replicated state f.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -92,9 +92,9 @@ func (t *trigger) check(self func() nodeStatus) bool {
 // progress, it skips every second check, and counts the time that has passed unobserved.
 func (t *trigger) sleep(ctx context.Context) bool {
 	if t.waited > 0 {
-		cluster.Sleep(ctx, tick.Until(checkInterval))
+		cluster.Sleep(ctx, timeutil.Until(checkInterval))
 	} else {
-		cluster.Sleep(ctx, tick.Until(2*checkInterval))
+		cluster.Sleep(ctx, timeutil.Until(2*checkInterval))
 		unobserved := max(time.Since(t.contact)-checkInterval, 0)
 		t.waited = min(unobserved.Truncate(checkInterval), 2*checkInterval)
 	}
@@ -214,17 +214,17 @@ func (i *Island) isMember() bool {
 	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
 }
 
-// progress is a period in which the cluster commits. Its context is canceled when any node may have
+// progressPeriod is a period in which the cluster commits. Its context is canceled when any node may have
 // become an island.
-type progress struct {
+type progressPeriod struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	contact time.Time // The last progress of the cluster within the period.
 }
 
-func newProgress() *progress {
+func newProgress() *progressPeriod {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &progress{ctx, cancel, time.Now()}
+	return &progressPeriod{ctx, cancel, time.Now()}
 }
 
 // updateProgress extends or ends the current period of progress, or starts the next one.

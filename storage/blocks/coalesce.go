@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // maxCoalescedSamples is the maximum number of samples in a coalesced chunk. TSDB's chunks normally
@@ -108,7 +108,7 @@ func recode(parts []chunkenc.Chunk, e chunkenc.Encoding) (chunkenc.Chunk, error)
 		if err != nil {
 			return nil, err
 		}
-		return mem.EncodeOptimalXOR(times[:n], values[:n])
+		return memtable.EncodeOptimalXOR(times[:n], values[:n])
 	}
 	own, err := chunkenc.NewEmptyChunk(e)
 	if err != nil {

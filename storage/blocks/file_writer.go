@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/fileutil"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // writeBufferSize is the buffer size of a fileWriter.

@@ -17,8 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/util/blockpos"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 const (
@@ -32,7 +31,7 @@ const (
 	// emptyTombstonesSize is the size of a tombstones file that contains no tombstones.
 	emptyTombstonesSize = int64(len(EmptyTombstones))
 	// MemtableName is the name of the only file in a memtable block. Such a block cannot be
-	// queried: the file holds samples in their in-memory format (see package mem).
+	// queried: the file holds samples in their in-memory format (see package memtable).
 	MemtableName = "memtable"
 	// ReadSize is the buffer size for checksumming files.
 	ReadSize = 128 << 10
@@ -120,7 +119,7 @@ func SumContext(ctx context.Context, dir string, f Files) (Files, error) {
 	}
 	f.MinTime, f.MaxTime, f.Files = meta.MinTime, meta.MaxTime, nil
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || blockpos.IsRecord(path) {
+		if err != nil || d.IsDir() || IsPositionRecord(path) {
 			return err
 		}
 		x, err := sumOf(ctx, dir, path)

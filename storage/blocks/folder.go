@@ -18,8 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/util/blockpos"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // Folder manages the directory of a node's live blocks, with one subdirectory per block. It starts
@@ -194,7 +193,7 @@ func (f *Folder) open(dir string, x Files) (*Block, error) {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}
 	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // Version 1 manifests do not record the time range.
-	blockpos.Write(dir, x.Pos)
+	WritePosition(dir, x.Pos)
 	out.Block, out.Files = b, x
 	out.Pin()
 	f.mu.Lock()

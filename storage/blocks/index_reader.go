@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Index implements tsdb.BlockReader.
@@ -24,7 +24,7 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	return &indexReader{IndexReader: r, list: &b.seriesList, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
 }
 
-// indexReader adds the shortcuts of package fastpath to the index of a live block.
+// indexReader adds the shortcuts of package seriesutil to the index of a live block.
 type indexReader struct {
 	blockfile.IndexReader
 	list  *atomic.Pointer[seriesList]
@@ -34,14 +34,14 @@ type indexReader struct {
 }
 
 var (
-	_ fastpath.BlockSizer   = (*indexReader)(nil)
-	_ fastpath.LabelCacher  = (*indexReader)(nil)
-	_ fastpath.MetaReader   = (*indexReader)(nil)
-	_ fastpath.Prober       = (*indexReader)(nil)
-	_ fastpath.RangeTester  = (*indexReader)(nil)
-	_ fastpath.SeriesFinder = (*indexReader)(nil)
+	_ seriesutil.BlockSizer   = (*indexReader)(nil)
+	_ seriesutil.LabelCacher  = (*indexReader)(nil)
+	_ seriesutil.MetaReader   = (*indexReader)(nil)
+	_ seriesutil.Prober       = (*indexReader)(nil)
+	_ seriesutil.RangeTester  = (*indexReader)(nil)
+	_ seriesutil.SeriesFinder = (*indexReader)(nil)
 
-	_ fastpath.ChunkCopier = (*blockfile.Block)(nil) // Its chunk reader embeds it.
+	_ seriesutil.ChunkCopier = (*blockfile.Block)(nil) // Its chunk reader embeds it.
 )
 
 // Series implements tsdb.IndexReader.

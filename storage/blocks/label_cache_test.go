@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/mem"
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // makeBlocks returns n blocks of one Folder, each with one sample for each of the series.
@@ -22,7 +22,7 @@ func makeBlocks(t *testing.T, n int, series []labels.Labels) (out []*Block) {
 		func() chunkenc.Encoding { return chunkenc.EncXOR }, func(*Block) {})
 	require.NoError(t, err)
 	t.Cleanup(f.Close)
-	table := mem.New()
+	table := memtable.New()
 	for _, ls := range series {
 		table.AppendFloat(table.Add(ls), 1, 1)
 	}

@@ -11,7 +11,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 const (

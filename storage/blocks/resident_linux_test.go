@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // residentBytes returns how much of the mapped files of b counts as memory of this process.
@@ -35,7 +35,7 @@ func TestScanReleasesPages(t *testing.T) {
 	}
 	b := makeBlocks(t, 1, series)[0]
 	read := func(metric string) (samples int) {
-		q, err := blockread.NewQuerier(b, 0, 1)
+		q, err := blockfile.NewQuerier(b, 0, 1)
 		require.NoError(t, err)
 		defer q.Close()
 		for set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", metric)); set.Next(); {

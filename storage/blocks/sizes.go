@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// This file has the shortcuts of view.Querier.ScanSizes. They return no errors, because the caller
+// This file has the shortcuts of querier.Querier.ScanSizes. They return no errors, because the caller
 // falls back to the regular readers, which do.
 
 // SeriesMatcher returns a function that decodes the chunk metas of a series if it has the labels ls.

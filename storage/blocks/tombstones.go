@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 // Tombstones is the set of deleted intervals of a block. It is immutable, so readers can keep using
@@ -29,7 +29,7 @@ func NewTombstones(from ...tombstones.Reader) *Tombstones {
 	t := &Tombstones{MemTombstones: tombstones.NewMemTombstones()}
 	for _, r := range from {
 		_ = r.Iter(func(ref storage.SeriesRef, ivs tombstones.Intervals) error { // Never fails.
-			blockread.AddTombstones(t.MemTombstones, ref, ivs...)
+			blockfile.AddTombstones(t.MemTombstones, ref, ivs...)
 			return nil
 		})
 	}

@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
+	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
 // sumFile returns the CRC-32C of a file. If l is not nil, it limits the read rate.
@@ -32,7 +32,7 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 	buf := make([]byte, ReadSize)
 	for {
 		n, err := f.Read(buf)
-		fault.Read(name, n)
+		failpoint.Read(name, n)
 		crc = crc32.Update(crc, durable.Castagnoli, buf[:n])
 		if errors.Is(err, io.EOF) {
 			return crc, nil

@@ -21,11 +21,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/util/blockpos"
-	"github.com/deucaliondb/deucalion/internal/util/mapped"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/fileutil"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
 const (
@@ -49,13 +48,13 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	}
 	x := Files{ULID: m.ULID}
 	if dir == f.dir {
-		blockpos.MarkOwn(x.Dir(dir))
+		MarkOwn(x.Dir(dir))
 	}
 	floats := f.floats()
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level, progress.From(ctx)}
-		return blockread.Populator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings)
+		return blockfile.Populator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings)
 	})
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err
@@ -156,10 +155,10 @@ func create(
 		return m, errors.Join(err, chunkWriter.Close())
 	}
 	// The index writer and the sorters map what they have written.
-	fault := mapped.Catch(func() { err = fill(&m, chunkWriter, indexWriter) })
+	fault := fileutil.CatchFault(func() { err = fill(&m, chunkWriter, indexWriter) })
 	err = errors.Join(err, fault, chunkWriter.Close())
 	if err == nil && m.Stats.NumSamples > 0 {
-		fault = mapped.Catch(func() { err = indexWriter.finish(ctx) })
+		fault = fileutil.CatchFault(func() { err = indexWriter.finish(ctx) })
 		err = errors.Join(err, fault)
 	}
 	if err = errors.Join(err, indexWriter.Close()); err != nil {

@@ -11,7 +11,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -71,7 +71,7 @@ func (m *merger) merge(s promstorage.Series) chunkenc.Iterator {
 			kept = append(kept, x)
 		case !kept[last].Same(x):
 			if m.conflicts == 0 {
-				m.firstConflict = fmt.Sprintf("%.500s at %s", s.Labels().String(), timefmt.Millis(x.T))
+				m.firstConflict = fmt.Sprintf("%.500s at %s", s.Labels().String(), timeutil.FormatMillis(x.T))
 			}
 			m.conflicts++
 		}

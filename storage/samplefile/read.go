@@ -22,8 +22,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/metadata"
 
-	"github.com/deucaliondb/deucalion/internal/util/textfile"
-	"github.com/deucaliondb/deucalion/internal/util/timefmt"
+	"github.com/deucaliondb/deucalion/internal/textfile"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -162,7 +162,7 @@ func (in *input) add(number int, s *Series, x storage.Sample) error {
 	switch {
 	case x.T > in.Newest:
 		return in.invalid(number, fmt.Errorf("the time %s is in the future; OpenMetrics has timestamps in seconds, "+
-			"and the other formats in milliseconds", timefmt.Millis(x.T)))
+			"and the other formats in milliseconds", timeutil.FormatMillis(x.T)))
 	case !x.Valid() || !x.Computable():
 		return in.invalid(number, fmt.Errorf("the sample at %d has an invalid timestamp or histogram", x.T))
 	}

@@ -20,13 +20,11 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockfile"
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
-	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
-	"github.com/deucaliondb/deucalion/internal/util/progress"
-	"github.com/deucaliondb/deucalion/internal/util/serieslist"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // blockRange is one of TSDB's compaction ranges, in milliseconds. It is short enough for retention to
@@ -171,7 +169,7 @@ func (s *Sorter) Close() (err error) {
 func (s *Sorter) write(ctx context.Context, r timeRange, runs []*blockfile.Block) (dir string, err error) {
 	var queriers []promstorage.Querier
 	for _, run := range runs {
-		q, err := blockread.NewQuerier(run, r.mint, r.maxt)
+		q, err := blockfile.NewQuerier(run, r.mint, r.maxt)
 		if err != nil {
 			return "", err
 		}
@@ -184,8 +182,8 @@ func (s *Sorter) write(ctx context.Context, r timeRange, runs []*blockfile.Block
 		for _, q := range queriers {
 			sets = append(sets, q.Select(ctx, true, nil, labels.MustNewMatcher(labels.MatchEqual, "", "")))
 		}
-		sets = append(sets, serieslist.New(buffered, promstorage.EmptySeriesSet()))
-		return mergedSet{rankmerge.Sets(concatenate, sets...), &s.merger}
+		sets = append(sets, seriesutil.NewList(buffered, promstorage.EmptySeriesSet()))
+		return mergedSet{seriesutil.MergeSets(concatenate, sets...), &s.merger}
 	}
 	id := ulid.Make()
 	dir = filepath.Join(s.dir, id.String())

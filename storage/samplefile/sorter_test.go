@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/samplefile"
 )
 
@@ -27,7 +27,7 @@ type position struct {
 func readBlocks(t *testing.T, dirs []string) map[position]storage.Sample {
 	all := map[position]storage.Sample{}
 	for _, dir := range dirs {
-		q, err := blockread.OpenQuerier(dir, math.MinInt64, math.MaxInt64)
+		q, err := blockfile.OpenQuerier(dir, math.MinInt64, math.MaxInt64)
 		require.NoError(t, err)
 		set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "", ""))
 		for set.Next() {

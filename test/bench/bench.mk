@@ -79,7 +79,7 @@ bench-capacity: build
 # Only the part of "bench" that measures churn, long histories and label calls.
 bench-ageing: build
 	$(STOCK)
-	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/cold ./history/ship
+	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/store ./history/shipper
 	bin/deucalion-bench labels --stock=bin/prometheus
 
 # Only the part of "bench" that compares raft-wal with raft-boltdb as the log store.

@@ -26,7 +26,7 @@ var lint = []group{
 		linter("go", alone),
 		linter("modules", core),
 		linter("macos", core),
-		{name: "licenses", command: []string{"go", "run", "-C", "deploy/release", "./licenses"}, load: core},
+		{name: "licenses", command: []string{"go", "run", "-C", "deploy/release", "./checklicenses"}, load: core},
 	}},
 	{"lint", "released flags, routes, metrics, alerts and JSON fields", []job{
 		{name: "surface", packages: "test/upgrade", only: "TestSurface", programs: serverWith(), load: core},
@@ -93,7 +93,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	chart,
 	goInstall,
 	{
-		name: "race-unit", packages: "fsm storage storage/mem", only: ".*Races.*|.*Concurrent.*",
+		name: "race-unit", packages: "fsm storage storage/memtable", only: ".*Races.*|.*Concurrent.*",
 		build: raceBuild, inMemory: true, load: alone,
 	},
 }}

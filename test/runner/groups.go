@@ -9,14 +9,14 @@ import (
 
 const (
 	scripts    = "test/tools/scripts/"
-	simulation = "server/internal/simulation"
+	simulation = "test/simulation"
 	// fleetScenarios and storageScenarios divide the simulation between two cores.
 	fleetScenarios   = "TestFleet.*|TestGrayFailures|TestFiveNode.*"
 	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
 	models = "TestTwin|TestTwinMarkers|TestTwinErasure"
 	// dedupModel replays every seed that has ever failed, even in a short run.
-	dedupModel = "fsm/internal/hamodel"
+	dedupModel = "test/hamodel"
 	// containerLoad keeps two jobs with several clusters in containers from sharing two cores. The
 	// summary shows much less for them, because it omits the CPU time of containers.
 	containerLoad = 130
@@ -161,7 +161,7 @@ var groups = []group{
 		raceUnit("race-cluster", "cluster", "TestCatchUp[FNRSW].*|TestImportTidied"),
 	}},
 	{"test-race-storage", "unit tests of fsm and storage with the race detector", []job{
-		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel", ""),
+		raceUnit("race-storage", "fsm/... storage/...", ""),
 	}},
 	{"test-race-server", "unit tests of cmd, server and monitor with the race detector", []job{
 		raceUnit("race-server", "cmd/... server/...", ""),

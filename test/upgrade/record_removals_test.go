@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 

@@ -23,20 +23,19 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
-	clusterdigest "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/consistency"
 	clusterimports "github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	clustersnapshots "github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/history/adopt"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	historyclient "github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/config/inherit"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
-	"github.com/deucaliondb/deucalion/internal/util/inflight"
+	"github.com/deucaliondb/deucalion/history/migrate"
+	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // declaredFields returns the JSON fields that the code can produce. A healthy node omits many of
@@ -46,24 +45,24 @@ func declaredFields(t *testing.T) map[string][]string {
 	out := declaredInSource(t)
 	for name, value := range map[string]any{
 		"/cluster":                   new(api.ClusterStatus),
-		"/admin/cluster/digest":      new(clusterdigest.Report),
+		"/admin/cluster/digest":      new(consistency.Report),
 		"/admin/cluster/remove_peer": new(cluster.Removal),
 		"/admin/tsdb/import":         new(clusterimports.Report),
 		"/admin/tsdb/partitions":     new(historyclient.History),
-		"/admin/config/history":      new(bundle.Version),
-		"/admin/config/override":     new(bundle.Override),
-		"/admin/config/preview":      new(bundle.Comparison),
-		"/admin/config/push":         new(bundle.Result),
+		"/admin/config/history":      new(config.Version),
+		"/admin/config/override":     new(config.Override),
+		"/admin/config/preview":      new(config.Comparison),
+		"/admin/config/push":         new(config.Result),
 		"/admin/tsdb/snapshots":      new(usersnapshot.Info),
-		"stored inheritance":         new(inherit.Record),
-		"attribute adopting":         new(adopt.Progress),
+		"stored inheritance":         new(rollout.InheritedRecord),
+		"attribute adopting":         new(migrate.Progress),
 		"attribute capacity":         new(capacity.NodeCapacity),
-		"attribute catch_up":         new(clustersnapshots.Progress),
-		"attribute digest":           new(clusterdigest.Status),
+		"attribute catch_up":         new(snapshotstore.Progress),
+		"attribute digest":           new(consistency.Status),
 		"attribute elections":        new(peers.Election),
-		"attribute held_back":        new(suspects.QuarantinedWork),
-		"attribute history":          new(ship.Status),
-		"attribute last_end":         new(inflight.Crash),
+		"attribute held_back":        new(quarantine.QuarantinedWork),
+		"attribute history":          new(shipper.Status),
+		"attribute last_end":         new(quarantine.InflightCrash),
 		"backup manifest":            new(backup.Backup),
 		"meta.json in a bucket":      new(bucket.Meta),
 	} {
@@ -132,9 +131,9 @@ func declaredInSource(t *testing.T) map[string][]string {
 	return map[string][]string{
 		"attribute names":                 slices.Compact(names),
 		"type of attribute island":        jsonNames(packages["../../monitor/island"], "nodeStatus"),
-		"type of init.json":               jsonNames(packages["../../cmd/deucalion/internal/clusterdir"], "record"),
-		"type of stored migration":        jsonNames(packages["../../history/adopt"], "state"),
-		"type of stored migration source": jsonNames(packages["../../history/adopt"], "record"),
+		"type of init.json":               jsonNames(packages["../../cmd/deucalion/provision"], "record"),
+		"type of stored migration":        jsonNames(packages["../../history/migrate"], "state"),
+		"type of stored migration source": jsonNames(packages["../../history/migrate"], "record"),
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -104,7 +104,7 @@ func measureCardinality(ctx context.Context, out io.Writer, node *local.Server, 
 	} {
 		var wall, cpu []float64
 		for range 3 {
-			var s cardinality.Status
+			var s querier.CardinalityStatus
 			began := time.Now()
 			used, err := cpuDuring(node, func() error {
 				return c.Data(ctx, "/api/v1/status/tsdb", url.Values{"match[]": {step.match}, "focusLabel": {"job"}, "limit": {"20"}}, &s)

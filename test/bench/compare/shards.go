@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // shardQueries each select one in every so many series, evenly from all shards.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/history/store"
 )
 
 // Options configures Run.
@@ -115,7 +115,7 @@ func prepare(ctx context.Context, o Options, buckets string) (end time.Time, nam
 		end, err = time.Parse(time.DateOnly, strings.TrimPrefix(name, form))
 		return end, name, err
 	}
-	end = time.Now().UTC().Add(-cold.MinBlockAge).Truncate(window) // A node reads no later samples there.
+	end = time.Now().UTC().Add(-store.MinBlockAge).Truncate(window) // A node reads no later samples there.
 	name = form + end.Format(time.DateOnly)
 	start := time.Now()
 	err = fill(ctx, filepath.Join(buckets, name), o, end)

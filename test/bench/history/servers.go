@@ -16,10 +16,10 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // contender is one of the systems under test.

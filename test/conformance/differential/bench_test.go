@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const (
@@ -73,7 +73,7 @@ type benchmark struct {
 type timing struct {
 	request     request
 	ours, stock []time.Duration
-	method      planner.Method
+	method      query.Method
 	err         error // of our engine
 }
 

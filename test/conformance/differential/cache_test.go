@@ -18,14 +18,12 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
-	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
-type storeChanges struct{ *journal.Journal }
+type storeChanges struct{ *storage.Journal }
 
 func (storeChanges) Untracked(context.Context, *promstorage.SelectHints, []*labels.Matcher) bool {
 	return false
@@ -47,19 +45,19 @@ func TestRandomRefreshes(t *testing.T) {
 			if q.perStepStats = false; r.oneIn(3) && !q.expr.has(peakVaries) {
 				q.limits.samples = int64(askOurs(t, store, q).stats.PeakSamples) * oneOf[int64](r, 1, 2, 3)
 			}
-			cache := resultcache.New(resultcache.Options{Source: storeChanges{store.Changes()}, MaxBytes: 1 << 30})
+			cache := query.NewCache(query.CacheOptions{Source: storeChanges{store.Changes()}, MaxBytes: 1 << 30})
 			for range 4 {
 				cached := q
 				cached.cache = cache
 				want, got := askOurs(t, store, q), askOurs(t, store, cached)
-				if requests++; got.method == planner.Cached {
+				if requests++; got.method == query.Cached {
 					hits++
 				}
 				failIf(t, compareCached(q, want, got), q, got, "our store, without the cache")
 				shift, changed := oneOf[int64](r, 0, 1, 1, 5, 20, -3), randomTime(r)
 				q.start += shift * q.step
 				q.end = max(q.start, q.end+oneOf(r, shift, shift, 0, 40)*q.step)
-				store.Changes().Record(journal.Range{From: changed, To: changed})
+				store.Changes().Record(storage.ChangeRange{From: changed, To: changed})
 			}
 		}
 		t.Logf("%d of %d requests were cached", hits, requests)
@@ -114,18 +112,18 @@ func TestRefreshWithChurn(t *testing.T) {
 		"quantile(0.5, max by (pod) (usual))":                                     false,
 	} {
 		q := request{expr: expr{text: text}, start: dataStart, end: dataStart + 60*step, step: 5 * step, lookback: 5 * time.Minute, cpus: 1}
-		q.cache = resultcache.New(resultcache.Options{Source: storeChanges{store.Changes()}, MaxBytes: 1 << 20})
+		q.cache = query.NewCache(query.CacheOptions{Source: storeChanges{store.Changes()}, MaxBytes: 1 << 20})
 		askOurs(t, store, q)
 		q.start, q.end = q.start+10*step, q.end+10*step
 		got := askOurs(t, store, q)
 		q.cache = nil
 		require.NoError(t, compareCached(q, askOurs(t, store, q), got), text)
-		require.Equal(t, reused, got.method == planner.Cached, text)
+		require.Equal(t, reused, got.method == query.Cached, text)
 	}
 }
 
 func compareCached(q request, want, got outcome) error {
-	if want.method == planner.Streamed { // Nothing is random then.
+	if want.method == query.Streamed { // Nothing is random then.
 		q.expr.traits = 0
 	}
 	if want.err != nil || got.err != nil {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const queriesPerSeed = 1300
@@ -27,7 +27,7 @@ func TestRandomQueries(t *testing.T) {
 		deleteRanges(t, r, store, all)
 		db := loadTSDB(t, all, true)
 
-		seen := coverage{methods: map[planner.Method]int{}}
+		seen := coverage{methods: map[query.Method]int{}}
 		for i := 1; i <= queriesPerSeed; i++ {
 			t.Run(strconv.Itoa(i), func(t *testing.T) {
 				r := newRandom(seed, i)
@@ -72,7 +72,7 @@ func failIf(t *testing.T, difference error, q request, got outcome, reference st
 type coverage struct {
 	queries, withSeries, annotated, failed, invalid int
 	littleMemory, refused                           int
-	methods                                         map[planner.Method]int
+	methods                                         map[query.Method]int
 }
 
 func (c *coverage) add(q request, got outcome) {
@@ -103,7 +103,7 @@ func (c *coverage) check(t *testing.T) {
 	require.Greater(t, c.failed, c.queries/100, "failed queries")
 	require.Less(t, c.invalid, c.queries/20, "invalid queries")
 	require.Less(t, c.refused, c.littleMemory/4, "queries refused for lack of memory")
-	require.Greater(t, c.methods[planner.Streamed], c.queries/5, "streamed queries")
-	require.Greater(t, c.methods[planner.PartlyStreamed], c.queries/100, "partly streamed queries")
-	require.Greater(t, c.methods[planner.ByEngine], c.queries/100, "queries left to Prometheus's engine")
+	require.Greater(t, c.methods[query.Streamed], c.queries/5, "streamed queries")
+	require.Greater(t, c.methods[query.PartlyStreamed], c.queries/100, "partly streamed queries")
+	require.Greater(t, c.methods[query.ByEngine], c.queries/100, "queries left to Prometheus's engine")
 }

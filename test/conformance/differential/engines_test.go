@@ -19,11 +19,10 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // never is a timeout that no test reaches.
@@ -57,16 +56,16 @@ func execStock(t testing.TB, data promstorage.Queryable, q request, observe obse
 
 // execOurs evaluates q with our engine. Each query has its own budget, so that it can be repeated
 // without the queries before it.
-func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (method planner.Method) {
+func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (method query.Method) {
 	budget := admission.New(admission.Options{
 		MaxWait: never, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 
 		Memory: memory.NewWithHeap(&emptyHeap{limit: memory.LimitFor(cmp.Or(q.memory, 64<<30))}),
 	})
 	defer func() { require.NoError(t, budget.Close()) }()
-	e := planner.New(engineOptions(q), planner.Options{Budget: budget, Cache: q.cache, CPUs: func() int { return q.cpus }})
+	e := query.New(engineOptions(q), query.Options{Budget: budget, Cache: q.cache, CPUs: func() int { return q.cpus }})
 	e.SetQueryLimits(uint64(q.limits.series), uint64(q.limits.samplesRead), 0)
-	ctx := resultcache.WithCacheable(t.Context())
+	ctx := query.WithCacheable(t.Context())
 	if !q.rule {
 		var read *admission.Read
 		ctx, read = budget.Begin(ctx, "query", q.expr.text)
@@ -79,11 +78,11 @@ func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (
 		}
 	}
 	repeat()
-	exec(ctx, e, data, q, func(query promql.Query, result *promql.Result) {
-		if repeat(); query != nil {
-			method = planner.MethodOf(query)
+	exec(ctx, e, data, q, func(qry promql.Query, result *promql.Result) {
+		if repeat(); qry != nil {
+			method = query.MethodOf(qry)
 		}
-		observe(query, result)
+		observe(qry, result)
 	})
 	return method
 }

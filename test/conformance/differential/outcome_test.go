@@ -17,9 +17,9 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 // outcome is all that a client can observe of a query. A failed query has only an error.
@@ -32,7 +32,7 @@ type outcome struct {
 	annotations []string
 	stats       stats.QuerySamples
 
-	method planner.Method // only for our engine
+	method query.Method // only for our engine
 }
 
 func askStock(t testing.TB, data promstorage.Queryable, q request) (o outcome) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/query"
 )
 
 // request is a query and all settings that it runs with.
@@ -30,7 +30,7 @@ type request struct {
 	cpus   int
 	memory int64 // bytes for queries, or 0 for plenty
 	rule   bool
-	cache  *resultcache.Cache // may be nil
+	cache  *query.Cache // may be nil
 	// repeated runs the query before and after the observed run, because rules reuse their memory.
 	repeated bool
 }

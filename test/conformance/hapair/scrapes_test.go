@@ -15,7 +15,7 @@ import (
 const reactionTime = 2 * time.Second
 
 // crashGuardDelay is how long crash-loop protection delays the first request to a target after a
-// crash, while another node sends its own. See peerAttemptWait in cluster/suspects.
+// crash, while another node sends its own. See peerAttemptWait in cluster/quarantine.
 const crashGuardDelay = time.Second
 
 // scrapeCounts sums up the intervals of all remote targets.

@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -47,7 +47,7 @@ func startCluster(t *testing.T) (nodes []*node) {
 		n := &node{cfg: cluster.Config{
 			Dir: t.TempDir(), NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3,
 			ListenAddress:   "127.0.0.1:0",
-			Credentials:     wire.InsecureCredentials,
+			Credentials:     transport.InsecureCredentials,
 			Settings:        func() entry.Settings { return entry.Settings{OutOfOrderWindow: 100 * 365 * 24 * time.Hour} },
 			SnapshotEntries: 500, TrailingLogBytes: 1, LogSegmentBytes: 64 << 10,
 			OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
@@ -66,7 +66,7 @@ func (n *node) start(t *testing.T) {
 	t.Helper()
 	n.metrics = prometheus.NewRegistry()
 	n.cfg.Registerer = n.metrics
-	kept, err := snapshots.Open(n.cfg.Dir, slog.New(slog.DiscardHandler))
+	kept, err := snapshotstore.Open(n.cfg.Dir, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Registerer: n.metrics, StartTimestamps: true}, "")
 	require.NoError(t, err)

@@ -21,8 +21,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
 const noResetHints = "the NotCounterReset hint depends on the chunk layout, which differs between nodes"
@@ -49,7 +49,7 @@ func TestPromQL(t *testing.T) {
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
-	engine := planner.New(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
+	engine := query.New(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
 		MaxSamples:               promqltest.DefaultMaxSamplesPerQuery,
 		Timeout:                  100 * time.Second,
 		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
@@ -58,7 +58,7 @@ func TestPromQL(t *testing.T) {
 		EnableDelayedNameRemoval: true,
 		UseStartTimestamps:       true,
 		Parser:                   parser.NewParser(promqltest.TestParserOpts),
-	}, planner.Options{Budget: budget})
+	}, query.Options{Budget: budget})
 	files, err := filepath.Glob(filepath.Join(moduleDir(t), "promql", "promqltest", "testdata", "*.test"))
 	require.NoError(t, err)
 	require.Greater(t, len(files), 15)

@@ -22,7 +22,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // containers.sh sets these variables.

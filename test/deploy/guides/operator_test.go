@@ -30,7 +30,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -245,7 +245,7 @@ func TestPrometheusOperator(t *testing.T) {
 	k := startKubernetes(t, generated.Sets[0])
 	k.files["etc/prometheus/config_out/prometheus.env.yaml"] = generated.Config
 	k.files["etc/prometheus/web_config/web-config.yaml"] = ""
-	k.files["etc/prometheus/secrets/deucalion/cluster.key"] = wire.NewKey()
+	k.files["etc/prometheus/secrets/deucalion/cluster.key"] = transport.NewKey()
 	harness.Installed(t, "prometheus")
 	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	first, old0 := k.startPrometheus(0, volumes[0])

@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -53,7 +53,7 @@ func mayCall(role, method, path string) bool {
 }
 
 // TestRoleMatrix calls every route and gRPC method with every role, on the leader and on a follower.
-// TestEveryRouteHasARole ensures that the lists of package access are those of the real routers.
+// TestEveryRouteHasARole ensures that the lists of package web are those of the real routers.
 func TestRoleMatrix(t *testing.T) {
 	// /-/quit stays disabled. Its handler says so, which shows that a call was authorized.
 	c := startSecureCluster(t, "--web.enable-otlp-receiver", "--enable-feature=search-api,query-cost",
@@ -95,7 +95,7 @@ func TestRoleMatrix(t *testing.T) {
 }
 
 func checkRoutes(t *testing.T, cl *client.Client, role string) {
-	for _, route := range slices.Sorted(access.Routes()) {
+	for _, route := range slices.Sorted(web.Routes()) {
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete} {
 			// The ID keeps the membership calls from changing anything.
 			r, err := http.NewRequestWithContext(t.Context(), method, cl.URL+strings.Replace(route, "*", "x", 1)+"?id=unknown", nil)
@@ -134,7 +134,7 @@ func checkMethods(t *testing.T, conn *grpc.ClientConn, header http.Header, role 
 	if value := header.Get("Authorization"); value != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", value)
 	}
-	for method := range access.Methods() {
+	for method := range web.Methods() {
 		err := conn.Invoke(ctx, method, &emptypb.Empty{}, &emptypb.Empty{})
 		switch code := status.Code(err); {
 		case mayCall(role, http.MethodPost, method):

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/test/framework"
 )
 
@@ -129,7 +129,7 @@ func TestRollbackKeepsRotatedKey(t *testing.T) {
 	require.Equal(t, first, s.run(readKey))
 	require.NotContains(t, s.run("helm get manifest deucalion"), "cluster.key:")
 
-	both := first + "\n" + strings.TrimSpace(wire.NewKey())
+	both := first + "\n" + strings.TrimSpace(transport.NewKey())
 	s.write("cluster.key", both)
 	s.run(s.block("kubernetes.md", "Store the keys."))
 	s.run(upgrade)

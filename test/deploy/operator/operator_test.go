@@ -75,7 +75,7 @@ func TestValues(t *testing.T) {
 }
 
 // TestShards checks the example in the sharding guide. Each shard is a separate StatefulSet and
-// therefore a separate cluster (see package cluster/statefulset). The config reloader fills in the
+// therefore a separate cluster (see package cluster/kubernetes). The config reloader fills in the
 // label that distinguishes the shards. Each Service selects the pods of one shard.
 func TestShards(t *testing.T) {
 	text, err := operator.Generate(deployFile(t, shardsFile))

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const expressionsPerSeed = 300

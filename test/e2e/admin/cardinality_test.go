@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/test/e2e/admin/fill"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -35,7 +35,7 @@ func TestCardinality(t *testing.T) {
 	check := func(nodes []*local.Server) {
 		t.Helper()
 		for _, node := range harness.Clients(t, nodes) {
-			var s cardinality.Status
+			var s querier.CardinalityStatus
 			harness.Await(t, time.Minute, "the TSDB status", func(ctx context.Context) error {
 				return node.At(client.Linearizable).Data(ctx, "/api/v1/status/tsdb", url.Values{"focusLabel": {"job"}}, &s)
 			})

@@ -148,7 +148,7 @@ func firstScrapes(arrived map[string][]sent) map[string]span {
 }
 
 // unendedPods returns, by target, how long the pods may stay visible that no replica scraped twice,
-// and that only one of the two ended. See "End of a series" in package election.
+// and that only one of the two ended. See "End of a series" in package dedup.
 func unendedPods(arrived map[string][]sent) map[int][]span {
 	const lookbackDelta = 5 * time.Minute
 	out := map[int][]span{}

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // Installed returns the path of an installed program, and skips the test if there is none.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // errNoLeader is returned while the nodes do not agree on a running leader.

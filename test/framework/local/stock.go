@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
+	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
 // StockOptions configures a stock (unmodified) Prometheus server.

@@ -57,7 +57,7 @@ func TestUserDocsNameNoCommit(t *testing.T) {
 func TestCopiesOfVersion(t *testing.T) {
 	version := strings.TrimSpace(read(t, "VERSION"))
 	for _, c := range []struct{ file, pattern string }{
-		{"internal/config/defaults/defaults.go", `Version = "(.*)"`},
+		{"cluster/config/defaults.go", `Version = "(.*)"`},
 		{"deploy/helm/Chart.yaml", `(?m)^version: (\S+)`},
 		{"deploy/helm/Chart.yaml", `(?m)^appVersion: (\S+)`},
 		{"deploy/kubernetes/kustomization.yaml", `newTag: (\S+)`},

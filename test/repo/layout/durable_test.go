@@ -20,34 +20,34 @@ var (
 	// rawWrite matches the functions that create, rename or link a file.
 	rawWrite = regexp.MustCompile(`^(os|ioutil|syscall|unix|fileutil)\.` +
 		`(Create?|CreateTemp|TempFile|OpenFile|OpenRoot|WriteFile|CopyFS|CopyDirs|Rename(at2?)?|Replace|(Syml|L)ink(at)?)$`)
-	mayWriteRaw = regexp.MustCompile(`^(test|cmd/deucalion-bench|internal/testkit|internal/util/durable)/|_test\.go$`)
+	mayWriteRaw = regexp.MustCompile(`^(test|cmd/deucalion-bench|internal/durable)/|_test\.go$`)
 )
 
 // disposableWriters lists the functions that bypass package durable, each with the reason why its
 // files need not survive a power failure.
 var disposableWriters = map[string]string{
-	"cluster/imports.unpackFile":                "an upload is rewritten before it is imported",
-	"cluster/raftlog.deallocateFreePages":       "frees only unused pages",
-	"cluster/raftlog.openEndMarker":             "an old or missing marker is valid; lowering it syncs",
-	"cluster/raftlog.zeroFreePages":             "overwrites unused pages, and syncs them",
-	"cluster/survivor.openWithNewMeta":          "temporary view of a block",
-	"cluster/survivor.restoreParts":             "temporary view of a snapshot",
-	"history/bucket/internal/provider.handOver": "changes only the owner, before the upload is synced",
-	"cmd/deucalion/internal/ctl.save":           "a backfill without its checkpoint only repeats work",
-	"cmd/deucalion/internal/ctl.openSeekable":   "temporary copy of a pipe",
-	"history/adopt.mirror":                      "temporary view of Prometheus's files",
-	"history/client.unpack":                     "temporary copy of a block",
-	"history/cold.writeHeader":                  "cache with checksums",
-	"history/pages.Open":                        "cache with checksums",
-	"internal/config/bundle.link":               "a temporary link, which is renamed durably",
-	"internal/config/bundle.writeFiles":         "files that are only checked, or are synced before they are linked",
-	"internal/util/blockpos.create":             "a hint in the directory of a live block",
-	"internal/util/inflight.create":             "describes a crash of the process, not of the machine",
-	"internal/util/workdir.load":                "a command without its journal only repeats work",
-	"monitor/internal/writers.writeAt":          "Log.Save syncs what it appends, and readers ignore a torn end",
-	"monitor/internal/localdb.writeLastDelete":  "an empty file whose directory the store syncs with its samples",
-	"server/internal/node.growBallast":          "only occupies space",
-	"server/internal/node.LockDataDir":          "the process ID only feeds a metric",
+	"cluster/imports.unpackFile":          "an upload is rewritten before it is imported",
+	"cluster/raftlog.deallocateFreePages": "frees only unused pages",
+	"cluster/raftlog.openEndMarker":       "an old or missing marker is valid; lowering it syncs",
+	"cluster/raftlog.zeroFreePages":       "overwrites unused pages, and syncs them",
+	"cluster/recovery.openWithNewMeta":    "temporary view of a block",
+	"cluster/recovery.restoreParts":       "temporary view of a snapshot",
+	"history/bucket.handOver":             "changes only the owner, before the upload is synced",
+	"cmd/deucalion/ctl.save":              "a backfill without its checkpoint only repeats work",
+	"cmd/deucalion/ctl.openSeekable":      "temporary copy of a pipe",
+	"history/migrate.mirror":              "temporary view of Prometheus's files",
+	"history/client.unpack":               "temporary copy of a block",
+	"history/store.writeHeader":           "cache with checksums",
+	"history/store.OpenCache":             "cache with checksums",
+	"cluster/config.link":                 "a temporary link, which is renamed durably",
+	"cluster/config.writeFiles":           "files that are only checked, or are synced before they are linked",
+	"storage/blocks.createPosition":       "a hint in the directory of a live block",
+	"cluster/quarantine.create":           "describes a crash of the process, not of the machine",
+	"internal/fileutil.load":              "a command without its journal only repeats work",
+	"monitor/appender.writeAt":            "Log.Save syncs what it appends, and readers ignore a torn end",
+	"monitor/island.writeLastDelete":      "an empty file whose directory the store syncs with its samples",
+	"server.growBallast":                  "only occupies space",
+	"server.LockDataDir":                  "the process ID only feeds a metric",
 }
 
 func TestFilesAreWrittenDurably(t *testing.T) {

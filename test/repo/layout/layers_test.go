@@ -26,70 +26,54 @@ type tier struct {
 // tiers must list every package outside test/.
 var tiers = []tier{
 	{0, []string{
-		"internal/util/mapped internal/util/progress internal/util/redact internal/util/textfile internal/util/tick",
-		"internal/testkit/* internal/util/*",
-		"internal/query/blockfile",
-		"internal/query/blockread internal/query/fastpath internal/query/rankmerge internal/query/selectopts internal/query/warn",
-		"internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/lifecycle/expiry internal/config/defaults internal/config/inherit internal/coordination/kv internal/prompatch",
-		"internal/config/bundle internal/config/nodefiles internal/config/rollout internal/deny internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",
-		"internal/access internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
-		"internal/query/admission internal/query/stream",
-		"internal/rules/backfill internal/stats/cardinality internal/query/resultcache",
-		"internal/query/planner internal/rules/rulestore internal/stats/usage",
+		"internal/durable internal/failpoint internal/fileutil internal/logging internal/progress",
+		"internal/prompatch internal/redact internal/timeutil",
+		"internal/memory internal/textfile",
 	}},
 	{0, []string{"ui"}},
-	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage", "storage/samplefile"}},
+	{1, []string{
+		"storage/blockfile storage/seriesutil",
+		"storage/admission storage/compaction storage/diskbudget storage/expiry storage/querystats",
+		"storage/memtable storage/querier storage/replicas",
+		"storage/blocks",
+		"storage",
+		"storage/samplefile",
+	}},
 	{2, []string{
-		"fsm/entry fsm/pairs fsm/refusals",
+		"fsm/entry fsm/fairshare fsm/kv",
+		"fsm/dedup fsm/deny fsm/usersnapshot",
 		"fsm/snapshot",
-		"fsm/internal/*",
-		"fsm/digest fsm/exemplars fsm/table",
+		"fsm/seriestable",
 		"fsm",
 	}},
 	{3, []string{
 		// The building blocks of cluster.Node.
-		"cluster/flow cluster/internal/fitness cluster/raftlog cluster/statefulset cluster/wire",
-		"cluster/files cluster/gossip cluster/identity cluster/peers",
-		"cluster/diskspace cluster/recovery",
-		"cluster/internal/clone cluster/internal/disk/* cluster/internal/levelhold cluster/internal/metric cluster/internal/settingsvote",
-		"cluster/snapshots",
-		"cluster/machine cluster/raftnet",
+		"cluster/attribute cluster/flow cluster/raftlog cluster/transport",
+		"cluster/config cluster/health cluster/kubernetes",
+		"cluster/peers",
+		"cluster/disk cluster/gossip cluster/rejoin cluster/rollout",
+		"cluster/snapshotstore",
 		// The components of cluster.Node.
-		"cluster/internal/raftnode",
-		"cluster/internal/request",
-		"cluster/internal/failover cluster/internal/settings cluster/internal/upkeep",
-		"cluster/internal/membership",
+		"cluster/raftnode",
+		"cluster/replication",
+		"cluster/failover cluster/maintenance cluster/settings",
+		"cluster/membership",
 		"cluster",
 		// The features that run on top of it.
-		"cluster/capacity cluster/digest cluster/imports cluster/retention cluster/suspects",
-		"cluster/survivor",
+		"cluster/capacity cluster/consistency cluster/imports cluster/quarantine cluster/retention",
+		"cluster/recovery",
 	}},
+	{3, []string{"query/stream", "query", "query/usage"}},
 	{4, []string{
-		"monitor/internal/writers",
-		"monitor/appender monitor/internal/* monitor/remotestore",
-		"monitor/scraper",
-		"monitor/ruler",
+		"monitor/appender monitor/discovery monitor/rules/rulestore",
+		"monitor/remote monitor/rules/backfill monitor/scrape",
+		"monitor/rules",
 		"monitor/island",
 	}},
-	{4, []string{
-		"history/adopt history/bucket/internal/* history/catalog history/pages",
-		"history/bucket history/client",
-		"history/cold",
-		"history/ship",
-		"history/backup",
-	}},
-	{5, []string{"api/adminpb api/internal/leaderwatch api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
-	{6, []string{
-		"server/internal/balancers server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/keysecret server/internal/retentionpreview",
-		"server/internal/node",
-		"server server/internal/simulation",
-	}},
-	{7, []string{
-		"cmd/deucalion/internal/argfile cmd/deucalion/internal/clusterdir cmd/deucalion/internal/connect cmd/deucalion/internal/display cmd/deucalion/internal/lowdisk cmd/deucalion/internal/pushlog cmd/deucalion/internal/remote cmd/deucalion/internal/rolling cmd/deucalion/internal/ruledir cmd/deucalion/internal/volumeowner",
-		"cmd/deucalion/internal/apply cmd/deucalion/internal/cli",
-		"cmd/deucalion/internal/ctl",
-		"cmd/*",
-	}},
+	{5, []string{"history/bucket history/migrate", "history/client history/store", "history/shipper", "history/backup"}},
+	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
+	{7, []string{"server"}},
+	{8, []string{"cmd/deucalion/cli cmd/deucalion/provision", "cmd/deucalion/ctl", "cmd/*"}},
 }
 
 // locate returns the tier and the layer of a package, or nil if it is not listed.
@@ -107,10 +91,14 @@ func locate(pkg string) (*tier, int) {
 }
 
 // checkImport returns an error if package from may not import package to. Tests may import any
-// package of their own tier, because they often exercise a package together with its users.
+// package of their own tier, because they often exercise a package together with its users, and the
+// test kits.
 func checkImport(from, to string, inTest bool) error {
 	// deucalion-bench is the command line of the load generator that the tests also use.
 	if strings.HasPrefix(from, "test/") || from == "cmd/deucalion-bench" && to == "test/bench/cli" {
+		return nil
+	}
+	if inTest && strings.HasPrefix(to, "test/testkit/") {
 		return nil
 	}
 	fromTier, fromLayer := locate(from)
@@ -165,19 +153,22 @@ func TestCheckImport(t *testing.T) {
 		inTest, allowed bool
 	}{
 		{from: "api", to: "cluster", allowed: true},
-		{from: "cluster", to: "cluster/wire", allowed: true},
+		{from: "cluster", to: "cluster/transport", allowed: true},
 		{from: "cluster/imports", to: "cluster", allowed: true},
-		{from: "cluster/wire", to: "cluster"},
-		{from: "cluster/internal/request", to: "cluster/internal/settings"},
-		{from: "cluster/internal/failover", to: "cluster/internal/upkeep"},
-		{from: "cluster/wire", to: "cluster", inTest: true, allowed: true},
-		{from: "cluster/capacity", to: "cluster/digest"},
-		{from: "history/ship", to: "monitor/appender"},
-		{from: "history/ship", to: "monitor/appender", inTest: true},
+		{from: "cluster/transport", to: "cluster"},
+		{from: "cluster/replication", to: "cluster/settings"},
+		{from: "cluster/failover", to: "cluster/maintenance"},
+		{from: "cluster/transport", to: "cluster", inTest: true, allowed: true},
+		{from: "cluster/capacity", to: "cluster/consistency"},
+		{from: "query", to: "cluster"},
+		{from: "query", to: "cluster", inTest: true},
+		{from: "monitor/appender", to: "history/shipper"},
 		{from: "storage", to: "fsm"},
-		{from: "storage", to: "server/internal/node"},
-		{from: "internal/rules/rulestore", to: "fsm"},
-		{from: "internal/rules/rulestore", to: "fsm", inTest: true},
+		{from: "storage", to: "server"},
+		{from: "internal/memory", to: "fsm"},
+		{from: "internal/memory", to: "fsm", inTest: true},
+		{from: "storage", to: "test/testkit/testseed"},
+		{from: "storage", to: "test/testkit/testseed", inTest: true, allowed: true},
 		{from: "cmd/deucalion-bench", to: "test/bench/cli", allowed: true},
 		{from: "cmd/deucalion", to: "test/framework/harness"},
 		{from: "test/robustness/fault", to: "storage", allowed: true},

@@ -20,7 +20,7 @@ var (
 	// unseededRandom matches the sources of random numbers that the simulation cannot seed. The
 	// bytes and text of crypto/rand are allowed, because IDs and secrets need them.
 	unseededRandom = regexp.MustCompile(`^(math/rand(/v2)?\.(New.*|PCG|ChaCha8|Seed)|crypto/rand\.Int|golang\.org/x/exp/rand\..*)$`)
-	mayBeUnseeded  = regexp.MustCompile(`^(test|internal/testkit)/|_test\.go$`)
+	mayBeUnseeded  = regexp.MustCompile(`^test/|_test\.go$`)
 )
 
 func TestSimulationCanSeedAllJitter(t *testing.T) {

@@ -19,12 +19,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/ledger"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 const (
@@ -66,7 +66,7 @@ func crashAtPoints(t *testing.T, seed uint64) {
 	c.load(seed)
 	defer func() { c.writers.Stop() }()
 
-	var turn []fault.Name
+	var turn []failpoint.Name
 	all := points(t)
 	for i := range rounds {
 		if len(turn) == 0 {
@@ -112,7 +112,7 @@ func (c *crasher) load(seed uint64) {
 
 // round crashes one node at the named failpoint, and sometimes kills the other nodes too. Once all
 // nodes are ready again, it returns a description of the round.
-func (c *crasher) round(name fault.Name) string {
+func (c *crasher) round(name failpoint.Name) string {
 	c.t.Helper()
 	harness.Progress(c.t, c.ledger, c.rng.IntN(50))
 	n := c.cluster.Nodes[c.rng.IntN(len(c.cluster.Nodes))]
@@ -143,10 +143,10 @@ func (c *crasher) round(name fault.Name) string {
 
 // prepare stops n in a state from which it can reach the failpoint. It reports whether that
 // required wiping the node's data directory.
-func (c *crasher) prepare(name fault.Name, n *local.Server) (wiped bool) {
+func (c *crasher) prepare(name failpoint.Name, n *local.Server) (wiped bool) {
 	c.t.Helper()
 	wiped = needsWipe(name, c.rng)
-	if name == fault.RestoreHalf && !wiped {
+	if name == failpoint.RestoreHalf && !wiped {
 		c.awaitSnapshots(n, 1, 1)
 	}
 	if wiped {
@@ -212,7 +212,7 @@ func (c *crasher) logSize(n *local.Server) int {
 
 // awaitCrash waits until n has crashed at the failpoint. Only log output after the offset mark is
 // considered. The other nodes keep running.
-func (c *crasher) awaitCrash(n *local.Server, name fault.Name, mark int) {
+func (c *crasher) awaitCrash(n *local.Server, name failpoint.Name, mark int) {
 	c.t.Helper()
 	harness.Await(c.t, reachTimeout, fmt.Sprintf("%s to crash at %s", n.Name, name), func(context.Context) error {
 		if n.Running() {

@@ -17,36 +17,36 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/failpoint"
 )
 
 // points returns the failpoints listed in DEUCALION_CRASH_POINTS, or all of them if it is unset.
-func points(t *testing.T) []fault.Name {
+func points(t *testing.T) []failpoint.Name {
 	t.Helper()
 	if given := os.Getenv("DEUCALION_CRASH_POINTS"); given != "" {
-		var out []fault.Name
+		var out []failpoint.Name
 		for name := range strings.SplitSeq(given, ",") {
-			require.Contains(t, fault.All(), fault.Name(name), "DEUCALION_CRASH_POINTS")
-			out = append(out, fault.Name(name))
+			require.Contains(t, failpoint.All(), failpoint.Name(name), "DEUCALION_CRASH_POINTS")
+			out = append(out, failpoint.Name(name))
 		}
 		return out
 	}
-	return fault.All()
+	return failpoint.All()
 }
 
 // TestPoints checks that every failpoint is used in the code, because a node could never crash at
 // an unused one.
 func TestPoints(t *testing.T) {
 	code := source(t)
-	for _, n := range fault.All() {
+	for _, n := range failpoint.All() {
 		require.True(t, bytes.Contains(code, []byte("fault.Point(fault."+constant(t, n)+")")), "failpoint %s is not used", n)
 	}
 }
 
-// constant returns the name of the Go constant that package fault declares for failpoint n.
-func constant(t *testing.T, n fault.Name) string {
+// constant returns the name of the Go constant that package failpoint declares for failpoint n.
+func constant(t *testing.T, n failpoint.Name) string {
 	t.Helper()
-	names, err := os.ReadFile("../../../internal/testkit/fault/names.go")
+	names, err := os.ReadFile("../../../internal/failpoint/names.go")
 	require.NoError(t, err)
 	match := regexp.MustCompile(`(\w+) +Name = "` + regexp.QuoteMeta(string(n)) + `"`).FindSubmatch(names)
 	require.NotNil(t, match, "no constant for failpoint %s", n)
@@ -73,11 +73,11 @@ func source(t *testing.T) []byte {
 
 // crashOnHit chooses how many times the failpoint must be hit before the node crashes. The number
 // is lower for failpoints that are rarely reached.
-func crashOnHit(rng *rand.Rand, n fault.Name) int {
+func crashOnHit(rng *rand.Rand, n failpoint.Name) int {
 	switch n {
-	case fault.RestoreHalf, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
+	case failpoint.RestoreHalf, failpoint.CatchUpFetched, failpoint.CatchUpBeforeCommit:
 		return 1 // Reached only once per start.
-	case fault.LogAfterTruncate, fault.CompactionBeforeInstall:
+	case failpoint.LogAfterTruncate, failpoint.CompactionBeforeInstall:
 		return 1 + rng.IntN(2)
 	default:
 		return 1 + rng.IntN(5)
@@ -86,11 +86,11 @@ func crashOnHit(rng *rand.Rand, n fault.Name) int {
 
 // needsWipe reports whether the node should reach the failpoint with an empty data directory, which
 // makes it catch up from the leader's snapshot.
-func needsWipe(n fault.Name, rng *rand.Rand) bool {
+func needsWipe(n failpoint.Name, rng *rand.Rand) bool {
 	switch n {
-	case fault.CatchUpFetching, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
+	case failpoint.CatchUpFetching, failpoint.CatchUpFetched, failpoint.CatchUpBeforeCommit:
 		return true
-	case fault.RestoreHalf:
+	case failpoint.RestoreHalf:
 		return rng.IntN(2) == 0
 	}
 	return false

@@ -14,10 +14,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/robustness/fault"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 // TestPartitions runs only the partitions with which every run begins, under a light load and with

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/linear"
+	"github.com/deucaliondb/deucalion/test/testkit/linear"
 )
 
 // register is one series and the history of the operations on it.

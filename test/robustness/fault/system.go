@@ -12,11 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
+	"github.com/deucaliondb/deucalion/test/testkit/filetest"
 )
 
 // diskSize is the size of a node's file system, and minFree is the node's --storage.min-free.

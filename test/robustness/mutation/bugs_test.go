@@ -27,11 +27,11 @@ type test struct {
 
 var (
 	twin       = test{pkg: "fsm", name: "TestTwin", env: "DEUCALION_RUNS=3"}
-	simulation = test{pkg: "server/internal/simulation", name: "TestLife", env: "DEUCALION_SEED=5 DEUCALION_SIMULATION_FAULTS=60"}
+	simulation = test{pkg: "test/simulation", name: "TestLife", env: "DEUCALION_SEED=5 DEUCALION_SIMULATION_FAULTS=60"}
 	// With this seed, fault 1 is a power loss on all machines.
-	powerCuts  = test{pkg: "server/internal/simulation", name: "TestLife", env: "DEUCALION_SEED=5 DEUCALION_SIMULATION_FAULTS=6,1,6,1,6,1"}
-	ownership  = test{pkg: "server/internal/simulation", name: "TestOwnership", env: "DEUCALION_SEED=1"}
-	absences   = test{pkg: "server/internal/simulation", name: "TestRandomWalkOfAbsences", env: "DEUCALION_RUNS=2"}
+	powerCuts  = test{pkg: "test/simulation", name: "TestLife", env: "DEUCALION_SEED=5 DEUCALION_SIMULATION_FAULTS=6,1,6,1,6,1"}
+	ownership  = test{pkg: "test/simulation", name: "TestOwnership", env: "DEUCALION_SEED=1"}
+	absences   = test{pkg: "test/simulation", name: "TestRandomWalkOfAbsences", env: "DEUCALION_RUNS=2"}
 	partitions = test{pkg: "test/robustness/fault", name: "TestPartitions", servers: true}
 )
 
@@ -46,7 +46,7 @@ const (
 
 // staleCache is the comparison of a query's results with and without the result cache.
 var staleCache = detector{
-	test{pkg: "server/internal/node", name: "TestResultCacheIsExact"},
+	test{pkg: "server", name: "TestResultCacheIsExact"},
 	`Not equal: .* Messages: .* at index \d+$`,
 }
 
@@ -55,7 +55,7 @@ var bugs = []bug{
 		name:        "ack-before-commit",
 		description: "A write is acknowledged as soon as it is proposed.",
 		patches: []patch{
-			insertBefore("cluster/internal/request/commit.go", "select {\n\tcase <-done:",
+			insertBefore("cluster/replication/commit.go", "select {\n\tcase <-done:",
 				"if BUG { return fsm.Result{Index: p.raft.Get().LastIndex()}, nil }"),
 		},
 		detectors: []detector{
@@ -70,7 +70,7 @@ var bugs = []bug{
 		name:        "unconfirmed-leader",
 		description: "The leader returns a read index without confirming it with a quorum.",
 		patches: []patch{
-			insertBefore("cluster/internal/request/readindex.go", "if err := r.confirmTerm(ctx, term);",
+			insertBefore("cluster/replication/readindex.go", "if err := r.confirmTerm(ctx, term);",
 				"if BUG { return index, nil }"),
 		},
 		detectors: []detector{
@@ -85,7 +85,7 @@ var bugs = []bug{
 		name:        "stale-linearizable",
 		description: "A follower uses its own applied index as the read index.",
 		patches: []patch{
-			insertBefore("cluster/internal/request/readindex.go", "return r.followerRounds.Do(ctx)",
+			insertBefore("cluster/replication/readindex.go", "return r.followerRounds.Do(ctx)",
 				"if BUG { index, _ := r.fsm.Applied(); return index, nil }"),
 		},
 		detectors: []detector{
@@ -120,11 +120,11 @@ var bugs = []bug{
 		name:        "publish-early",
 		description: "The applied index is published before the entries are applied.",
 		patches: []patch{
-			insertBefore("cluster/machine/machine.go", "out := make([]any, len(ls))",
+			insertBefore("cluster/raftnode/machine.go", "out := make([]any, len(ls))",
 				"if BUG { m.FSM.Publish(ls[len(ls)-1].Index, ls[len(ls)-1].Term) }"),
 		},
 		detectors: []detector{{
-			test{pkg: "cluster/machine", name: "TestIndexIsPublishedAfterItsEntries"},
+			test{pkg: "cluster/raftnode", name: "TestIndexIsPublishedAfterItsEntries"},
 			`Not equal: .* Messages: index \d+$`,
 		}},
 	},
@@ -132,12 +132,12 @@ var bugs = []bug{
 		name:        "heartbeat-fast-path",
 		description: "Raft handles heartbeats outside its main loop (raft#695).",
 		patches: []patch{{
-			"cluster/raftnet/transport.go",
+			"cluster/raftnode/transport.go",
 			"(Transport) SetHeartbeatHandler(func(raft.RPC)) {}",
 			"(t Transport) SetHeartbeatHandler(f func(raft.RPC)) { if BUG { t.NetworkTransport.SetHeartbeatHandler(f) } }",
 		}},
 		detectors: []detector{{
-			test{pkg: "cluster/raftnet", name: "TestTransportHasNoHeartbeatFastPath"},
+			test{pkg: "cluster/raftnode", name: "TestTransportHasNoHeartbeatFastPath"},
 			`.* Messages: the heartbeat took the fast path`,
 		}},
 	},
@@ -163,7 +163,7 @@ var bugs = []bug{
 		name:        "apply-twice",
 		description: "A snapshot records an index a few entries older than its state.",
 		patches: []patch{
-			insertBefore("cluster/snapshots/sink.go", "k := &sink{store: s}",
+			insertBefore("cluster/snapshotstore/sink.go", "k := &sink{store: s}",
 				"if BUG && index > 3 { index -= 3 }"),
 		},
 		detectors: []detector{
@@ -179,17 +179,17 @@ var bugs = []bug{
 		description: "A node votes after losing its persistent Raft state.",
 		patches: []patch{
 			{
-				"cluster/recovery/state.go",
+				"cluster/rejoin/state.go",
 				"case s.record == nil:\n\t\treturn true",
 				"case s.record == nil || BUG:\n\t\treturn true",
 			},
 			{
-				"cluster/recovery/state.go",
+				"cluster/rejoin/state.go",
 				"!yielding && !s.Active()",
 				"!yielding && (!s.Active() || BUG)",
 			},
 			{
-				"cluster/recovery/state.go",
+				"cluster/rejoin/state.go",
 				"s.record == nil {\n\t\treturn true, false, 0",
 				"s.record == nil || BUG {\n\t\treturn true, false, 0",
 			},
@@ -227,7 +227,7 @@ var bugs = []bug{
 		name:        "forget-out-of-order",
 		description: "Out-of-order samples are stored but never returned.",
 		patches: []patch{
-			omit("storage/mem/reader.go", "return x.mergeOOO(s.ooo, metas)"),
+			omit("storage/memtable/reader.go", "return x.mergeOOO(s.ooo, metas)"),
 		},
 		detectors: []detector{
 			{twin, twinDiffers + `|.* is missing .* which existed throughout`},
@@ -284,8 +284,8 @@ var bugs = []bug{
 		name:        "unlimited-replay",
 		description: "A returning node stores its whole backlog, however little disk space it has.",
 		patches: []patch{
-			insertBefore("cluster/internal/upkeep/log_limiter.go", "l.full.Store(full)", "if BUG { lacksSpace, full = false, false }"),
-			{"cluster/internal/upkeep/snapshotter.go", "!s.isLogOvergrown()", "(BUG || !s.isLogOvergrown())"},
+			insertBefore("cluster/maintenance/log_limiter.go", "l.full.Store(full)", "if BUG { lacksSpace, full = false, false }"),
+			{"cluster/maintenance/snapshotter.go", "!s.isLogOvergrown()", "(BUG || !s.isLogOvergrown())"},
 		},
 		detectors: []detector{{absences, `\w+ has filled its disk|\w+ is not ready .* with more backlog than free space`}},
 	},
@@ -293,7 +293,7 @@ var bugs = []bug{
 		name:        "corrupt-leader-stays",
 		description: "A leader with a corrupt block does not hand over.",
 		patches: []patch{
-			insertBefore("internal/coordination/health/health.go", "// State is the outcome of a Check.",
+			insertBefore("cluster/health/health.go", "// State is the outcome of a Check.",
 				"func init() { Ranked = slices.DeleteFunc(Ranked, func(r Reason) bool { return BUG && (r == CorruptSnapshot || r == CorruptData) }) }"),
 		},
 		detectors: []detector{{absences, `\w+ is not ready .* while the leader is corrupt`}},
@@ -302,7 +302,7 @@ var bugs = []bug{
 		name:        "duplicate-loses-request",
 		description: "A request that Prometheus rolls back for a repeated histogram counts as a partial write.",
 		patches: []patch{
-			insertBefore("monitor/remotestore/resend.go", "rejection := err",
+			insertBefore("monitor/remote/resend.go", "rejection := err",
 				`if BUG && strings.HasPrefix(bodyOf(err), "duplicate sample") { return stats, err }`),
 		},
 		detectors: []detector{{absences, `Received unexpected error: the endpoint lacks samples`}},
@@ -343,8 +343,8 @@ var bugs = []bug{
 		name:        "blind-digest",
 		description: "The consistency check ignores sample values.",
 		patches: []patch{
-			omit("fsm/digest/hash.go", "buf = binary.LittleEndian.AppendUint64(buf, math.Float64bits(values[i]))"),
-			omit("fsm/digest/hash.go", "h.f64(x.V)"),
+			omit("fsm/digest_state_hash.go", "buf = binary.LittleEndian.AppendUint64(buf, math.Float64bits(values[i]))"),
+			omit("fsm/digest_state_hash.go", "h.f64(x.V)"),
 		},
 		detectors: []detector{{
 			test{pkg: "cluster", name: "TestDigestFindsOneChangedValue"},
@@ -355,8 +355,8 @@ var bugs = []bug{
 		name:        "hide-foreign-blocks",
 		description: "Local samples hide other writers' blocks for the same time range.",
 		patches: []patch{
-			insertBefore("history/ship/review.go", "expired := beyondRetention(*b, r.horizon)",
-				"if BUG && b.Owner == catalog.Foreign && b.MinTime >= r.base.Kept { defer func() { b.Mirror = true }() }"),
+			insertBefore("history/shipper/review.go", "expired := beyondRetention(*b, r.horizon)",
+				"if BUG && b.Owner == bucket.Foreign && b.MinTime >= r.base.Kept { defer func() { b.Mirror = true }() }"),
 		},
 		detectors: []detector{
 			{ownership, `.* query for .* pod="sidecar.*: present false, value 0; want one of`},
@@ -374,7 +374,7 @@ var bugs = []bug{
 		name:        "cache-ignores-deletes",
 		description: "The result cache ignores deletes.",
 		patches: []patch{
-			omit("storage/delete.go", "s.changes.Begin(journal.Range{From: d.Mint, To: d.Maxt})"),
+			omit("storage/delete.go", "s.changes.Begin(ChangeRange{From: d.Mint, To: d.Maxt})"),
 		},
 		detectors: []detector{staleCache},
 	},
@@ -382,7 +382,7 @@ var bugs = []bug{
 		name:        "cache-ignores-imports",
 		description: "The result cache ignores imported blocks.",
 		patches: []patch{
-			omit("storage/import.go", "s.changes.Begin(journal.Range{From: b.MinTime(), To: b.MaxTime() - 1})"),
+			omit("storage/import.go", "s.changes.Begin(ChangeRange{From: b.MinTime(), To: b.MaxTime() - 1})"),
 		},
 		detectors: []detector{staleCache},
 	},
@@ -390,7 +390,7 @@ var bugs = []bug{
 		name:        "cache-ignores-cutoffs",
 		description: "The result cache ignores a new retention cutoff.",
 		patches: []patch{
-			omit("storage/store.go", "s.changes.Begin(journal.Range{From: s.cutoff.Load(), To: t - 1})"),
+			omit("storage/store.go", "s.changes.Begin(ChangeRange{From: s.cutoff.Load(), To: t - 1})"),
 		},
 		detectors: []detector{staleCache},
 	},
@@ -405,14 +405,14 @@ var bugs = []bug{
 	{
 		name:        "cache-ignores-snapshots",
 		description: "The result cache ignores a restored snapshot.",
-		patches:     []patch{omit("storage/store.go", "s.changes.Begin(journal.All)")},
+		patches:     []patch{omit("storage/store.go", "s.changes.Begin(AllTimes)")},
 		detectors:   []detector{staleCache},
 	},
 	{
 		name:        "cache-ignores-catalog",
 		description: "The result cache ignores changes of the bucket's catalog.",
 		patches: []patch{{
-			"server/internal/node/changes.go",
+			"server/node_changes.go",
 			"!unchanged",
 			"!unchanged && !BUG",
 		}},
@@ -422,7 +422,7 @@ var bugs = []bug{
 		name:        "cache-ignores-clock",
 		description: "The result cache ignores blocks in the bucket that become visible as time passes.",
 		patches: []patch{{
-			"server/internal/node/changes.go",
+			"server/node_changes.go",
 			"s.newest >= from",
 			"s.newest >= from && !BUG",
 		}},
@@ -432,7 +432,7 @@ var bugs = []bug{
 		name:        "cache-ignores-held-samples",
 		description: "The result cache ignores the held samples of an HA standby.",
 		patches: []patch{{
-			"server/internal/node/changes.go",
+			"server/node_changes.go",
 			"s.fsm.ShowsHeldSamples(ctx, h, ms)",
 			"s.fsm.ShowsHeldSamples(ctx, h, ms) && !BUG",
 		}},
@@ -442,7 +442,7 @@ var bugs = []bug{
 		name:        "cache-ignores-other-sources",
 		description: "The result cache ignores samples that are not replicated.",
 		patches: []patch{{
-			"server/internal/node/changes.go",
+			"server/node_changes.go",
 			"s.otherSources(h.Start, h.End)",
 			"s.otherSources(h.Start, h.End) && !BUG",
 		}},
@@ -452,7 +452,7 @@ var bugs = []bug{
 		name:        "cache-ignores-reloads",
 		description: "The result cache ignores a new default step of subqueries.",
 		patches: []patch{
-			omit("internal/query/planner/cached.go", "r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)"),
+			omit("query/cached.go", "r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)"),
 		},
 		detectors: []detector{staleCache},
 	},

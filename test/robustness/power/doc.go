@@ -19,6 +19,6 @@
 // without them. These environment variables control them:
 //   - DEUCALION_RUNS is the number of seeds (1 by default). Four
 //     consecutive seeds give each cluster every combination of its operations and faults.
-//   - DEUCALION_SEED replaces the fixed seeds of internal/testkit/testseed.
+//   - DEUCALION_SEED replaces the fixed seeds of test/testkit/testseed.
 //   - DEUCALION_POWER_ONLY is a regular expression that selects rounds, such as "full.*flush".
 package power

@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
-	"github.com/deucaliondb/deucalion/cluster/recovery"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/rejoin"
+	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/internal/config/bundle"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
 // The tests in this file call packages directly, because in a running node a later sync of the same
@@ -66,8 +66,8 @@ func TestPackageDurable(t *testing.T) {
 
 func TestPushedConfiguration(t *testing.T) {
 	traced(t, func(tr *trace) {
-		dir := bundle.DirIn(tr.root)
-		files := bundle.Bundle{bundle.MainFile: []byte("rule_files: [rules/a.yml]"), "rules/a.yml": content}
+		dir := config.DirIn(tr.root)
+		files := config.Bundle{config.MainFile: []byte("rule_files: [rules/a.yml]"), "rules/a.yml": content}
 		for version := range uint64(2) {
 			tr.requireDurable(".", dir.Switch(version+1, files, func() error { return nil }))
 		}
@@ -112,23 +112,23 @@ func openStores(tr *trace, dir, kind string) *raftlog.Stores {
 // A marker that returns after a power failure would stop a node from voting, or delete its snapshots.
 func TestMarkers(t *testing.T) {
 	traced(t, func(tr *trace) {
-		state, err := recovery.Open(tr.root, true, discard)
+		state, err := rejoin.Open(tr.root, true, discard)
 		tr.requireDurable(".", err)
 		tr.requireDurable(".", state.End())
 
-		_, err = snapshots.Open(tr.root, discard)
+		_, err = snapshotstore.Open(tr.root, discard)
 		tr.requireDurable(".", err)
-		tr.requireDurable(".", snapshots.VerifyBlocks(tr.root, nil))
-		tr.requireDurable(".", snapshots.DropAfter(tr.root, 1))
-		store, err := snapshots.Open(tr.root, discard)
+		tr.requireDurable(".", snapshotstore.VerifyBlocks(tr.root, nil))
+		tr.requireDurable(".", snapshotstore.DropAfter(tr.root, 1))
+		store, err := snapshotstore.Open(tr.root, discard)
 		tr.requireDurable(".", err)
 		tr.requireDurable(".", store.LogReplaced())
-		tr.requireDurable(".", snapshots.DropAfter(tr.root, 1))
-		tr.requireDurable(".", snapshots.KeepAll(tr.root))
+		tr.requireDurable(".", snapshotstore.DropAfter(tr.root, 1))
+		tr.requireDurable(".", snapshotstore.KeepAll(tr.root))
 
 		tr.requireDurable(".", durable.MkdirAll(tr.abs("raft/wal"), 0o755))
 		tr.requireDurable(".", durable.ReplaceFile(tr.abs("rebuild-requested"), []byte(time.Now().Format(time.RFC3339))))
-		_, err = snapshots.Open(tr.root, discard)
+		_, err = snapshotstore.Open(tr.root, discard)
 		tr.requireDurable(".", err)
 		require.NoDirExists(t, tr.abs("raft/wal"))
 	})

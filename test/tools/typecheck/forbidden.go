@@ -14,7 +14,7 @@ import (
 const (
 	module    = "github.com/deucaliondb/deucalion/"
 	tsdb      = "github.com/prometheus/prometheus/tsdb"
-	blockread = "internal/query/blockread"
+	blockfile = "storage/blockfile"
 )
 
 // A rule forbids a function, method or type of a library in the product. Tests may use it.
@@ -24,34 +24,33 @@ type rule struct {
 	allowed []string // The packages that may use it.
 }
 
-// rules keep the product away from the crashes that the packages blockread, blockfile and mapped
-// describe.
+// rules keep the product away from the crashes that the packages blockfile and fileutil describe.
 var rules = []rule{
 	{tsdb + ".OpenBlock", "blockfile.Open", nil},
 	{tsdb + "/index.NewReader", "blockfile.NewIndex", nil},
 	{tsdb + "/index.NewFileReader", "blockfile.NewIndex", nil},
 	{tsdb + "/chunks.NewDirReader", "blockfile.Open", nil},
-	// The writers of a block run under mapped.Catch.
-	{tsdb + "/fileutil.OpenMmapFile", "mapped.Open", []string{"storage/blocks"}},
-	{"runtime/debug.SetPanicOnFault", "mapped.Catch", []string{"internal/util/mapped"}},
+	// The writers of a block run under fileutil.CatchFault.
+	{tsdb + "/fileutil.OpenMmapFile", "fileutil.OpenMapped", []string{"storage/blocks"}},
+	{"runtime/debug.SetPanicOnFault", "fileutil.CatchFault", []string{"internal/fileutil"}},
 
-	{tsdb + ".NewBlockQuerier", "blockread.NewQuerier", []string{blockread}},
-	{tsdb + ".NewBlockChunkQuerier", "blockread.NewChunkQuerier", []string{blockread}},
-	{tsdb + ".NewBlockChunkSeriesSet", "blockread.NewChunkQuerier", nil},
-	{tsdb + ".NewHeadAndOOOQuerier", "blockread.NewQuerier", nil},
-	{tsdb + ".NewHeadAndOOOChunkQuerier", "blockread.NewChunkQuerier", nil},
-	{tsdb + ".DefaultBlockPopulator", "blockread.Populator", []string{blockread}},
+	{tsdb + ".NewBlockQuerier", "blockfile.NewQuerier", []string{blockfile}},
+	{tsdb + ".NewBlockChunkQuerier", "blockfile.NewChunkQuerier", []string{blockfile}},
+	{tsdb + ".NewBlockChunkSeriesSet", "blockfile.NewChunkQuerier", nil},
+	{tsdb + ".NewHeadAndOOOQuerier", "blockfile.NewQuerier", nil},
+	{tsdb + ".NewHeadAndOOOChunkQuerier", "blockfile.NewChunkQuerier", nil},
+	{tsdb + ".DefaultBlockPopulator", "blockfile.Populator", []string{blockfile}},
 	{tsdb + ".NewLeveledCompactor", "blocks.Write", nil},
 	{tsdb + ".NewLeveledCompactorWithChunkSize", "blocks.Write", nil},
-	{tsdb + ".NewLeveledCompactorWithOptions", "blocks.Write", []string{blockread}},
-	{tsdb + ".Open", "blockread.OpenDB", []string{blockread}},
-	{tsdb + ".OpenDBReadOnly", "blockread.OpenDB", nil},
+	{tsdb + ".NewLeveledCompactorWithOptions", "blocks.Write", []string{blockfile}},
+	{tsdb + ".Open", "blockfile.OpenDB", []string{blockfile}},
+	{tsdb + ".OpenDBReadOnly", "blockfile.OpenDB", nil},
 	// The range of these compactions may end within a chunk.
 	{"(*" + tsdb + ".DB).CompactHead", "blocks.Write", nil},
 	{"(*" + tsdb + ".DB).Snapshot", "blocks.Write", nil},
-	// Package survivor adds only the ranges of chunks and blocks, and its own finite allTime.
-	{"(" + tsdb + "/tombstones.Intervals).Add", "blockread.AddInterval", []string{blockread, "cluster/survivor"}},
-	{"(*" + tsdb + "/tombstones.MemTombstones).AddInterval", "blockread.AddTombstones", []string{blockread, "cluster/survivor"}},
+	// Package recovery adds only the ranges of chunks and blocks, and its own finite allTime.
+	{"(" + tsdb + "/tombstones.Intervals).Add", "blockfile.AddInterval", []string{blockfile, "cluster/recovery"}},
+	{"(*" + tsdb + "/tombstones.MemTombstones).AddInterval", "blockfile.AddTombstones", []string{blockfile, "cluster/recovery"}},
 }
 
 // useChecker collects the violations of rules.
@@ -79,7 +78,7 @@ func newUseChecker(rules []rule) *useChecker {
 // check records that the package with the given import path uses object.
 func (c *useChecker) check(path string, at token.Position, object types.Object) {
 	pkg := strings.TrimPrefix(path, module)
-	isTestCode := strings.HasPrefix(pkg, "test/") || strings.HasPrefix(pkg, "internal/testkit/")
+	isTestCode := strings.HasPrefix(pkg, "test/")
 	r, forbidden := c.rules[fullName(object)]
 	switch {
 	case !forbidden, isTestCode:

@@ -1,0 +1,94 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+)
+
+// This file guards a node until its cluster has a log format level at which it serves.
+
+const levelCheckInterval = 200 * time.Millisecond
+
+// CheckReleases returns an error if a node with old or no data would join nodes that are too old for
+// it. It runs before the node opens its log or its port.
+func (p *Preflight) CheckReleases() error {
+	if p.Settings.CanServe() || p.Keyless {
+		return nil
+	}
+	calls, release, err := raftnode.OpenDialer(p.Dialer, transport.Identity{Node: p.ID, Cluster: p.Identity.ClusterID})
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(p.Life.Context(), unmovedIdentifyTimeout) // awaitLevel finds slower nodes.
+	defer cancel()
+	addresses, _ := gossip.ReadSeen(filepath.Join(p.RaftDir, gossip.SeenFile)) // Gossip logs the error.
+	if len(addresses) == 0 {                                                   // A new node knows its peers only by their addresses.
+		addresses = map[string]string{}
+		for _, address := range withPorts(p.Peers) {
+			addresses[address] = address
+		}
+	}
+	names := slices.Collect(maps.Keys(addresses))
+	answers, errs := peers.AskAll(names, func(name string) (peers.Report, error) {
+		return transport.CallJSONAt[peers.Report](ctx, calls, "", addresses[name], peers.Call, peers.PollRequest{})
+	})
+	reports := map[string]peers.Report{}
+	for i, name := range names {
+		if errs[i] == nil {
+			reports[name] = answers[i]
+		}
+	}
+	return raftnode.CheckPeerReleases(reports)
+}
+
+// awaitLevel returns once the cluster can serve. It ends the process if an old member appears before
+// that, because as a leader this node could neither serve that member nor raise the level.
+func (m *Manager) awaitLevel(ctx context.Context) {
+	for ctx.Err() == nil && !m.fsm.Settings().CanServe() {
+		if err := raftnode.CheckPeerReleases(m.peers.Fresh(m.raft.OtherMembers())); err != nil {
+			m.life.Fatal(err)
+			return
+		}
+		_, caughtUp := m.bootstrapper.freshness.Age()
+		if err := m.CheckLevel(); err != nil && caughtUp && m.leaderHoldsLevel() && m.logLimiter.Allow("held level") {
+			m.logger.Error("This node cannot serve yet", "err", err)
+		}
+		timeutil.Sleep(ctx, levelCheckInterval)
+	}
+}
+
+// CheckLevel returns an error if the log format level of the cluster is too low to serve.
+func (m *Manager) CheckLevel() error {
+	settings := m.fsm.Settings()
+	if settings.CanServe() {
+		return nil
+	}
+	remedy := "the leader is about to raise it"
+	if m.leaderHoldsLevel() {
+		remedy = "the upgrade to 0.8.0 is not complete; run deucalion confirm-upgrade against a node of 0.8.0"
+	}
+	return fmt.Errorf("the cluster has log format level %d, and this version needs %d: %s", settings.MinVersion, entry.LevelPreviousRelease, remedy)
+}
+
+// leaderHoldsLevel reports whether the leader runs the previous release, which raises a level only
+// after its own undo window.
+func (m *Manager) leaderHoldsLevel() bool {
+	leader, _ := m.raft.Leader()
+	r, _ := m.peers.Get(leader)
+	return r.Level == entry.LevelPreviousRelease && m.fsm.Settings().ClusterID != ""
+}

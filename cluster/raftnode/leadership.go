@@ -1,0 +1,175 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package raftnode
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+)
+
+// Leadership starts the leader's work when this node is elected and cancels it when the node steps
+// down.
+type Leadership struct {
+	timeouts     Timeouts
+	raft         *Raft
+	life         *Lifecycle
+	peers        *peers.Table
+	commits      *StallTimer
+	logger       *slog.Logger
+	taskFailures *prometheus.CounterVec
+
+	// Only modified before run starts.
+	tasks      []*leaderTask
+	beforeTerm []func()
+
+	mu          sync.Mutex      // Protects the fields below.
+	termCtx     context.Context // The context of the latest term that this node led, or nil.
+	termChanged chan struct{}   // Closed and replaced when termCtx changes.
+}
+
+// LeadershipConfig is what NewLeadership needs.
+type LeadershipConfig struct {
+	Timeouts Timeouts
+	Raft     *Raft
+	Life     *Lifecycle
+	Peers    *peers.Table
+	// Commits times the first entry of each term, so that a leader that cannot commit it counts as
+	// stalled.
+	Commits *StallTimer
+
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// NewLeadership returns a scheduler without tasks.
+func NewLeadership(c LeadershipConfig) *Leadership {
+	return &Leadership{
+		timeouts: c.Timeouts, raft: c.Raft, life: c.Life, peers: c.Peers, commits: c.Commits, logger: c.Logger,
+		taskFailures: CounterVec(c.Registerer, "deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
+		termChanged:  make(chan struct{}),
+	}
+}
+
+// Start begins to lead the terms that this node wins. In each, initCluster runs before all other work,
+// which starts only if it returns true. Raft must have started.
+func (l *Leadership) Start(initCluster func(context.Context) bool) {
+	l.life.Go(func(ctx context.Context) { l.run(ctx, initCluster) })
+}
+
+// BeforeTerm implements cluster.Node.BeforeTerm.
+func (l *Leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
+
+// WhileLeading implements cluster.Node.WhileLeading.
+func (l *Leadership) WhileLeading(fn func(ctx context.Context)) {
+	l.life.Go(func(ctx context.Context) {
+		for {
+			termCtx := l.awaitTerm(ctx)
+			if termCtx == nil {
+				return
+			}
+			fn(termCtx)
+			<-termCtx.Done()
+		}
+	})
+}
+
+// run calls leadTerm whenever this node becomes the leader, until ctx is done.
+func (l *Leadership) run(ctx context.Context, initCluster func(context.Context) bool) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case isLeader := <-l.raft.Get().LeaderCh():
+			for isLeader {
+				isLeader = l.leadTerm(ctx, initCluster)
+			}
+		}
+	}
+}
+
+// leadTerm runs the leader tasks until the leadership is lost. It reports whether the node has
+// already been elected again.
+func (l *Leadership) leadTerm(ctx context.Context, initCluster func(context.Context) bool) (reelected bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		term, ok := l.commitTermEntry(ctx)
+		if !ok {
+			return
+		}
+		initialized := initCluster(ctx)
+		if !initialized {
+			return
+		}
+		for _, fn := range l.beforeTerm {
+			fn()
+		}
+		l.publishTerm(WithTerm(ctx, term))
+		for _, task := range l.tasks {
+			wg.Go(func() { l.runTask(ctx, task) })
+		}
+	})
+	select {
+	case <-ctx.Done():
+	case reelected = <-l.raft.Get().LeaderCh():
+	}
+	cancel()
+	wg.Wait()
+	return reelected
+}
+
+// commitTermEntry commits a command that marks the start of the term. Read indexes are valid only
+// after the FSM has applied an entry of the current term, and Raft passes neither its own no-op nor
+// barriers to the FSM. It returns the term of the entry, or false if the leadership was lost.
+func (l *Leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
+	l.commits.Begin()
+	defer l.commits.End(false)
+	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.Fatal}
+	for ctx.Err() == nil && l.raft.IsLeader() {
+		term := l.raft.Term()
+		err := l.raft.Await(ctx, l.raft.Get().Apply(entry.EncodeTerm(rand.Uint64()), time.Second))
+		if err == nil && l.raft.Term() == term { // Terms only increase, so the entry has this term.
+			return term, true
+		}
+		watchdog.observe(err)
+		timeutil.Sleep(ctx, MinBackoff)
+	}
+	return 0, false
+}
+
+// awaitTerm waits until this node leads a term and returns the context of that term. It returns nil
+// if ctx is done first.
+func (l *Leadership) awaitTerm(ctx context.Context) context.Context {
+	for {
+		l.mu.Lock()
+		termCtx, changed := l.termCtx, l.termChanged
+		l.mu.Unlock()
+		if termCtx != nil && termCtx.Err() == nil {
+			return termCtx
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// publishTerm hands the context of a new term to the callers of awaitTerm.
+func (l *Leadership) publishTerm(termCtx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.termCtx = termCtx
+	close(l.termChanged)
+	l.termChanged = make(chan struct{})
+}

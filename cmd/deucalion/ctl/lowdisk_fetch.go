@@ -1,0 +1,40 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// requestTimeout allows for a failover, and for the time that a node waits for its peers.
+const requestTimeout = time.Minute
+
+// Fetch returns the advice for the cluster of the node at base. It takes the time from the response,
+// because a late clock on the operator's machine would advise too short a retention.
+func Fetch(ctx context.Context, base *url.URL) (Advice, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := client.ReadResponse[struct{ Nodes []LowDiskNode }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
+	if unexpected, ok := errors.AsType[*client.StatusError](err); ok && unexpected.Code == http.StatusOK {
+		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base, err)
+	}
+	if err != nil {
+		return Advice{}, err
+	}
+	if len(resp.Data.Nodes) == 0 {
+		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: it lists no nodes", base)
+	}
+	now, err := http.ParseTime(resp.Header.Get("Date"))
+	if err != nil {
+		return Advice{}, fmt.Errorf("the response of %s has no valid Date header: %w", base, err)
+	}
+	return Advise(resp.Data.Nodes, now), nil
+}

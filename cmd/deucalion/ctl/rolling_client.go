@@ -1,0 +1,218 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/progress"
+)
+
+const (
+	// rollingTimeout exceeds the time for which a node waits for its peers.
+	rollingTimeout = 12 * time.Second
+	// startProbeTimeout is short, because the machine of an unreachable node may be off.
+	startProbeTimeout = time.Second
+)
+
+// Address is one address of --url: a node or a load balancer.
+type Address struct {
+	URL    *url.URL
+	Client *http.Client
+	// Explain adds a remedy to the error of a request, which may be nil.
+	Explain func(error) error
+}
+
+// RollingClient implements RollingCluster with the HTTP API. Not safe for concurrent use.
+type RollingClient struct {
+	addresses []Address
+	current   int // The index of the address that is asked first.
+	clusterID string
+	// seenAt maps an address to the node that last responded there.
+	seenAt map[string]string
+}
+
+// NewRollingClient returns a client for the cluster at the given addresses. There must be at least one.
+func NewRollingClient(addresses []Address) *RollingClient {
+	return &RollingClient{addresses: addresses, seenAt: map[string]string{}}
+}
+
+// send sends a request. The caller limits its time, and explains its error.
+func (a Address) send(ctx context.Context, method, path string, params url.Values) (*http.Response, error) {
+	at := *a.URL
+	at.RawQuery = params.Encode()
+	// With this level, a node also responds before it has caught up.
+	header := map[string]string{"X-Deucalion-Consistency": "local"}
+	return client.Do(client.WithHTTPClient(ctx, a.Client), &at, method, path, header, nil)
+}
+
+// call sends a request whose response has no data.
+func (a Address) call(ctx context.Context, method, path string, params url.Values) error {
+	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+	defer cancel()
+	return a.Explain(client.Discard(a.send(ctx, method, path, params)))
+}
+
+// get returns the response to a GET request.
+func get[T any](ctx context.Context, a Address, path string) (client.Response[T], error) {
+	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+	defer cancel()
+	resp, err := client.ReadResponse[T](a.send(ctx, http.MethodGet, path, nil))
+	return resp, a.Explain(err)
+}
+
+// status is the response of /api/v1/cluster.
+type status struct {
+	Leader    string   `json:"leader"`
+	ClusterID string   `json:"cluster_id"`
+	Members   []member `json:"nodes"`
+
+	from string // The ID of the responding node.
+}
+
+// member is one node in the status.
+type member struct {
+	maintenance.RestartMember
+	CatchUp struct {
+		Step progress.Status `json:"step"`
+	} `json:"catch_up"`
+}
+
+// otherClusterError means that an address belongs to another cluster than the first that responded.
+type otherClusterError struct{ error }
+
+func (c *RollingClient) status(ctx context.Context, a Address) (s status, _ error) {
+	resp, err := get[status](ctx, a, "api/v1/cluster")
+	if err != nil {
+		return s, err
+	}
+	s = *resp.Data
+	s.from = resp.Header.Get("X-Deucalion-Node")
+	c.seenAt[a.URL.String()] = s.from
+	if c.clusterID == "" {
+		c.clusterID = s.ClusterID
+	}
+	switch s.ClusterID {
+	case "":
+		return s, fmt.Errorf("node %s at %s has not joined a cluster yet", s.from, a.URL)
+	case c.clusterID:
+		return s, nil
+	}
+	return s, otherClusterError{fmt.Errorf("node %s at %s belongs to cluster %s instead of %s", s.from, a.URL, s.ClusterID, c.clusterID)}
+}
+
+// bestStatus returns the status from a node that knows a leader, or else from any node.
+func (c *RollingClient) bestStatus(ctx context.Context) (best status, _ error) {
+	var errs []error
+	for range c.addresses {
+		s, err := c.status(ctx, c.addresses[c.current])
+		if err == nil && s.Leader != "" {
+			return s, nil
+		}
+		if errors.Is(err, client.ErrOldRelease) {
+			return s, err
+		}
+		if err == nil {
+			best = s
+		}
+		errs = append(errs, err)
+		c.current = (c.current + 1) % len(c.addresses)
+	}
+	if best.ClusterID == "" {
+		return best, errors.Join(errs...)
+	}
+	return best, nil
+}
+
+// Nodes implements RollingCluster.
+func (c *RollingClient) Nodes(ctx context.Context) (nodes []RollingNode, _ error) {
+	s, err := c.bestStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range s.Members {
+		n := RollingNode{RestartMember: m.RestartMember, Work: m.CatchUp.Step}
+		switch {
+		case !m.Reachable():
+			n.Work = c.startOf(ctx, m.ID)
+		case m.State != nil:
+			n.Run = m.State.Run
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}
+
+// startOf returns the progress of the start of node id, if it has been seen at one of the addresses. A
+// node that is loading its data is not reachable for its peers yet.
+func (c *RollingClient) startOf(ctx context.Context, id string) progress.Status {
+	ctx, cancel := context.WithTimeout(ctx, startProbeTimeout)
+	defer cancel()
+	for _, a := range c.addresses {
+		if c.seenAt[a.URL.String()] != id {
+			continue
+		}
+		err := a.call(ctx, http.MethodGet, "-/ready", nil)
+		refusal, refused := errors.AsType[*client.StatusError](err)
+		if refused && refusal.Starting != nil {
+			return *refusal.Starting
+		}
+	}
+	return progress.Status{}
+}
+
+// CheckAccess implements RollingCluster.
+func (c *RollingClient) CheckAccess(ctx context.Context, nodes []RollingNode) error {
+	for _, a := range c.addresses {
+		if _, err := c.status(ctx, a); errors.As(err, new(otherClusterError)) {
+			return fmt.Errorf("the addresses in --url must belong to one cluster: %w", err)
+		}
+	}
+	i := slices.IndexFunc(nodes, func(n RollingNode) bool { return n.State != nil })
+	if i < 0 {
+		return nil
+	}
+	// A request for a run that does not exist has no effect, but needs the role and the admin API.
+	err := c.Restart(ctx, RollingNode{RestartMember: nodes[i].RestartMember, Run: "none"})
+	if errors.As(err, new(permanentError)) {
+		return err
+	}
+	return nil
+}
+
+// Restart implements RollingCluster. Any node can pass the request on.
+func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
+	var failure error
+	for i := range c.addresses {
+		a := c.addresses[(c.current+i)%len(c.addresses)]
+		err := a.call(ctx, http.MethodPost, "api/v1/admin/cluster/restart_node", url.Values{"id": {n.ID}, "run": {n.Run}})
+		response, responded := errors.AsType[*client.StatusError](err)
+		switch {
+		case err == nil:
+			return nil
+		case !responded:
+			failure = err
+		case response.Code == http.StatusConflict:
+			return errors.New(response.Message)
+		case response.Code == http.StatusNotFound: // The node is starting, or does not know the member yet.
+			failure = lastingError{err}
+		case response.Code < http.StatusInternalServerError && response.Code != http.StatusTooManyRequests,
+			strings.Contains(response.Message, web.ErrAdminDisabled.Error()):
+			return permanentError{err}
+		default:
+			failure = err
+		}
+	}
+	return failure
+}

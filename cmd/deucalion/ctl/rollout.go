@@ -1,0 +1,170 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+const (
+	agreementPollInterval = 250 * time.Millisecond
+	// statusTimeout limits one request. It exceeds the time that a node waits for its peers, so that
+	// the last response can name a peer that hangs.
+	statusTimeout = 10 * time.Second
+)
+
+// awaitAgreement calls get until all nodes agree on their configuration and are voters, or until the
+// timeout has passed. It also returns the last status along with an error, unless the last request
+// failed. Requests are retried because the node may be restarting as part of the rollout.
+func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
+	if timeout < 0 {
+		return nil, fmt.Errorf("--timeout must not be negative, got %s", timeout)
+	}
+	for deadline := time.Now().Add(timeout); ; {
+		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+		status, err := get(requestCtx)
+		cancel()
+		var response *client.StatusError
+		isRefused := errors.As(err, &response) && response.Code < http.StatusInternalServerError
+		if isRefused || errors.Is(err, client.ErrOldRelease) {
+			return nil, err // Credentials, the URL or the release are wrong.
+		}
+		if err == nil {
+			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))
+		}
+		if err == nil {
+			return status, nil
+		}
+		if !time.Now().Before(deadline) {
+			return status, fmt.Errorf("no agreement after %s: %w", timeout, err)
+		}
+		select {
+		case <-ctx.Done():
+			return status, fmt.Errorf("interrupted: %w", err)
+		case <-time.After(min(agreementPollInterval, time.Until(deadline))):
+		}
+	}
+}
+
+// otherCluster returns an error if a node has a peer that belongs to another cluster. The members of
+// each cluster can agree among themselves.
+func otherCluster(status *api.ClusterStatus) error {
+	for _, n := range status.Nodes {
+		for _, c := range health.DegradedField.Get(n).Or(nil) {
+			if c.Reason == health.OtherCluster {
+				return errors.New(c.Warning(n.ID))
+			}
+		}
+	}
+	return nil
+}
+
+// nonVoters returns an error that names every node that cannot vote yet, or nil. Until
+// it can, the node adds no fault tolerance, and its settings have no vote.
+func nonVoters(status *api.ClusterStatus) error {
+	var problems []string
+	for _, n := range status.Nodes {
+		if !n.Voter {
+			problems = append(problems, fmt.Sprintf("node %s is not a voter yet", n.ID))
+		} else if n.Recovering != "" {
+			problems = append(problems, fmt.Sprintf("node %s cannot vote yet, because %s", n.ID, n.Recovering))
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s; a new node becomes a voter once it has joined and caught up, which may need a longer --timeout", strings.Join(problems, "; "))
+}
+
+func differentFiles(status *api.ClusterStatus) error {
+	if len(status.FilesWarnings) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(status.FilesWarnings, "; "))
+}
+
+// disagreement returns an error that names every node that does not agree, or nil.
+func disagreement(status *rollout.Status) error {
+	if status == nil {
+		return errors.New("the response does not report the agreement; check --url")
+	}
+	if status.Agreed {
+		return nil
+	}
+	var problems []string
+	for _, n := range status.Nodes {
+		if n.State != rollout.Agrees {
+			problems = append(problems, fmt.Sprintf("node %s %s", n.ID, n.Detail))
+		}
+	}
+	return errors.New(strings.Join(problems, "; "))
+}
+
+// noNodeHasAll reports whether every reachable node differs from the configuration in effect.
+func noNodeHasAll(nodes []rollout.Node) bool {
+	return !slices.ContainsFunc(nodes, func(n rollout.Node) bool {
+		return n.State != rollout.Unreachable && len(n.Differences) == 0
+	})
+}
+
+// describeInEffect names the configuration in effect.
+func describeInEffect(status *rollout.Status) string {
+	followsPushes := slices.ContainsFunc(status.Nodes, func(n rollout.Node) bool { return n.Version != nil })
+	switch {
+	case status.Version != 0 && status.InEffect != "":
+		return fmt.Sprintf("version %d (%s)", status.Version, status.InEffect)
+	case followsPushes:
+		return cmp.Or(status.InEffect, "none")
+	}
+	return cmp.Or(status.InEffect, "each node's own")
+}
+
+// printConfiguration prints which configuration is in effect, and how each node deviates from it.
+func printConfiguration(w io.Writer, status *rollout.Status, filesDiffer bool) {
+	if status == nil {
+		return
+	}
+	var agreeing, details []string
+	for _, n := range status.Nodes {
+		if n.State == rollout.Agrees {
+			agreeing = append(agreeing, n.ID)
+		} else {
+			details = append(details, fmt.Sprintf("  node %s %s\n", n.ID, n.Detail))
+		}
+		if status.Version != 0 && n.Version == nil && n.State != rollout.Unreachable {
+			details = append(details, fmt.Sprintf("  node %s reads its own files, because it runs without --config.source=cluster\n", n.ID))
+		}
+		if len(n.Own) > 0 {
+			details = append(details, fmt.Sprintf("  node %s has its own %s\n", n.ID, rollout.Format(n.Own)))
+		}
+	}
+	if status.InEffect != "" && noNodeHasAll(status.Nodes) {
+		details = append(details, "  no reachable node has all of it: the rules and each job follow their own majority, "+
+			"so it may mix versions; give all nodes the same files\n")
+	}
+	summary := "all nodes agree"
+	if filesDiffer {
+		summary = "the same on all nodes, but their own files or flags need attention"
+	}
+	if !status.Agreed {
+		summary = fmt.Sprintf("%d of %d nodes agree", len(agreeing), len(status.Nodes))
+		if len(agreeing) > 0 {
+			summary += " (" + strings.Join(agreeing, ", ") + ")"
+		}
+	}
+	fmt.Fprintf(w, "configuration in effect: %s, %s\n%s", describeInEffect(status), summary, strings.Join(details, ""))
+}

@@ -1,0 +1,29 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package provision
+
+import (
+	"path"
+
+	"github.com/deucaliondb/deucalion/cluster/config"
+)
+
+// planMonitoring plans the files with which the nodes scrape each other.
+func (p *plan) planMonitoring() error {
+	targets := "- targets:\n"
+	for _, node := range p.cluster.Nodes {
+		targets += "  - '" + httpAddress(node) + "'\n"
+	}
+	if p.prefix != "" {
+		targets += "  labels: {__metrics_path__: " + p.prefix + "/metrics}\n"
+	}
+	password := []byte(p.passwords[monitorUser] + "\n")
+	p.putOnNodes(config.MonitorPasswordFile, password, secretMode)
+	for _, node := range p.cluster.Nodes {
+		if err := p.generate(path.Join(node, config.TargetsFile), targets, plainMode); err != nil {
+			return err
+		}
+	}
+	return p.planMonitoringCopies(targets, password)
+}

@@ -1,0 +1,135 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package deny defines the rules with which an operator drops incoming samples or refuses queries,
+// and matches series and queries against them.
+//
+// Each rule has a key of its own in the replicated key-value store, and never changes, so concurrent
+// changes cannot lose a rule. The node that receives a sample or a query enforces the rules, by its
+// own clock. The state machine's Apply ignores them, so an expiry needs no log entry.
+package deny
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/grafana/regexp"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/fsm/kv"
+)
+
+const (
+	// MaxRules limits the rules in force. Rules that are added through different nodes at the same
+	// moment can exceed it, by one for each further node.
+	MaxRules = 200
+	// DefaultDuration and MaxDuration are the default and the limit for the lifetime of a rule.
+	DefaultDuration = time.Hour
+	MaxDuration     = 30 * 24 * time.Hour
+
+	maxTextBytes = 1024
+)
+
+// Stored holds the rules by their IDs.
+var Stored = kv.BindJSONMap[Rule](kv.DenyRules)
+
+// Target is the subject of a rule. Exactly one field is set.
+type Target struct {
+	// Selector matches the series whose samples are dropped.
+	Selector string `json:"selector"`
+	// Pattern is a regular expression that matches any part of the text of a refused query, or that
+	// part itself.
+	Pattern string `json:"pattern"`
+	// Dashboard is the UID of the Grafana dashboard whose queries are refused.
+	Dashboard string `json:"dashboard"`
+}
+
+// Rule is a deny rule, as it is stored and as the API returns it.
+type Rule struct {
+	ID string `json:"id"`
+	Target
+	Reason  string    `json:"reason"`
+	AddedBy string    `json:"added_by"`
+	Added   time.Time `json:"added"`
+	Expires time.Time `json:"expires"`
+}
+
+// Check returns an error if a text of the rule is too long, or the rule does not have one target.
+func (r *Rule) Check() error {
+	for _, text := range []string{r.Selector, r.Pattern, r.Dashboard, r.Reason} {
+		if len(text) > maxTextBytes || !utf8.ValidString(text) {
+			return fmt.Errorf("%.40q must be valid UTF-8 of at most %d bytes", text, maxTextBytes)
+		}
+	}
+	targets := slices.DeleteFunc([]string{r.Selector, r.Pattern, r.Dashboard}, func(s string) bool { return s == "" })
+	if len(targets) != 1 {
+		return errors.New("provide exactly one of a selector, a pattern and a dashboard")
+	}
+	return nil
+}
+
+// Compiled is a Target that is ready for matching.
+type Compiled struct {
+	Matchers []*labels.Matcher // Nil unless the target is a selector.
+	pattern  *regexp.Regexp
+}
+
+// Compile parses the selector or the pattern.
+func (t Target) Compile() (c Compiled, err error) {
+	switch {
+	case t.Selector != "":
+		c.Matchers, err = parser.NewParser(parser.Options{}).ParseMetricSelector(t.Selector)
+		if err == nil && len(c.Matchers) == 0 {
+			err = errors.New("the selector has no matcher")
+		}
+	case t.Pattern != "":
+		c.pattern, err = compilePattern(t.Pattern)
+	}
+	return c, err
+}
+
+var anyQuery = parser.NewParser(parser.Options{
+	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true, EnableUnquotedUTF8Names: true,
+})
+
+func compilePattern(pattern string) (*regexp.Regexp, error) {
+	literal := regexp.QuoteMeta(pattern)
+	_, notPromQL := anyQuery.ParseExpr(pattern)
+	_, notRegexp := regexp.Compile(pattern)
+	// In PromQL, a "|" is part of a string. As an alternation, it would split up{job=~"a|b"} into two
+	// halves, each of which matches other people's queries.
+	onlyText := notPromQL == nil && (notRegexp != nil || strings.Contains(pattern, "|"))
+	switch {
+	case onlyText:
+		return regexp.Compile(literal)
+	case notRegexp != nil:
+		return nil, notRegexp
+	}
+	// Queries often span several lines. A pasted query would not match itself as a regular expression.
+	return regexp.Compile("(?s)" + literal + "|" + pattern)
+}
+
+// IsUnspecific reports whether the target matches series or queries that it does not name, as
+// {job=~".+"}, {job!="api"} and the pattern "." do. It tries examples that no user would name.
+func (c Compiled) IsUnspecific() bool {
+	if c.pattern != nil {
+		return c.pattern.MatchString("up") && c.pattern.MatchString("sum(x_0)")
+	}
+	example := labels.FromStrings("__name__", "zq_0", "job", "zq_0", "instance", "zq_0")
+	return c.Matchers != nil && labels.Selector(c.Matchers).Matches(example)
+}
+
+// Expired returns the deletions of the stored rules that have expired at now.
+func Expired(r kv.Reader, now time.Time) (c kv.Changes) {
+	for _, item := range Stored.List(r) {
+		if !now.Before(item.Value.Expires) {
+			Stored.Delete(&c, item.ID)
+		}
+	}
+	return c
+}

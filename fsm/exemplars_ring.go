@@ -1,0 +1,239 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fsm
+
+// The code in exemplars*.go stores the exemplars of the replicated state in a ring buffer. The state
+// machine adds them in log order, so all nodes hold the same exemplars.
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+)
+
+// maxRing caps the size of the ring regardless of the settings. It is part of the rules for
+// applying a log entry, so it must never change.
+const maxRing = 10_000_000
+
+// Ring holds the newest exemplars, with deterministic admission rules. The methods that modify it
+// must be called from the apply goroutine. All others are safe for concurrent use.
+type Ring struct {
+	appended, outOfOrder prometheus.Counter
+	bytes                atomic.Int64
+
+	mu       sync.RWMutex // Protects the fields below. The apply goroutine reads them without it.
+	size     int          // Capacity.
+	contents contents
+}
+
+// NewRing returns a Ring with a capacity of zero.
+func NewRing(reg prometheus.Registerer) *Ring {
+	e := &Ring{contents: newContents()}
+	e.register(reg)
+	return e
+}
+
+// register registers the metrics of Prometheus's exemplar storage.
+func (e *Ring) register(reg prometheus.Registerer) {
+	const prefix = "prometheus_tsdb_exemplar_"
+	p := promauto.With(reg)
+	gauge := func(name, help string, value func() float64) {
+		p.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, func() float64 {
+			e.mu.RLock()
+			defer e.mu.RUnlock()
+			return value()
+		})
+	}
+	e.appended = p.NewCounter(prometheus.CounterOpts{Name: prefix + "exemplars_appended_total", Help: "Total number of appended exemplars."})
+	e.outOfOrder = p.NewCounter(prometheus.CounterOpts{
+		Name: prefix + "out_of_order_exemplars_total", Help: "Total number of out of order exemplar ingestion failed attempts.",
+	})
+	gauge("exemplars_in_storage", "Number of exemplars currently in circular storage.",
+		func() float64 { return float64(e.contents.len) })
+	gauge("series_with_exemplars_in_storage", "Number of series with exemplars currently in circular storage.",
+		func() float64 { return float64(len(e.contents.series)) })
+	gauge("max_exemplars", "Total number of exemplars the exemplar storage can store, resizeable.",
+		func() float64 { return float64(e.size) })
+	gauge("last_exemplars_timestamp_seconds", "The timestamp of the oldest exemplar stored in circular storage.", func() float64 {
+		if e.contents.len == 0 {
+			return 0
+		}
+		return float64(e.contents.at(0).ts) / 1000
+	})
+}
+
+// update calls change with the lock held.
+func (e *Ring) update(change func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	change()
+	e.bytes.Store(e.contents.bytes())
+}
+
+// RingBuilder collects the exemplars of a snapshot for Ring.Restore.
+type RingBuilder struct{ contents contents }
+
+// NewRingBuilder returns an empty RingBuilder.
+func NewRingBuilder() *RingBuilder { return &RingBuilder{newContents()} }
+
+// Add appends an exemplar. Exemplars must be added in the order of ExemplarView.All.
+func (b *RingBuilder) Add(x snapshot.Exemplar) {
+	h := hashOf(x.Series)
+	b.contents.push(x.Series, h, x.Exemplar, exemplarHash(h, x.Exemplar))
+}
+
+// Restore replaces the ring with one of the given size that contains the exemplars of b, and takes
+// ownership of b. Queries see either the old or the new ring.
+func (e *Ring) Restore(size int64, b *RingBuilder) {
+	e.update(func() {
+		e.size, e.contents = int(min(size, maxRing)), b.contents
+		e.contents.shrink(e.size)
+	})
+}
+
+// Reset is like Restore for a list of exemplars.
+func (e *Ring) Reset(size int64, xs []snapshot.Exemplar) {
+	b := NewRingBuilder()
+	for _, x := range xs {
+		b.Add(x)
+	}
+	e.Restore(size, b)
+}
+
+// Resize changes the capacity, keeping the newest exemplars.
+func (e *Ring) Resize(size int64) {
+	e.update(func() {
+		e.size = int(min(size, maxRing))
+		e.contents.shrink(e.size)
+	})
+}
+
+// Add is AddWithin without an out-of-order window.
+func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWithin(ls, x, 0) }
+
+// AddWithin stores an exemplar unless it is already present. It returns false if the exemplar is
+// rejected because it is too far behind the newest one of its series for the out-of-order window,
+// its labels are invalid or too long, or the ring has no capacity.
+func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
+	seriesHash := hashOf(ls)
+	hash := exemplarHash(seriesHash, x)
+	if _, exists := e.contents.hashes[hash]; exists {
+		return true
+	}
+	if e.size == 0 || !HasValidExemplarLabels(x) {
+		return false
+	}
+	if s := e.contents.series[seriesHash]; s != nil && !mayFollow(s.newest, x, window.Milliseconds()) {
+		e.outOfOrder.Inc()
+		return false
+	}
+	e.update(func() {
+		e.contents.push(ls, seriesHash, x, hash)
+		e.contents.trim(e.size)
+	})
+	e.appended.Inc()
+	return true
+}
+
+// Delete removes the exemplars in the closed range [mint, maxt] from the series that match.
+func (e *Ring) Delete(mint, maxt int64, matches func(labels.Labels) bool) {
+	old := e.contents.ExemplarView
+	matching := map[*exemplarSeries]bool{} // Matching costs more than a lookup.
+	isDeleted := func(x *slot) bool {
+		if x.ts < mint || x.ts > maxt {
+			return false
+		}
+		match, known := matching[x.series]
+		if !known {
+			match = matches(x.series.labels)
+			matching[x.series] = match
+		}
+		return match
+	}
+	first := 0
+	for first < old.len && !isDeleted(old.at(first)) {
+		first++
+	}
+	if first == old.len {
+		return
+	}
+	kept := newContents() // Views share the pages, so they cannot be changed in place.
+	for i := range old.len {
+		x := old.at(i)
+		if !isDeleted(x) {
+			kept.push(x.series.labels, x.series.hash, x.exemplar(), exemplarHash(x.series.hash, x.exemplar()))
+		}
+	}
+	e.update(func() { e.contents = kept })
+}
+
+// IsNewest reports whether x is already the newest exemplar of its series. Proposers use it to skip
+// duplicates. They leave all other rejections to the state machine, so that the client is informed.
+//
+// If a target exposes no timestamp, x has the time of the scrape. As in Prometheus, that time does
+// not make it a new exemplar.
+func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
+	h := hashOf(ls)
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	s := e.contents.series[h]
+	if s == nil || !labels.Equal(s.newest.series.labels, ls) {
+		return false
+	}
+	newest := s.newest.exemplar()
+	hasScrapeTime := !x.HasTs && x.Ts != 0
+	newest.HasTs = !hasScrapeTime
+	return newest.Equals(x)
+}
+
+// View returns the current exemplars without copying them.
+func (e *Ring) View() ExemplarView {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	return e.contents.view()
+}
+
+// Copy returns all exemplars in the order in which they were added, which Reset needs.
+func (e *Ring) Copy() []snapshot.Exemplar { return slices.Collect(e.View().All()) }
+
+// Bytes returns the memory that the ring holds.
+func (e *Ring) Bytes() int64 { return e.bytes.Load() }
+
+// RecountLabels adds the labels of the series that have left the series table to Bytes. Until then,
+// the ring shares them with the table.
+func (e *Ring) RecountLabels(inTable func(labels.Labels) bool) {
+	var bytes int64
+	for _, s := range e.contents.series {
+		if !s.ownsLabels && !inTable(s.labels) {
+			s.ownsLabels = true
+			bytes += allocatedSize(s.labels)
+		}
+	}
+	e.update(func() { e.contents.labelBytes += bytes })
+}
+
+const (
+	// A ring with fewer than minMeasured exemplars is assumed to need typicalBytes for each, which
+	// is the size of an exemplar with a trace ID.
+	minMeasured  = 2 * pageSlots
+	typicalBytes = 110
+)
+
+// BytesPerExemplar returns the average memory of an exemplar.
+func (e *Ring) BytesPerExemplar() int64 {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.contents.len < minMeasured {
+		return typicalBytes
+	}
+	return e.contents.bytes() / int64(e.contents.len)
+}

@@ -1,0 +1,272 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package appender
+
+// The code in writers*.go records which target or rule group has written each series of an island, and uses
+// that record to select the samples that the cluster lacks.
+//
+// Several nodes can scrape a target in the same interval, a few milliseconds or most of an interval
+// apart. Timestamps alone do not show whether two samples are duplicates, but the writer's schedule
+// does.
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+)
+
+// Writer is a target or a rule group. All times are in milliseconds.
+type Writer struct {
+	Interval int64 `json:"interval"`
+
+	// These fields are set for a target.
+	Up    labels.Labels `json:"up,omitzero"`     // Its series up.
+	Job   string        `json:"job,omitempty"`   // See entry.ScrapeSlot.
+	Hash  uint64        `json:"hash,omitempty"`  // See entry.ScrapeSlot.Target.
+	Phase int64         `json:"phase,omitempty"` // The start of any one of its intervals.
+	// TracksTimestamps is its track_timestamps_staleness. Only Record reads it.
+	TracksTimestamps bool `json:"-"`
+
+	// These fields are set for a rule group.
+	Owner  string `json:"owner,omitempty"`  // See entry.WriteOptions.
+	Offset int64  `json:"offset,omitempty"` // Its query_offset.
+}
+
+func (w Writer) isTarget() bool { return w.Hash != 0 }
+
+// MaxJitter is how much earlier than its interval a punctual scrape may appear to be, because the
+// nodes' clocks differ. Late scrapes end earlier than that before the next interval.
+const MaxJitter = 250
+
+func (w Writer) jitter() int64 { return min(w.Interval/20, MaxJitter) }
+
+// slot returns the start of the target's interval that contains t.
+func (w Writer) slot(t int64) int64 {
+	elapsed := (t - w.Phase + w.jitter()) % w.Interval
+	if elapsed < 0 {
+		elapsed += w.Interval
+	}
+	return t - elapsed
+}
+
+// key identifies a writer across changes of its phase.
+type key struct {
+	job, owner       string
+	hash             uint64
+	interval, offset int64
+}
+
+func (w Writer) key() key { return key{w.Job, w.Owner, w.Hash, w.Interval, w.Offset} }
+
+// continues reports whether w, which has the key of old, also has its schedule.
+func (w Writer) continues(old Writer) bool {
+	return !w.isTarget() || w.Phase-old.slot(w.Phase) <= 2*old.jitter()
+}
+
+// WriterID identifies a writer in a WriterLog. The values are stored.
+type WriterID uint32
+
+const (
+	// unknown is for the series of a store from 0.6.0 or earlier, and for those whose record a power
+	// failure has lost.
+	unknown WriterID = iota
+	// ownTimestamps is for a series whose target exposes timestamps. Each is a real observation.
+	ownTimestamps
+	// shared is for a series that several writers keep writing in turn. It is treated as unknown,
+	// unless they share their series up.
+	shared
+	firstWriter
+)
+
+// maxChanges limits the earlier writers of one series.
+const maxChanges = 8
+
+// WriterSample is what a WriterLog needs to know of a sample.
+type WriterSample struct {
+	Hash    uint64 // The result of labels.StableHash.
+	T       int64
+	IsStale bool
+}
+
+// earlierWriter has written a series before the given time.
+type earlierWriter struct {
+	id    WriterID
+	until int64
+}
+
+// WriterLog holds the writers of a store. The zero value is ready to use. Safe for concurrent use.
+type WriterLog struct {
+	mu      sync.RWMutex // Protects the fields below.
+	writers []Writer     // By WriterID, from firstWriter on.
+	ids     map[key]WriterID
+	current map[uint64]WriterID // By the hash of a series.
+	earlier map[uint64][]earlierWriter
+	// trackers has the targets that end series with exposed timestamps, by the hash of the series.
+	trackers map[uint64]WriterID
+	unsaved  []byte // The frames that are not synced yet.
+	saved    int64  // The length of the intact and synced frames in the file.
+}
+
+// Record notes that w has written the samples at the given time, and returns its WriterID. It must be
+// called before the samples become visible.
+func (l *WriterLog) Record(w Writer, at int64, samples []WriterSample) WriterID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	id, found := l.ids[w.key()]
+	if !found || !w.continues(l.writers[id-firstWriter]) {
+		id = l.addWriterLocked(w)
+		l.unsaved = appendWriterFrame(l.unsaved, w)
+	}
+	changes := map[WriterID][]uint64{}
+	var tracked []uint64
+	for _, x := range samples {
+		if w.TracksTimestamps && x.T != at && l.trackers[x.Hash] != id {
+			l.trackers[x.Hash], tracked = id, append(tracked, x.Hash)
+		}
+		old, next := l.current[x.Hash], id
+		switch {
+		case old == ownTimestamps, old == shared, x.IsStale && old != unknown:
+			continue
+		case w.isTarget() && x.T != at:
+			next = ownTimestamps
+		case old == id:
+			continue
+		case len(l.earlier[x.Hash]) >= maxChanges:
+			next = shared
+		}
+		l.setLocked(x.Hash, next, at)
+		changes[next] = append(changes[next], x.Hash)
+	}
+	for next, hashes := range changes {
+		l.unsaved = appendSeriesFrame(l.unsaved, seriesFrame, next, at, hashes)
+	}
+	if len(tracked) > 0 {
+		l.unsaved = appendSeriesFrame(l.unsaved, trackerFrame, id, at, tracked)
+	}
+	return id
+}
+
+func (l *WriterLog) addWriterLocked(w Writer) WriterID {
+	if l.ids == nil {
+		l.ids, l.current, l.earlier = map[key]WriterID{}, map[uint64]WriterID{}, map[uint64][]earlierWriter{}
+		l.trackers = map[uint64]WriterID{}
+	}
+	id := firstWriter + WriterID(len(l.writers))
+	l.writers, l.ids[w.key()] = append(l.writers, w), id
+	return id
+}
+
+// setLocked changes the writer of a series. The first writer also stands for older samples, and so
+// does ownTimestamps, whose samples are older than their scrape.
+func (l *WriterLog) setLocked(hash uint64, id WriterID, since int64) {
+	old := l.current[hash]
+	l.current[hash] = id
+	switch {
+	case id == ownTimestamps:
+		delete(l.earlier, hash)
+	case old != unknown:
+		l.earlier[hash] = append(l.earlier[hash], earlierWriter{old, since})
+	}
+}
+
+// history holds the writers of one series.
+type history struct {
+	current WriterID
+	earlier []earlierWriter
+	tracker WriterID // See WriterLog.trackers.
+}
+
+func (h history) at(t int64) WriterID {
+	for _, e := range h.earlier {
+		if t < e.until {
+			return e.id
+		}
+	}
+	return h.current
+}
+
+func (l *WriterLog) historyOf(hash uint64) history {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return history{l.current[hash], l.earlier[hash], l.trackers[hash]}
+}
+
+// Current returns the latest writer of a series.
+func (l *WriterLog) Current(series labels.Labels) WriterID {
+	return l.historyOf(labels.StableHash(series)).current
+}
+
+// Has reports whether any writer has written a series.
+func (l *WriterLog) Has(series labels.Labels) bool { return l.Current(series) != unknown }
+
+// Tracker returns the target that ends a series with exposed timestamps, if there is one.
+func (l *WriterLog) Tracker(series labels.Labels) (_ WriterID, found bool) {
+	id := l.historyOf(labels.StableHash(series)).tracker
+	return id, id != unknown
+}
+
+// Target returns the target that must end a series with a stale marker, if there is one.
+func (l *WriterLog) Target(series labels.Labels) (_ Writer, found bool) {
+	h := l.historyOf(labels.StableHash(series))
+	id := cmp.Or(h.tracker, h.current)
+	if id < firstWriter {
+		return Writer{}, false
+	}
+	w := l.all()[id-firstWriter]
+	return w, w.isTarget()
+}
+
+// Offset returns the query_offset of the rule group that has last written a series, or 0.
+func (l *WriterLog) Offset(series labels.Labels) int64 {
+	id := l.Current(series)
+	if id < firstWriter {
+		return 0
+	}
+	return l.all()[id-firstWriter].Offset
+}
+
+// ClusterProgress returns a number that changes with the cluster's scrapes of the targets in l, as far
+// as they can change the result of a Filter. For each target, that ends with the first scrape in a
+// later interval than lastLocal, which decides about its stale markers. newest returns the time of
+// the cluster's newest sample of a series.
+func (l *WriterLog) ClusterProgress(lastLocal int64, newest func(labels.Labels) int64) (sum int64) {
+	for _, w := range l.all() {
+		if w.isTarget() {
+			sum += min(max(newest(w.Up), 0), w.slot(lastLocal)+w.Interval)
+		}
+	}
+	return sum
+}
+
+// all returns the writers by WriterID, from firstWriter on. The caller must not modify them.
+func (l *WriterLog) all() []Writer {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.writers
+}
+
+// Bytes returns the memory of the log.
+func (l *WriterLog) Bytes() int64 {
+	const perWriter, perSeries = 400, 28
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return int64(len(l.writers)*perWriter + (len(l.current)+len(l.trackers))*perSeries + len(l.unsaved))
+}
+
+type groupKey struct{}
+
+// WithGroup returns a context for the appenders of a rule group.
+func WithGroup(ctx context.Context, interval, queryOffset time.Duration) context.Context {
+	return context.WithValue(ctx, groupKey{}, Writer{Interval: interval.Milliseconds(), Offset: queryOffset.Milliseconds()})
+}
+
+// GroupOf returns the writer for a context from WithGroup. Otherwise its Interval is 0.
+func GroupOf(ctx context.Context, owner string) Writer {
+	w, _ := ctx.Value(groupKey{}).(Writer)
+	w.Owner = owner
+	return w
+}

@@ -1,0 +1,180 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+)
+
+// Cluster is the part of *cluster.Node through which a Shipper works with those of the other nodes.
+// The methods are documented there.
+type Cluster interface {
+	rollout.Provider
+	ID() string
+	Voters() []string
+	Reports() map[string]peers.Report
+	Alive(id string) bool
+	PublishAttribute(name string, value func() any)
+	AddHealthCheck(health.Reason, health.Check)
+}
+
+// pollInterval is how often a node looks at the endpoints of the other voters, and a feed at a
+// queue that is not empty.
+const pollInterval = time.Second
+
+// poll calls f periodically until ctx is done. After one call without endpoints, it pauses until
+// the next reload.
+func (s *Shipper) poll(ctx context.Context, f func()) {
+	for ctx.Err() == nil {
+		needed, changed := s.hasEndpoints()
+		f()
+		if !needed {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		cluster.Sleep(ctx, timeutil.Until(pollInterval))
+	}
+}
+
+// endpointInfo describes one of a node's endpoints to its peers. It holds hashes, because URLs may
+// contain secrets.
+type endpointInfo struct {
+	ID         string        `json:"id"`       // See endpoint.id.
+	Position   string        `json:"position"` // Hash of endpoint.key.
+	Timeout    time.Duration `json:"timeout_ns"`
+	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
+
+	// Kept marks an endpoint that is no longer in the node's file. It is no vote, and is listed only
+	// for the sake of the fields below.
+	Kept    bool        `json:"kept,omitempty"`
+	InDoubt bool        `json:"in_doubt,omitempty"` // Asks all nodes to probe. See access.go.
+	Probe   probeResult `json:"probe,omitempty"`
+	// ProbeStatus is probeOutcome.status.
+	ProbeStatus int `json:"probe_status,omitempty"`
+	// LogStart is the result of Shipper.logStart, or 0 if the node does not report it.
+	LogStart uint64 `json:"log_start,omitempty"`
+}
+
+func (e endpointInfo) outcome() probeOutcome { return probeOutcome{e.Probe, e.ProbeStatus} }
+
+// endpointsAttribute lists the endpoints in a node's configuration file. It is not reported until
+// the node has loaded that file.
+var endpointsAttribute = attribute.NewKey[[]endpointInfo]("remote_write")
+
+// joinCluster connects s to the other nodes until ctx is done.
+func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
+	endpointsAttribute.Publish(c, s.report)
+	c.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
+	c.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
+	c.AddHealthCheck(health.LacksBacklog, s.checkLogGaps)
+	s.background.Go(func() { s.probeWhileInDoubt(ctx) })
+	s.background.Go(func() { s.followAgreement(ctx) })
+}
+
+// report returns the value of endpointsAttribute.
+func (s *Shipper) report() []endpointInfo {
+	s.mu.Lock()
+	endpoints, kept := s.endpoints, slices.Clone(s.previous)
+	s.mu.Unlock()
+	if endpoints == nil {
+		return nil
+	}
+	infos := []endpointInfo{} // Not nil, so that having no endpoints is reported too.
+	for _, e := range endpoints {
+		infos = append(infos, s.describe(e))
+	}
+	own := hashesOf(endpoints)
+	for _, e := range kept {
+		if info := s.describe(e); own[e.id] == "" && (info.InDoubt || info.Probe != "") {
+			info.Kept = true
+			infos = append(infos, info)
+		}
+	}
+	return infos
+}
+
+func (s *Shipper) describe(e *endpoint) endpointInfo {
+	probe, failed := s.access.get(e.id)
+	return endpointInfo{
+		ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
+		// A degraded node needs further probes to notice its recovery.
+		InDoubt: failed || probe.result != "" && s.otherVoters().betterThan(e.id, probe),
+		Probe:   probe.result, ProbeStatus: probe.status, LogStart: s.logStart(),
+	}
+}
+
+// voterEndpoints holds the endpoints of some voters. An element is nil if the voter has no fresh
+// report, or has not loaded its configuration.
+type voterEndpoints [][]endpointInfo
+
+func (s *Shipper) otherVoters() (out voterEndpoints) {
+	c := s.opts.Cluster
+	if c == nil {
+		return nil
+	}
+	reports := c.Reports()
+	for _, id := range c.Voters() {
+		if id != c.ID() {
+			out = append(out, attribute.Lookup(endpointsAttribute, reports, id).Value)
+		}
+	}
+	return out
+}
+
+func (v voterEndpoints) any(match func(endpointInfo) bool) bool {
+	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, match) })
+}
+
+func (v voterEndpoints) anyUnknown() bool {
+	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return infos == nil })
+}
+
+// passed reports whether any of the voters can use the endpoint with the given ID.
+func (v voterEndpoints) passed(id string) bool {
+	return v.any(func(e endpointInfo) bool { return e.ID == id && e.Probe == probePassed })
+}
+
+// betterThan reports whether any of the voters has a better probe of the endpoint than own.
+func (v voterEndpoints) betterThan(id string, own probeOutcome) bool {
+	return v.any(func(e endpointInfo) bool { return e.ID == id && e.outcome().betterThan(own) })
+}
+
+// freshVotes returns the endpoints in the voters' files right now, including those of this node.
+func (s *Shipper) freshVotes() peers.Tally[[]endpointInfo] {
+	all := s.otherVoters()
+	if c := s.opts.Cluster; c == nil || slices.Contains(c.Voters(), c.ID()) {
+		all = append(all, s.report())
+	}
+	votes := peers.Tally[[]endpointInfo]{Voters: len(all)}
+	for _, infos := range all {
+		if infos != nil {
+			votes.Votes = append(votes.Votes, slices.DeleteFunc(slices.Clone(infos), func(e endpointInfo) bool { return e.Kept }))
+		}
+	}
+	return votes
+}
+
+// resumeIndex returns the recorded position of e. If the URLs of the nodes differ in a secret, each
+// node records it under its own key, and the highest one counts.
+func (s *Shipper) resumeIndex(e *endpoint) (index uint64, known bool) {
+	others := s.otherVoters()
+	for key, at := range s.opts.FSM.SendPositions() {
+		hash := shortHash(key)
+		if key == e.key || others.any(func(o endpointInfo) bool { return o.ID == e.id && o.Position == hash }) {
+			index, known = max(index, at), true
+		}
+	}
+	return index, known
+}

@@ -1,0 +1,40 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package rules
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestReportsAlertingRulesWithoutAlertmanager(t *testing.T) {
+	ruleFiles := func(rule string) string {
+		file := filepath.Join(t.TempDir(), "rules.yml")
+		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "groups: [{name: g, rules: [%s]}]", rule), 0o644))
+		return fmt.Sprintf("rule_files: [%q]\n", file)
+	}
+	alerts, records := ruleFiles("{alert: A, expr: up}"), ruleFiles("{record: a, expr: up}")
+	for name, c := range map[string]struct {
+		own, peer string
+		want      bool
+	}{
+		"no Alertmanager":       {alerts, alerts, true},
+		"none is discovered":    {alerts + alerting(""), alerts + alerting(""), true},
+		"this node has one":     {alerts + alerting("am"), alerts, false},
+		"a peer can relay":      {alerts, alerts + alerting("am"), false},
+		"only a recording rule": {records, records, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := startRelay(t.Context(), t, c.own, c.peer)
+				require.Equal(t, c.want, h.rulers[0].lacksAlertmanager())
+			})
+		})
+	}
+}

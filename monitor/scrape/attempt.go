@@ -1,0 +1,223 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+const (
+	// timerPrecision is how late Go's timers fire on an idle machine.
+	timerPrecision = time.Millisecond
+	// maxContactAge is how long a node may have heard from no leader before it may be cut off.
+	maxContactAge = 2 * time.Second
+)
+
+// attempt is a single scrape of a target. It decides whether a failure is stored.
+type attempt struct {
+	scraper   *Scraper
+	scheduled *scheduledTarget
+	assigned  assignedTarget
+	loop      *loop
+	due       time.Time // The start of its interval.
+	start     time.Time
+	epoch     uint64 // See standing.
+	isLate    bool
+
+	// These fields are set before the request.
+	at      time.Time // The timestamp of its samples.
+	timeout time.Duration
+	isTrial bool // See reachability.go.
+
+	guard *scrapeGuard // Nil without Scraper.Guard.
+	turn  attemptTurn
+
+	extended atomic.Bool // Set by extendTimeout.
+
+	// These fields are set by conclude.
+	concluded bool
+	err       error
+	report    scrapeReport
+	declined  bool // Whether the failure moves the target.
+}
+
+// run returns once the scrape is committed or waits in the commit queue.
+func (a *attempt) run() {
+	s, l := a.scraper, a.loop
+	if !a.awaitLog() {
+		s.schedule.finish(a, scrapeDropped)
+		return
+	}
+	a.at, a.timeout = a.start.Round(0), l.Timeout
+	// As in Prometheus, because regular timestamps compress much better.
+	tolerance := min(l.Interval/100, scrape.ScrapeTimestampTolerance) + timerPrecision
+	if scrape.AlignScrapeTimestamps && a.at.Sub(a.due) <= tolerance {
+		a.at = a.due
+	}
+	if a.assigned.isOnOtherMachine() {
+		a.isLate = false
+		s.reportMachine(a)
+		return
+	}
+	if a.isLate {
+		s.schedule.lateScrapes.started.Inc()
+	}
+	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
+		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l, a.start))
+	}
+	if l.metered == nil && s.guarded.Load() {
+		l.metered = s.memory.meter(l.ScrapeLoop)
+	}
+	l.running, a.turn.coldCache = a, l.Cache.Len().Entries() < emptyCacheEntries
+	knownToBeFast := l.Target.Health() == scrape.HealthGood && !l.isSlow(l.Target.LastScrapeDuration())
+	if s.beforeScrape != nil {
+		s.beforeScrape(l.id.job)
+	}
+	s.observe(a)
+	if a.isTrial || knownToBeFast {
+		l.Scrape(a.at, a.timeout)
+	} else {
+		l.ScrapeWithExtension(a.at, a.extendTimeout)
+	}
+	l.Observe(nil)
+	l.running = nil
+	if !a.concluded {
+		a.endTurn()
+		s.schedule.finish(a, scrapeDropped)
+	}
+	if a.declined && l.Interval >= minMoveInterval {
+		// After a timeout, the next scrape may be due already. It belongs to the next owner.
+		s.wakeUp()
+		cluster.Sleep(s.ctx, memberPollInterval)
+	}
+}
+
+// extendTimeout reports whether the scrape gets its timeout once more, because an island or a failed
+// node may have sent a request too. A slow target that serves one request at a time would otherwise
+// look down. That is decided when the timeout expires, because a node that is cut off starts to scrape
+// all targets before its peers know of the fault.
+func (a *attempt) extendTimeout() bool {
+	s, l := a.scraper, a.loop
+	contested := a.start.Sub(s.standing.get().lastContested) < 2*l.Timeout
+	if (a.isLate || contested) && s.isUpAndSlow(l, a.start) {
+		a.extended.Store(true)
+	}
+	return a.extended.Load()
+}
+
+// isUpAndSlow describes the last scrape of a target by any node. More time for a target that is down
+// could resolve its alert.
+func (s *Scraper) isUpAndSlow(l *loop, now time.Time) bool {
+	if l.Target.Health() == scrape.HealthGood {
+		return l.isSlow(l.Target.LastScrapeDuration())
+	}
+	up, _ := s.lastValue(reportLabels(l.Target, "up"), now.Add(-recentIntervals*l.Interval))
+	return up == 1 && l.isSlow(s.lastDuration(l, now))
+}
+
+// isSlow reports whether the requests of three nodes, one after another, would exceed the timeout.
+func (l *loop) isSlow(took time.Duration) bool { return took >= l.Timeout/3 }
+
+// conclude takes the result of the request, just before the commit.
+func (a *attempt) conclude() {
+	s, t := a.scraper, a.loop.Target
+	a.concluded, a.err = true, t.LastError()
+	if a.turn.restoreHealth != nil {
+		a.turn.restoreHealth()
+		return
+	}
+	if a.turn.waited > 0 {
+		t.Report(t.LastScrape(), t.LastScrapeDuration()-a.turn.waited, a.err)
+	}
+	if a.extended.Load() {
+		a.timeout *= 2
+	}
+	a.report = scrapeReport{At: a.at, Duration: t.LastScrapeDuration()}
+	if a.err != nil {
+		a.report.Error = fmt.Sprintf("%.1000s", a.err)
+	}
+	if a.assigned.target == nil {
+		return
+	}
+	if !mayDependOnNode(a.err) {
+		s.reachability.recordReached(a.assigned.target, a.start)
+		return
+	}
+	own, inv := s.standing.get(), s.inventory.Load()
+	// Requests for an OAuth 2.0 token ignore the timeout.
+	noticedLate := a.report.Duration > a.timeout+maxTimerLag && a.assigned.job.HTTPClientConfig.OAuth2 == nil
+	overloaded := errors.Is(a.err, context.DeadlineExceeded) && (noticedLate || own.lastLag.After(a.start))
+	canMove := inv.movable[a.assigned.key] != nil && len(inv.members) > 1 && !own.independent
+	if a.isTrial || canMove && !overloaded && own.epoch == a.epoch {
+		a.declined = s.reachability.recordFailure(a)
+	}
+}
+
+// verdict returns scrapeStored if the scrape is to be committed. A failure is not if it says nothing
+// about the target, because it would fire and resolve alerts.
+func (a *attempt) verdict(ctx context.Context) outcome {
+	s := a.scraper
+	switch {
+	case a.turn.restoreHealth != nil:
+		return scrapeDropped
+	case a.report.Duration > a.timeout && s.standing.get().lastPause.After(a.start):
+		return scrapeInterrupted // Even a success, because the pause has suspended the timeout.
+	case a.err == nil:
+		return scrapeStored
+	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:
+		return scrapeInterrupted
+	case a.isLate && errors.Is(a.err, errLowMemory):
+		return scrapeDropped
+	case !mayDependOnNode(a.err):
+		return scrapeStored
+	case a.isTrial:
+		return scrapeDropped
+	case s.inventory.Load().targets[a.loop.id].target == nil:
+		// Prometheus would no longer have scraped a target that its discovery has dropped.
+		return scrapeDropped
+	}
+	s.awaitContact(ctx)
+	if s.standing.get().epoch != a.epoch {
+		return scrapeInterrupted
+	}
+	return scrapeStored
+}
+
+// awaitContact waits until a node that has lost its leader or its quorum knows whether it was cut off,
+// or is an island. A commit could not succeed any sooner, but its entry could stay in the log, and
+// later displace the successful scrape of another node.
+func (s *Scraper) awaitContact(ctx context.Context) {
+	var settled time.Time
+	for start := time.Now(); time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
+		own := s.standing.get()
+		if own.independent || time.Since(s.cluster.LastLeaderContact()) > maxContactAge {
+			settled = time.Now().Add(settleTime)
+		}
+		if time.Now().After(settled) || own.isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// writeReport commits report metrics in place of the scrape loop.
+func (a *attempt) writeReport(ctx context.Context, values map[string]float64) error {
+	app := a.scraper.appendable.forAttempt(ctx, a, nil)
+	for name, v := range values {
+		// The suffix identifies a report metric. See appender.IsReportMetric.
+		options := storage.AOptions{RejectOutOfOrder: true, MetricFamilyName: name + "\xff"}
+		if _, err := app.Append(0, reportLabels(a.loop.Target, name), 0, a.at.UnixMilli(), v, nil, nil, options); err != nil {
+			return errors.Join(err, app.Rollback())
+		}
+	}
+	return app.Commit()
+}

@@ -1,0 +1,155 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	common "github.com/prometheus/common/config"
+
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+)
+
+// stateAttribute describes the scrapes that a node cannot do.
+var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
+
+// scrapeState is the value of stateAttribute.
+type scrapeState struct {
+	// DeclinedHash is the hash of the list at declinedPath. It is empty if the list is.
+	DeclinedHash string `json:"declined_hash,omitempty"`
+	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
+	CannotCommit bool `json:"cannot_commit,omitempty"`
+	// Backlogged is true while first scrapes wait for their turn.
+	Backlogged bool `json:"backlogged,omitempty"`
+	// Overloaded is true while the node lacks CPU time. Its reports may then be late.
+	Overloaded bool `json:"overloaded,omitempty"`
+	// Isolated is true while the node hears from no majority of the voters.
+	Isolated bool `json:"isolated,omitempty"`
+	// JobsHash is a hash of the loaded jobs, for the status of the cluster. It is empty before the first configuration.
+	JobsHash string `json:"jobs_hash,omitempty"`
+	// SourcesHash is the hash of the list at sourcesPath.
+	SourcesHash string `json:"sources_hash,omitempty"`
+	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
+	// ScrapesLate is always true. Without it, 0.8.0 would not ask the node at takeoverPath.
+	ScrapesLate bool `json:"makes_up,omitempty"`
+}
+
+// declinedPath is the peer endpoint that serves the keys of the targets that a node declines.
+const declinedPath = "/scrape/declined"
+
+// turnKey accompanies the key of a declined target if the node still takes its turn once all nodes
+// have declined it.
+func turnKey(key uint64) uint64 { return ^key }
+
+// declinedTargets is the immutable set of targets that this node leaves to other nodes.
+type declinedTargets struct {
+	targetList           // Also holds the jobKey of each of withheld.jobs, and results of turnKey.
+	failedPools []string // The jobs whose scrape pools failed to start, sorted.
+	cause       string   // The job and the error of one failed pool, or else of one unreachable target.
+
+	unable int // The number of targets in the list that this node is known to fail at.
+	// suspected also counts those for which no trial has confirmed that.
+	suspected int
+}
+
+// state returns the value of stateAttribute.
+func (s *Scraper) state() scrapeState {
+	jobsHash, _ := s.jobsHash.Load().(string)
+	return scrapeState{
+		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
+		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, ScrapesLate: true,
+		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
+	}
+}
+
+// failedPools returns the errors of the jobs whose scrape pools cannot start, because their HTTP
+// clients cannot be created. The scrape manager only logs such a failure and tries again with its
+// next update, so failedPools causes an update once the error is gone.
+func (s *Scraper) failedPools(inv *inventory) map[string]error {
+	failed, running := map[string]error{}, s.manager.ScrapePools()
+	slices.Sort(running)
+	for job, groups := range inv.sets {
+		_, isRunning := slices.BinarySearch(running, job)
+		if isRunning || len(groups) == 0 {
+			continue
+		}
+		_, err := common.NewClientFromConfig((*inv.jobs)[job].HTTPClientConfig, job, s.clientOptions...)
+		if err == nil {
+			s.retryPools.Store(true)
+			continue
+		}
+		failed[job] = err
+		if !slices.Contains(s.declined.Load().failedPools, job) {
+			s.logger.Warn("Scrape pool failed to start, leaving its targets to other nodes until it does", "job", job, "err", err)
+		}
+	}
+	return failed
+}
+
+// updateDeclined updates s.declined. Only runAssignment calls it.
+func (s *Scraper) updateDeclined() {
+	inv := s.inventory.Load()
+	failedPools := s.failedPools(inv)
+	next, set := &declinedTargets{failedPools: slices.Sorted(maps.Keys(failedPools))}, map[uint64]bool{}
+	if len(failedPools) > 0 {
+		for t := range inv.all {
+			if failedPools[t.job.JobName] != nil {
+				set[t.key] = true
+			}
+		}
+		next.unable, next.suspected = len(set), len(set)
+	}
+	for _, job := range inv.withheld.jobs {
+		set[jobKey(job)] = true
+	}
+	maps.Copy(set, inv.withheld.targets)
+	s.declineFailures(inv, next, set)
+	if len(failedPools) > 0 {
+		next.cause = describeFailure(next.failedPools[0], failedPools[next.failedPools[0]])
+	}
+	if len(set) > 0 {
+		next.targetList = newTargetList(slices.Sorted(maps.Keys(set)))
+	}
+	if s.declined.Swap(next).hash != next.hash {
+		s.cluster.AttributesChanged() // The change moves targets, so the peers must know at once.
+	}
+}
+
+// declineFailures adds the targets whose last scrape has failed to set, and counts them in next.
+func (s *Scraper) declineFailures(inv *inventory, next *declinedTargets, set map[uint64]bool) {
+	r, own := &s.reachability, s.standing.get()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.jobs) == 0 {
+		return
+	}
+	allowTrials := own.isMember && !own.independent
+	r.review(evidence{inventory: inv, standing: own, lastValue: s.lastValue, upWriters: sync.OnceValue(inv.countUpWriters), allowTrials: allowTrials})
+	var example uint64 // The largest key, so that the cause is stable.
+	for key, f := range r.failures {
+		if set[key] {
+			continue
+		}
+		faulty := r.jobs[f.id.job].isFaulty()
+		if !f.onTrial {
+			set[key] = true
+		}
+		if !f.onTrial && !faulty {
+			set[turnKey(key)] = true
+		}
+		if !f.suspect || !f.served && !f.wasTrial {
+			continue
+		}
+		next.suspected++
+		if faulty {
+			next.unable++
+			example = max(example, key)
+		}
+	}
+	if f := r.failures[example]; f != nil {
+		next.cause = describeFailure(f.id.job, f.err)
+	}
+}

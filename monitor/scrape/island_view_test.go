@@ -1,0 +1,61 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// fakeIsland is the view of a node in island mode.
+type fakeIsland struct {
+	Cluster
+	lacksTargets bool
+}
+
+func (*fakeIsland) Ready() error                         { return cluster.ErrNoLeader }
+func (*fakeIsland) IslandRole() (isIsland, covered bool) { return true, false }
+func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lacks }
+
+// asIsland returns the assignment that n would have as an island whose peers decline the given targets.
+func (n *fakeNode) asIsland(declined keySets) (_ *assignment, lacksTargets bool) {
+	view := &fakeIsland{Cluster: n}
+	s := &Scraper{cluster: view, manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
+	s.comparer.result.Store(&comparison{declined: declined})
+	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), suspected: 1})
+	s.participation.Store(n.participation.Load())
+	s.inventory.Store(n.inventory.Load())
+	a := s.currentAssignment()
+	return a, view.lacksTargets
+}
+
+func TestIslandAssignment(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		n := c.nodes[0]
+		_, lacks := n.asIsland(keySets{"n2": {1}, "n3": nil})
+		require.True(c.t, lacks)
+		a, lacks := n.asIsland(keySets{"n2": {1}, "n3": {1}})
+		require.False(c.t, lacks, "no other node would do better")
+
+		inv := n.inventory.Load()
+		for target := range inv.all {
+			require.Equal(c.t, "n1", a.owner(target))
+			_, down := a.localOwner([]string{"n2"}, target)
+			require.False(c.t, down, "a survivor scrapes its own local targets")
+			_, down = a.localOwner([]string{"crashed"}, target)
+			require.True(c.t, down)
+		}
+
+		h, empty := handover{}, inv.next(catalog{jobs: inv.jobs}, a)
+		h.start(inv, empty)
+		require.NotEmpty(c.t, h)
+		h.finish(empty, n.comparer.latest())
+		require.Empty(c.t, h, "no peer takes over from an island")
+	})
+}

@@ -1,0 +1,30 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A node gives up a target as soon as its scrape has failed, before the next node knows of that.
+func TestFailingTargetsStayListed(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 60, func(c *fakeNodes) {
+		time.Sleep(time.Minute)
+		c.respond(refused, c.nodes...)
+		for end := time.Now().Add(turnPeriod + 4*fakeInterval); time.Now().Before(end); time.Sleep(70 * time.Millisecond) {
+			start, listed := time.Now(), map[uint64]bool{}
+			for _, n := range c.nodes {
+				for _, target := range n.RecentTargets()["j"] {
+					listed[targetHash(target)] = true
+				}
+			}
+			require.Len(c.t, listed, c.targets)
+			time.Sleep(30 * time.Millisecond) // Targets also move during a request.
+			require.Empty(c.t, c.nodes[0].ListWarnings(c.t.Context(), []string{"n1", "n2", "n3"}, start, "", false))
+		}
+	})
+}

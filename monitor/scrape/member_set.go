@@ -1,0 +1,119 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+)
+
+// memberSet is the committed set of the nodes that share the targets.
+type memberSet struct {
+	Version uint64   `json:"version"`         // Counts the changes. 0 if no set is committed.
+	Nodes   []string `json:"nodes,omitempty"` // Sorted.
+	// Shares has the nodes that do not have all of their targets back yet. See rampPolicy.
+	Shares map[string]int `json:"shares,omitempty"`
+}
+
+var (
+	membersKey = kv.BindJSON[memberSet](kv.ScrapeMembers)
+	// membersAttribute is the value of membersKey that a node has applied. All nodes use the newest
+	// one, so a follower that lags takes over targets as early as the others.
+	membersAttribute = attribute.NewKey[memberSet]("scrape_members")
+)
+
+// ReplicateMembers makes this node, whenever it is the leader, commit the set of nodes that share
+// the targets. All nodes of a cluster must call it before Start, or none.
+func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
+	membersAttribute.PublishOptional(node, func() (memberSet, bool) {
+		set, found, err := membersKey.Get(state)
+		return set, found && err == nil
+	})
+	node.WhileLeading(func(term context.Context) { s.maintainMembers(term, node, state) })
+}
+
+// maintainMembers keeps membersKey up to date during a leadership term.
+func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, state *fsm.FSM) {
+	var policy memberPolicy
+	var ramp rampPolicy
+	start := time.Now()
+	for term.Err() == nil {
+		changed := node.MembersChanged()
+		current, _, _ := membersKey.Get(state) // An undecodable set is replaced.
+		o := s.observeMembers(node)
+		if o.progress.Before(start) {
+			o.progress = start // A term starts with a commit.
+		}
+		next := policy.next(current.Nodes, o)
+		shares := ramp.next(current, next, state.SeriesCount(), o)
+		isUnchanged := slices.Equal(next, current.Nodes) && maps.Equal(shares, current.Shares)
+		if !isUnchanged {
+			s.commitMembers(term, node, memberSet{current.Version + 1, next, shares})
+		}
+		select {
+		case <-term.Done():
+		case <-changed:
+		case <-timeutil.Next(time.Second):
+		}
+	}
+}
+
+// commitMembers commits set ahead of any backlog of samples.
+func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set memberSet) {
+	var changes kv.Changes
+	membersKey.Set(&changes, set)
+	err := node.PutAsLeader(entry.WithUrgency(term), changes)
+	if err == nil {
+		return
+	}
+	cluster.Sleep(term, memberPollInterval)
+	if term.Err() == nil { // Otherwise a change of the leader was the cause.
+		s.memberFailures.Inc()
+		s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", set.Nodes, "err", err)
+	}
+}
+
+// memberSource is s.cluster, or the node that was passed to ReplicateMembers.
+type memberSource interface {
+	ID() string
+	Leader() (id string, ok bool)
+	Members() []cluster.Member
+	LastLeaderContact() time.Time
+}
+
+func (s *Scraper) observeMembers(c memberSource) observation {
+	now := time.Now()
+	leader, _ := c.Leader()
+	return observation{
+		now: now, live: c.Members(), progress: c.LastLeaderContact(), isLeader: leader == c.ID(),
+		slow: s.commits.stalled(now, commitStallDelay/2), lastIsolated: cmp.Or(s.standing.get().lastIsolated, s.started),
+	}
+}
+
+// currentMembers returns the newest committed set that a live node reports. A new cluster has none
+// yet, so each node then applies the leader's policy by itself.
+func (s *Scraper) currentMembers(live []cluster.Member) memberSet {
+	newest := memberSet{Nodes: s.members.Load().Nodes}
+	for _, m := range live {
+		set, _ := membersAttribute.Get(m).LastKnown()
+		if set.Version > newest.Version {
+			newest = set
+		}
+	}
+	if newest.Version == 0 {
+		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster))
+	}
+	s.members.Store(&newest)
+	return newest
+}

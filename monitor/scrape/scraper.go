@@ -1,0 +1,300 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	common "github.com/prometheus/common/config"
+	"github.com/prometheus/prometheus/config"
+	promdiscovery "github.com/prometheus/prometheus/discovery"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/features"
+	"github.com/prometheus/prometheus/util/logging"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/discovery"
+)
+
+// Cluster is the part of *island.ScraperView that a Scraper uses. The methods are documented there
+// and at cluster.Node.
+type Cluster interface {
+	memberSource
+	trustedClock
+	attribute.Publisher
+	attribute.FieldPublisher
+	health.Registry
+	rollout.Provider
+	Ready() error
+	ReadIndex(context.Context) (uint64, error)
+	Exited(id string) bool
+	MembersChanged() <-chan struct{}
+	Machines() (byNode map[string]string, many bool)
+	SharedAddresses() []netip.Addr
+	HandlePeers(pattern string, h http.Handler)
+	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
+	AttributesChanged()
+	WhileLeading(fn func(ctx context.Context))
+	IslandRole() (isIsland, covered bool)
+	SetLacksTargets(bool)
+}
+
+// Options configures a Scraper.
+type Options struct {
+	Cluster    Cluster
+	Appendable storage.AppendableV2
+	// Records is the state machine that Appendable writes to. It knows the scrapes of all nodes.
+	Records *fsm.FSM
+	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
+	// then share that copy. Optional.
+	StoredLabels func(labels.Labels) (labels.Labels, bool)
+	// MaxStall is the longest time without commits that the scraper bridges, such as a failover. A
+	// scrape waits that long to be committed. The default is 15 seconds.
+	MaxStall time.Duration
+	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
+	Memory *memory.Policy
+	// Suspects quarantines targets that may have crashed other nodes. Optional.
+	Suspects *quarantine.Quarantine
+	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread,
+	// which all nodes use if any live node has it.
+	Mode ShardMode
+	// Scrape holds the options that Prometheus derives from flags and features. Its
+	// DiscoveryReloadInterval is the minimum time between two discovery updates, 5 seconds by
+	// default. Metadata is always appended.
+	Scrape scrape.Options
+	// SDMetrics holds the service discovery metrics that all discovery managers share.
+	SDMetrics  *promdiscovery.SDMetrics
+	Features   features.Collector // Optional.
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Scraper scrapes the targets that are assigned to this node. It sits between Prometheus's
+// discovery manager and scrape manager, and passes on only the targets that this node owns. Safe
+// for concurrent use.
+type Scraper struct {
+	cluster           Cluster
+	suspects          *quarantine.Quarantine
+	logger            *slog.Logger
+	mode              ShardMode
+	discoveryInterval time.Duration // Minimum time between discovery updates.
+	discovery         *discovery.Manager
+	manager           *scrape.Manager
+	managerMu         sync.Mutex // Held while the jobs or the targets of manager change.
+	clientOptions     []common.HTTPClientOption
+
+	schedule     schedule
+	standing     standingTracker
+	reachability reachability
+	machines     machineWatch
+
+	appendable scrapeAppendable
+	records    scrapeRecords
+	guarded    atomic.Bool
+	memory     *scrapeMemory
+	turns      *turns
+
+	agreement *rollout.Registry
+	configMu  sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
+	removed   removedJobs
+	file      *config.Config
+	loaded    jobConfigs                 // The jobs of file.
+	effective atomic.Pointer[jobConfigs] // The jobs that run. The map is nil before the first configuration.
+
+	peers     *peerClient
+	comparer  *discoveryComparer
+	inventory atomic.Pointer[inventory]       // Never nil.
+	declined  atomic.Pointer[declinedTargets] // Never nil.
+	jobsHash  atomic.Value                    // See scrapeState.JobsHash.
+	started   time.Time
+	commits   commitTracker
+	maxStall  time.Duration
+
+	// Only used by the goroutine of runAssignment.
+	localPolicy memberPolicy // See currentMembers.
+
+	targetLimit   *targetLimiter
+	islandFitness islandFitness
+	hasEnder      atomic.Bool // Set by EndRemovedTargets.
+
+	targets prometheus.Gauge
+	moves   *prometheus.CounterVec
+	panics  prometheus.Counter
+
+	memberFailures prometheus.Counter
+	applyFailures  prometheus.Counter
+
+	ctx           context.Context
+	cancel        context.CancelFunc
+	abort         context.CancelFunc // Aborts pending commits.
+	running       sync.WaitGroup
+	participation atomic.Pointer[participation] // Never nil.
+	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
+	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
+	newInventory  chan struct{}                 // Signals a change of inventory.
+	stopping      atomic.Bool
+	discovered    atomic.Bool // Whether discovery has results that are not applied yet.
+	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
+
+	beforeScrape func(job string) // Lets tests delay a scrape. May be nil.
+}
+
+// New returns a Scraper. It scrapes nothing until Start and ApplyConfig have been called.
+func New(o Options) (*Scraper, error) {
+	s := &Scraper{
+		cluster: o.Cluster, records: o.Records, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
+		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
+		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
+		turns: newTurns(o.Memory), wake: make(chan struct{}, 1), newInventory: make(chan struct{}, 1),
+		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
+	}
+	if s.discoveryInterval <= 0 {
+		s.discoveryInterval = 5 * time.Second
+	}
+	dialer := common.WithDialContextFunc(transport.DropAbandoned(new(net.Dialer).DialContext))
+	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.connectPeers(promauto.With(o.Registerer))
+	var err error
+	s.discovery, err = discovery.NewManager(s.ctx, discovery.Options{Name: "scrape", Logger: o.Logger, Registerer: o.Registerer, SDMetrics: o.SDMetrics},
+		promdiscovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
+	if err != nil {
+		return nil, err
+	}
+	options := o.Scrape
+	options.HTTPClientOptions = s.clientOptions
+	options.InitialScrapeOffset, options.ScrapeOnShutdown = prompatch.NeverScrape, false
+	options.AppendMetadata = true // /api/v1/metadata is served from the replicated state.
+	options.FeatureRegistry = o.Features
+	// With the same hostname on all nodes, a target that moves keeps its scrape slots.
+	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
+		return nil, err
+	}
+	s.appendable.synthesizesST = options.SynthesizeST
+	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
+	s.started = time.Now()
+	s.appendable.keepsMarkers = s.endsOwnSeries
+	s.appendable.clock = s.cluster
+	s.appendable.runID = rand.Uint64()
+	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
+	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
+		logging.NewJSONFileLogger, nil, &s.appendable, o.Registerer)
+	if err != nil {
+		return nil, fmt.Errorf("scrape manager: %w", err)
+	}
+	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
+		return nil, err
+	}
+	metrics := promauto.With(o.Registerer)
+	s.targets = metrics.NewGauge(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_targets",
+		Help: "Number of targets that this node scrapes.",
+	})
+	s.moves = metrics.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_scrape_shard_moves_total",
+		Help: "Targets that moved to (in) or from (out) this node because the set of scraping nodes changed or a node could not scrape them.",
+	}, []string{"direction"})
+	s.panics = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_panics_total",
+		Help: "Scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
+	})
+	s.moves.WithLabelValues("in")
+	s.moves.WithLabelValues("out")
+	return s, nil
+}
+
+// connectPeers creates the components that work with other nodes, and publishes their endpoints and
+// attributes.
+func (s *Scraper) connectPeers(metrics promauto.Factory) {
+	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
+	s.participation.Store(&participation{})
+	s.members.Store(&memberSet{})
+	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
+	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
+	s.declined.Store(&declinedTargets{})
+	s.agreement = s.cluster.Agreement()
+	s.effective.Store(new(jobConfigs))
+	s.standing.startEpoch()
+	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}
+	s.schedule = schedule{
+		Scraper: s, ask: make(chan struct{}, 1), lateScrapes: newLateScrapes(metrics),
+		byKey: map[uint64]*scheduledTarget{}, asking: map[*scheduledTarget]bool{},
+	}
+	s.registerHealth(metrics)
+	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
+	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
+	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
+	s.cluster.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
+	s.cluster.HandlePeers(sharePath, serveJSON(s.schedule.share))
+	s.cluster.HandlePeers(relayPath, s.peers)
+	scrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
+	localScrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().localOnly })
+	targetsAttribute.PublishOptional(s.cluster, func() (string, bool) {
+		inv := s.inventory.Load()
+		return inv.hash, inv.sets != nil || s.participation.Load().offers
+	})
+	stateAttribute.Publish(s.cluster, s.state)
+	machineLocalField.Publish(s.cluster, s.machineLocalItems)
+}
+
+// Manager returns Prometheus's scrape manager, which lists the targets of this node.
+func (s *Scraper) Manager() *scrape.Manager { return s.manager }
+
+// Start starts service discovery and scraping.
+func (s *Scraper) Start() {
+	s.running.Go(func() { s.discovery.Run(s.noteDiscovery) })
+	s.running.Go(s.schedule.runTakeovers)
+	s.running.Go(s.runAssignment)
+	s.running.Go(s.followAgreement)
+	s.running.Go(s.runComparisons)
+	s.every(pulseInterval, s.standing.watch())
+	s.every(pulseInterval, s.schedule.reportWaiting)
+	s.every(jobCleanupInterval, s.cleanUpJobs)
+	if s.mode == ShardLeader {
+		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })
+	}
+}
+
+// every calls fn periodically in the background, until the scraper stops.
+func (s *Scraper) every(interval time.Duration, fn func()) {
+	s.running.Go(func() {
+		for cluster.Sleep(s.ctx, interval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, timeutil.Until(interval)) {
+			fn()
+		}
+	})
+}
+
+// noteDiscovery tells runAssignment that discovery has delivered results.
+func (s *Scraper) noteDiscovery() {
+	if !s.discovered.Swap(true) {
+		s.wakeUp()
+	}
+}
+
+// wakeUp makes runAssignment check for changes.
+func (s *Scraper) wakeUp() { signal(s.wake) }

@@ -1,0 +1,262 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scrape
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// The nodes learn of a new assignment at different times, and a scrape can be in flight for most of
+// its interval. A new owner therefore asks its peers before it acquires a target. It waits while one
+// of them still scrapes the target, and runs a late scrape if none has in the current interval.
+
+const (
+	// takeoverPath is the peer endpoint that takes a takeoverQuery and returns a takeoverReport.
+	takeoverPath = "/scrape/takeover"
+
+	takeoverPollInterval = 250 * time.Millisecond
+	// takeoverTimeout is the most that a silent peer can delay a scrape.
+	takeoverTimeout = time.Second
+)
+
+type takeoverQuery struct {
+	Node string   `json:"node"` // The node that asks.
+	Keys []uint64 `json:"keys"` // See scheduledTarget.key.
+}
+
+// takeoverReport omits the targets that the node has not had recently.
+type takeoverReport map[uint64]scrapeStatus
+
+// outcome is the state of a scrape. Its values are sent between nodes.
+type outcome string
+
+const (
+	scrapeRunning outcome = "running" // The request or the commit is in flight.
+	scrapeStored  outcome = "stored"
+	scrapeDropped outcome = "dropped" // The request is over, but nothing was stored.
+	// scrapeInterrupted means that the node stopped, or was paused or cut off. The target may still
+	// be working on the request.
+	scrapeInterrupted outcome = "interrupted"
+)
+
+// scrapeStatus describes the latest scrape of a target by one node.
+type scrapeStatus struct {
+	Holds  bool         `json:"holds,omitempty"` // Whether the node intends to make the next one too.
+	Due    time.Time    `json:"due,omitzero"`
+	State  outcome      `json:"state,omitempty"`
+	Report scrapeReport `json:"report,omitzero"`
+
+	onIsland bool // Whether the scrape began in island mode.
+}
+
+// scrapeReport is what /api/v1/targets shows of a scrape. It moves with the target, whose health
+// would otherwise be unknown for an interval after each failure.
+type scrapeReport struct {
+	At       time.Time     `json:"at"`
+	Duration time.Duration `json:"duration_ns"`
+	Error    string        `json:"error,omitempty"`
+}
+
+// answer serves takeoverPath.
+func (s *schedule) answer(q takeoverQuery) takeoverReport {
+	own := s.standing.get()
+	unreliable := own.independent || !own.isMember && s.cannotCommit()
+	// Of two nodes that ask each other at once, one must go first.
+	goesFirst := own.isMember && s.cluster.ID() < q.Node
+	yields := !own.independent && q.Node < s.cluster.ID()
+	report := takeoverReport{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range q.Keys {
+		t := s.byKey[key]
+		if t == nil || t.assigned.isOnOtherMachine() {
+			continue
+		}
+		status := t.last
+		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
+		// An island that hears from a majority is about to rejoin, and merges its scrape. One that only
+		// answers it may stay an island for long, and the majority's rules need the samples now.
+		willMerge := status.onIsland && !own.isolated
+		switch {
+		case willMerge:
+		case status.State == scrapeRunning && unreliable:
+			status.State = scrapeInterrupted
+		case status.State == scrapeStored && status.onIsland:
+			status.State = scrapeDropped
+		}
+		t.yielded = t.yielded || yields && !status.Holds
+		report[key] = status
+	}
+	return report
+}
+
+// runTakeovers asks the peers about the targets in s.asking, until the scraper stops.
+func (s *schedule) runTakeovers() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.ask:
+		}
+		cluster.Sleep(s.ctx, settleTime-time.Since(s.standing.get().lastPause))
+		poll := takeoverPoll{standing: s.standing.get()}
+		s.mu.Lock()
+		targets := slices.Collect(maps.Keys(s.asking))
+		s.asking = map[*scheduledTarget]bool{}
+		for _, t := range targets {
+			t.yielded = false
+		}
+		s.mu.Unlock()
+		if len(targets) > 0 && !poll.independent {
+			poll.reports, poll.incomplete = s.askPeers(targets)
+		}
+		for _, t := range targets {
+			s.acquire(t, poll)
+		}
+	}
+}
+
+// takeoverPoll holds the responses to one takeoverQuery.
+type takeoverPoll struct {
+	standing
+	reports []takeoverReport
+	// incomplete is true if a scraping node has not responded.
+	incomplete bool
+}
+
+func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverReport, incomplete bool) {
+	q := takeoverQuery{Node: s.cluster.ID()}
+	for _, t := range targets {
+		q.Keys = append(q.Keys, t.key)
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, takeoverTimeout)
+	defer cancel()
+	peers := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.ID == q.Node })
+	reports, errs := make([]takeoverReport, len(peers)), make([]error, len(peers))
+	var requests sync.WaitGroup
+	for i, m := range peers {
+		silent := m.Stale && m.Relay == ""
+		if !silent {
+			requests.Go(func() { errs[i] = s.peers.call(ctx, m, takeoverPath, q, &reports[i]) })
+		}
+	}
+	requests.Wait()
+	for i, m := range peers {
+		isMember := slices.Contains(s.members.Load().Nodes, m.ID)
+		incomplete = incomplete || reports[i] == nil && isMember
+		if isMember && stateAttribute.Get(m).Reported() {
+			s.peers.reportFailure(s.ctx, "Cannot ask another node for its last scrapes; a target may miss or repeat one", m, errs[i])
+		}
+	}
+	return reports, incomplete
+}
+
+// peerScrapes summarizes what the peers have reported about a target.
+type peerScrapes struct {
+	busy       bool         // A peer holds the target, or is scraping it.
+	handedOver bool         // A former owner is alive, and has left no request behind.
+	attempted  bool         // A peer has begun a scrape in the current interval.
+	stored     scrapeStatus // The latest scrape that a peer has stored.
+}
+
+func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScrapes) {
+	var interrupted bool
+	for _, report := range p.reports {
+		status := report[key]
+		recent := status.Due.After(due.Add(-l.Interval * 3 / 2)) // A late scrape can outlast its interval.
+		out.busy = out.busy || status.Holds || recent && status.State == scrapeRunning
+		out.handedOver = out.handedOver || recent
+		out.attempted = out.attempted || l.isSameInterval(status.Due, due)
+		interrupted = interrupted || recent && status.State == scrapeInterrupted
+		if status.State == scrapeStored && status.Due.After(out.stored.Due) {
+			out.stored = status
+		}
+	}
+	out.handedOver = out.handedOver && !interrupted
+	return out
+}
+
+// acquire lets this node scrape t, unless a peer is busy with it.
+func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := t.loop
+	if l == nil || t.epoch == poll.epoch || t.yielded {
+		return
+	}
+	due := l.due(time.Now())
+	peers := poll.summarize(t.key, l, due)
+	if peers.stored.Due.After(t.last.Due) {
+		t.last = peers.stored
+	}
+	if t.last.State == scrapeStored {
+		t.show(t.last.Report, l)
+	}
+	if peers.attempted {
+		t.attempted = due
+	}
+	if peers.busy {
+		return
+	}
+	t.epoch, t.missed = poll.epoch, nil
+	signal(t.wake)
+	ownedWhenDue := !due.Before(t.since) && !due.Before(poll.epochStart)
+	switch {
+	case l.isSameInterval(peers.stored.Due, due), poll.incomplete && !ownedWhenDue:
+		t.done = due
+	case !ownedWhenDue || time.Since(due) > takeoverPollInterval:
+		knownWhenDue := t.assigned.reachable && t.assigned.reachableSince.Before(due) || t.attempted.Equal(due)
+		t.missed = &missedScrape{due: due, knownWhenDue: knownWhenDue, mayBeRunning: !peers.handedOver}
+	}
+}
+
+// storedFailure stands for the error of a stored scrape, of which only the value of up is known.
+const storedFailure = "the last scrape failed before the target came to this node; the next scrape shows the cause"
+
+// showStoredScrape sets the health of a target whose former owner is gone, from its last samples.
+func (s *schedule) showStoredScrape(t *scheduledTarget, l *loop) {
+	if l.Target.Health() != scrape.HealthUnknown {
+		return
+	}
+	now := time.Now()
+	after := now.Add(-recentIntervals * l.Interval)
+	if !s.records.ScrapedSince(l.slot(after)) { // This is cheaper than a query, and most are new.
+		return
+	}
+	at, up, found := s.lastSample(reportLabels(l.Target, "up"), after)
+	if !found {
+		return
+	}
+	report := scrapeReport{At: time.UnixMilli(at), Duration: s.lastDuration(l, now)}
+	if up == 0 {
+		report.Error = storedFailure
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.show(report, l)
+}
+
+// show sets the health of a target that this node has not scraped since. schedule.mu must be held.
+func (t *scheduledTarget) show(r scrapeReport, l *loop) {
+	if !r.At.After(l.Target.LastScrape()) {
+		return
+	}
+	if l.Target.Health() == scrape.HealthUnknown {
+		t.shownAt = time.Now()
+	}
+	var err error
+	if r.Error != "" {
+		err = errors.New(r.Error)
+	}
+	l.Target.Report(r.At, r.Duration, err)
+}

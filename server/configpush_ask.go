@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+)
+
+const pushPollInterval = 200 * time.Millisecond
+
+// answer is the response of one node.
+type answer[T any] struct {
+	id    string
+	value T
+	err   error
+}
+
+// askAll calls all members in parallel, and returns their answers sorted by ID. It repeats a call that
+// did not reach its node until the node counts as dead, which is then reported as transport.ErrDead.
+func askAll[T any](ctx context.Context, c *cluster.Node, name string, request any) []answer[T] {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	ids := slices.Sorted(slices.Values(c.Servers()))
+	return peers.AskEach(ids, func(id string) answer[T] {
+		for ; ; cluster.Sleep(ctx, pushPollInterval) {
+			value, err := ask[T](ctx, c, id, name, request)
+			isFinal := err == nil || errors.Is(err, transport.ErrDead)
+			if isFinal || ctx.Err() != nil {
+				return answer[T]{id, value, err}
+			}
+		}
+	})
+}
+
+// ask calls one node. It fails with transport.ErrDead once the node counts as dead, because a frozen node
+// never responds.
+func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request any) (value T, err error) {
+	if !c.Alive(id) {
+		return value, transport.ErrDead
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for changed := c.MembersChanged(); c.Alive(id); changed = c.MembersChanged() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	value, err = transport.CallJSON[T](ctx, c.Calls(), id, name, request)
+	if err != nil && !c.Alive(id) {
+		err = transport.ErrDead
+	}
+	return value, err
+}

@@ -1,0 +1,79 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+)
+
+type loadRequest struct {
+	Index  uint64 `json:"index"`
+	Settle bool   `json:"settle"`
+}
+
+// loadEverywhere waits until the live nodes run the version that is stored at index. A node keeps its
+// previous jobs, rules and settings until a majority has the new ones, hence the second round.
+func (s *PushService) loadEverywhere(ctx context.Context, index uint64) []config.NodeResult {
+	results := s.loadRound(ctx, loadRequest{Index: index})
+	if (config.Result{Nodes: results}).Err() != nil {
+		return results
+	}
+	return s.loadRound(ctx, loadRequest{Index: index, Settle: true})
+}
+
+func (s *PushService) loadRound(ctx context.Context, r loadRequest) (results []config.NodeResult) {
+	for _, a := range askAll[config.NodeResult](ctx, s.cluster, callLoad, r) {
+		result := a.value
+		switch {
+		case errors.Is(a.err, transport.ErrDead):
+			result.State = config.Away
+		case a.err != nil:
+			result.State, result.Error = config.Failed, "did not confirm the version: "+a.err.Error()
+		}
+		result.ID = a.id
+		results = append(results, result)
+	}
+	return results
+}
+
+func (s *PushService) handleLoad(ctx context.Context, r loadRequest) (config.NodeResult, error) {
+	if s.local.UsesFiles() {
+		return config.NodeResult{State: config.UsesFiles}, nil
+	}
+	err := s.awaitIndex(ctx, r.Index)
+	if err != nil && !s.cluster.HasCaughtUp() && s.cluster.DiskWarning() == "" {
+		return config.NodeResult{State: config.Away}, nil
+	}
+	if err == nil {
+		err = s.local.Load(ctx)
+	}
+	if err == nil && r.Settle {
+		err = s.local.Settle()
+	}
+	switch {
+	case err == nil:
+		return config.NodeResult{State: config.Running}, nil
+	case s.cluster.Stopping():
+		return config.NodeResult{State: config.Away}, nil
+	}
+	return config.NodeResult{State: config.Failed, Error: err.Error()}, nil
+}
+
+func (s *PushService) awaitIndex(ctx context.Context, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	err := s.state.Wait(ctx, index)
+	if err == nil {
+		return nil
+	}
+	if cause := s.cluster.Ready(); cause != nil {
+		err = cause
+	}
+	return fmt.Errorf("has not received the version yet: %w", err)
+}

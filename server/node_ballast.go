@@ -1,0 +1,78 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/durable"
+)
+
+const (
+	ballastFile = "ballast"
+	// The ballast takes maxBallastBytes, but at most 1/ballastDivisor of the file system.
+	maxBallastBytes = 4 << 20
+	ballastDivisor  = 256
+	// ballastRetryInterval also leaves a node the time to record its first term.
+	ballastRetryInterval = 10 * time.Second
+)
+
+// ReleaseBallast empties the file of KeepBallast if the disk is full. A start creates directories and
+// records a term, which XFS and copy-on-write file systems refuse without free space.
+func ReleaseBallast(env Env) {
+	free, _, err := durable.DiskSpace(env.Dir)
+	if err != nil || free >= maxBallastBytes {
+		return
+	}
+	path := filepath.Join(env.Dir, ballastFile)
+	// XFS frees a deleted file in the background, but a truncated one at once.
+	if err = os.Truncate(path, 0); err == nil {
+		env.Logger.Warn("The disk is full; released the space that was set aside for starting", "file", path)
+		err = durable.SyncFile(path)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		env.Logger.Warn("Failed to release the space that was set aside for starting", "err", err)
+	}
+}
+
+// KeepBallast sets disk space aside for the next start, in the background.
+func KeepBallast(env Env) {
+	env.Shutdown.Go(func(ctx context.Context) {
+		if free, _, _ := durable.DiskSpace(env.Dir); free < 2*maxBallastBytes {
+			cluster.Sleep(ctx, ballastRetryInterval)
+		}
+		for ; ctx.Err() == nil; cluster.Sleep(ctx, ballastRetryInterval) {
+			err := growBallast(env.Dir)
+			if durable.IsNoSpace(err) {
+				continue // The node reports its full disk anyway.
+			}
+			if err != nil {
+				env.Logger.Warn("Failed to set disk space aside; this node may not start on a full disk", "err", err)
+			}
+			return
+		}
+	})
+}
+
+func growBallast(dir string) error {
+	_, total, err := durable.DiskSpace(dir)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(filepath.Join(dir, ballastFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	piece := make([]byte, 64<<10) // Small, so that the file keeps as much as fits.
+	missing := min(maxBallastBytes, total/ballastDivisor) - durable.Size(f.Name())
+	for ; missing > 0 && err == nil; missing -= int64(len(piece)) {
+		_, err = f.Write(piece)
+	}
+	return errors.Join(err, f.Close())
+}

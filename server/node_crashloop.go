@@ -1,0 +1,77 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/util/runutil"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
+)
+
+// Activity records the in-flight work of this process on disk, so that after a crash the next
+// process knows which work was running. Startup itself counts as such work.
+type Activity struct {
+	file      *quarantine.InflightFile
+	lastCrash *quarantine.InflightCrash // nil unless the previous process crashed
+	endStart  func()
+}
+
+// OpenActivity opens the activity file and records that the node is starting. If the file cannot
+// be written, for example because the disk is full, the node runs without it.
+func OpenActivity(env Env) *Activity {
+	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_activity_file_failures_total",
+		Help: "Failed attempts to access work.active, the file from which the next start learns which work was running during a crash.",
+	})
+	file, lastCrash := quarantine.OpenInflight(filepath.Join(env.Dir, "work.active"), func(err error) {
+		failures.Inc()
+		env.Logger.Warn("Failed to access the activity file; the next start may not report which work was running during a crash", "err", err)
+	})
+	env.Shutdown.Defer(file.Close)
+	const kind = "start"
+	slot := file.Begin(quarantine.InflightID(kind, ""), kind, "loading the newest snapshot and replaying the log", false)
+	return &Activity{file: file, lastCrash: lastCrash, endStart: func() { file.End(slot) }}
+}
+
+// WatchStartup waits in the background until c has caught up with the cluster. It then records that
+// startup is complete and calls done.
+func (a *Activity) WatchStartup(env Env, c *cluster.Node, done func()) {
+	env.Shutdown.Go(func(ctx context.Context) {
+		err := runutil.Retry(200*time.Millisecond, ctx.Done(), func() error {
+			err := c.Ready()
+			if errors.Is(err, cluster.ErrDiskFull) || errors.Is(err, cluster.ErrClockOff) {
+				return nil // Ready only reports these once the node has caught up.
+			}
+			return err
+		})
+		if err == nil {
+			a.endStart()
+			done()
+		}
+	})
+}
+
+// Close closes the activity file, so that the next process does not assume a crash. It is only
+// needed if the process exits without running the shutdown steps.
+func (a *Activity) Close() error { return a.file.Close() }
+
+// StartQuarantine starts crash-loop protection, which stops a single scrape, rule, query or write
+// from crashing every node in turn.
+func StartQuarantine(env Env, c *cluster.Node, a *Activity) *quarantine.Quarantine {
+	q := quarantine.New(quarantine.Options{
+		Cluster: c, Liveness: c, Dir: env.Dir, File: a.file, Last: a.lastCrash,
+		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer, Memory: env.Memory,
+	})
+	q.Start()
+	env.Shutdown.Defer(q.Stop)
+	return q
+}

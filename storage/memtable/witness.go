@@ -1,0 +1,53 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package memtable
+
+import (
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/storage"
+)
+
+// Witnesses returns a function that returns the newest series with the given value of a label, or 0
+// if there is none.
+func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef {
+	p := x.index()
+	p.mu.Lock()
+	v := p.names[name]
+	p.mu.Unlock()
+	next := 0 // A caller that skips no value follows v.order, which saves the hash lookups.
+	return func(value string) storage.SeriesRef {
+		if v == nil {
+			return 0
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if next < len(v.order) && v.Strings()[v.order[next]] == value {
+			next++
+			return storage.SeriesRef(v.postings[v.order[next-1]].last)
+		}
+		number, ok := v.Find(value)
+		if !ok {
+			return 0
+		}
+		return storage.SeriesRef(v.postings[number].last)
+	}
+}
+
+// SurelyHasSample reports whether the closed range contains one of the timestamps of a series that
+// are known without decoding a chunk.
+func (x indexReader) SurelyHasSample(ref storage.SeriesRef, mint, maxt int64) bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	s := x.at(ref)
+	// math.MinInt64 stands for a missing timestamp.
+	mint, maxt = max(mint, x.from, math.MinInt64+1), min(maxt, x.to, x.version.maxTime(ref, s))
+	within := func(t int64) bool { return mint <= t && t <= maxt }
+	// A series that was loaded from a file has no previous timestamp.
+	if within(s.maxt) || s.commit > 0 && within(s.prevMaxt) || s.n > 0 && within(s.mint()) {
+		return true
+	}
+	return slices.ContainsFunc(s.extraOrZero().full, func(c chunk) bool { return within(c.mint) || within(c.maxt) })
+}

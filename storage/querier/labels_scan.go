@@ -1,0 +1,155 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package querier
+
+import (
+	"context"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/index"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
+)
+
+// yieldInterval is the number of series or values after which a scan lets other queries run. A
+// shorter scan costs less than queueing for the CPU.
+const yieldInterval = 1024
+
+// indexScan reads one source for a label or series call. The index alone does not give the result,
+// because all samples of a series may be deleted or outside the range. Chunks rarely have to be
+// read, though, because a chunk always has samples at its min and max times.
+type indexScan struct {
+	*Source
+	ctx        context.Context
+	mint, maxt int64
+	matchers   []*labels.Matcher
+	prober     seriesutil.Prober // May be nil.
+	steps      int               // Since the last yield.
+
+	b       labels.ScratchBuilder
+	scratch labels.Labels
+	metas   []chunks.Meta
+}
+
+func newIndexScan(ctx context.Context, source *Source, mint, maxt int64, ms []*labels.Matcher) indexScan {
+	p, _ := source.Index.(seriesutil.Prober)
+	return indexScan{Source: source, ctx: ctx, mint: mint, maxt: maxt, matchers: ms, prober: p}
+}
+
+// step counts n series or values. It returns an error if the call was canceled.
+func (s *indexScan) step(n int) error {
+	s.steps += n
+	if s.steps < yieldInterval {
+		return nil
+	}
+	s.steps = 0
+	admission.TaskFromContext(s.ctx).Yield(s.ctx)
+	return context.Cause(s.ctx)
+}
+
+// matchingPostings returns the series that match s.matchers.
+func (s *indexScan) matchingPostings() (index.Postings, error) {
+	if slices.ContainsFunc(s.matchers, visitsAllValues) {
+		if err := s.step(yieldInterval); err != nil {
+			return nil, err
+		}
+	}
+	// Clone, because PostingsForMatchers sorts its arguments.
+	return tsdb.PostingsForMatchers(s.ctx, s.Index, slices.Clone(s.matchers)...)
+}
+
+func visitsAllValues(m *labels.Matcher) bool {
+	return m.Value == "" || m.Type == labels.MatchRegexp || m.Type == labels.MatchNotRegexp
+}
+
+// allInRange reports whether every series is known to have a sample in the range, because the
+// source lies entirely within the range and has no deletes.
+func (s *indexScan) allInRange() bool {
+	return s.Gone == nil && s.MinTime >= s.mint && s.MaxTime <= s.maxt
+}
+
+// labelsOf returns the labels of a series. They are valid until the next series is read.
+func (s *indexScan) labelsOf(ref storage.SeriesRef) (labels.Labels, error) {
+	if err := s.Index.Series(ref, &s.b, nil); err != nil {
+		return labels.EmptyLabels(), err
+	}
+	return s.decodedLabels(), s.step(1)
+}
+
+func (s *indexScan) decodedLabels() labels.Labels {
+	if !s.Mapped {
+		return s.b.Labels()
+	}
+	s.b.Overwrite(&s.scratch)
+	return s.scratch
+}
+
+// hasSample reports whether a series has an undeleted sample in the range.
+func (s *indexScan) hasSample(ref storage.SeriesRef) (_ bool, err error) {
+	if s.Mapped && s.allInRange() { // A memtable also has series that are not committed yet.
+		return true, nil
+	}
+	var deleted tombstones.Intervals
+	if s.prober != nil && s.prober.SurelyHasSample(ref, s.mint, s.maxt) {
+		if s.Gone == nil {
+			return true, nil
+		}
+		if deleted, err = s.decode(ref, nil); len(deleted) == 0 {
+			return err == nil, err
+		}
+	}
+	if deleted, err = s.decode(ref, &s.metas); err != nil {
+		return false, err
+	}
+	for _, m := range overlappingChunks(s.metas, s.mint, s.maxt) {
+		if s.isVisible(m.MinTime, deleted) || s.isVisible(m.MaxTime, deleted) {
+			return true, nil
+		}
+		overlap := tombstones.Interval{Mint: max(m.MinTime, s.mint), Maxt: min(m.MaxTime, s.maxt)}
+		if overlap.IsSubrange(deleted) {
+			continue
+		}
+		if found, err := s.chunkHasSample(m, deleted); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// decode reads the index entry of a series, and returns its deleted intervals. metas may be nil.
+func (s *indexScan) decode(ref storage.SeriesRef, metas *[]chunks.Meta) (tombstones.Intervals, error) {
+	if err := s.Index.Series(ref, &s.b, metas); err != nil || s.Gone == nil {
+		return nil, err
+	}
+	return s.Gone(ref, s.decodedLabels())
+}
+
+func (s *indexScan) isVisible(t int64, deleted tombstones.Intervals) bool {
+	return s.mint <= t && t <= s.maxt && !(tombstones.Interval{Mint: t, Maxt: t}).IsSubrange(deleted)
+}
+
+// chunkHasSample reads a chunk and reports whether it has an undeleted sample in the range.
+func (s *indexScan) chunkHasSample(m chunks.Meta, deleted tombstones.Intervals) (bool, error) {
+	c, iterable, err := s.Chunks.ChunkOrIterable(m)
+	if err != nil {
+		return false, err
+	}
+	if iterable == nil {
+		iterable = c
+	}
+	it := iterable.Iterator(nil)
+	for vt := it.Seek(s.mint); vt != chunkenc.ValNone && it.AtT() <= s.maxt; vt = it.Next() {
+		if s.isVisible(it.AtT(), deleted) {
+			return true, nil
+		}
+	}
+	return false, it.Err()
+}

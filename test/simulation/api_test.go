@@ -1,0 +1,110 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"time"
+
+	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
+	"github.com/prometheus/client_golang/prometheus"
+	commonmodel "github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/relabel"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/util/features"
+	"github.com/prometheus/prometheus/util/notifications"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/remotewrite"
+	apiclient "github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/storage/admission"
+)
+
+// These are the defaults of the flags.
+const (
+	maxStaleness  = 10 * time.Second
+	lookbackDelta = 5 * time.Minute
+)
+
+var apiURL = &url.URL{Scheme: "http", Host: "deucalion.invalid"}
+
+// apiContext returns a context in which backups and restores call the API of p.
+func (p *process) apiContext() context.Context {
+	return apiclient.WithHTTPClient(p.m.w.Context(), &http.Client{Transport: handlerTransport{p.api()}})
+}
+
+// api returns the handler of p. It is built on first use, which saves the time if nothing calls it.
+func (p *process) api() http.Handler {
+	p.apiOnce.Do(func() { p.handler = p.newAPI() })
+	return p.handler
+}
+
+// call sends a request to the API of p. It claims HTTP/2, which gRPC needs.
+func (p *process) call(ctx context.Context, method, uri string, header http.Header, body io.Reader) *httptest.ResponseRecorder {
+	response, request := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, method, uri, body)
+	request.Header, request.ProtoMajor = header, 2
+	p.api().ServeHTTP(response, request)
+	return response
+}
+
+func (p *process) newAPI() http.Handler {
+	registry, logger := prometheus.NewRegistry(), p.m.w.logger
+	p.budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
+	parse := parser.NewParser(parser.Options{})
+	c := api.Config{
+		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
+		Recent: p.island.Complete(p.fsm),
+		Budget: p.budget, Parser: parse, Engine: newEngine(parse), LookbackDelta: lookbackDelta,
+		Scraping: &scrape.Manager{}, Ruler: p.rules,
+		PrometheusConfig: func() config.Config {
+			return config.Config{GlobalConfig: config.GlobalConfig{ExternalLabels: p.externalLabels()}}
+		},
+		Features: features.NewRegistry(),
+		Site:     api.SiteOptions{Documented: []string{"/query"}, ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
+		Status: api.StatusOptions{
+			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
+			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },
+			Island:     p.island.Notice,
+			LastReload: func() (bool, time.Time) { return true, time.Now() },
+		},
+		Reads:      api.DefaultReadOptions(),
+		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
+		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
+		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
+		Logger:     logger, Registerer: registry, Gatherer: registry,
+	}
+	c.Reads.Timeout = time.Minute
+	if p.scrapes != nil {
+		c.Scraping, c.Scraper = p.scrapes.Manager(), p.scrapes
+	}
+	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
+	if p.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
+		c.Admin.Bucket = p.longTerm.Admin
+	}
+	h, err := api.New(c)
+	require.NoError(p.m.w, err)
+	return h
+}
+
+type handlerTransport struct{ http.Handler }
+
+func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w, served := httptest.NewRecorder(), httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body)
+	served.Header = r.Header
+	t.ServeHTTP(w, served)
+	resp := w.Result()
+	resp.Request = r
+	return resp, nil
+}
