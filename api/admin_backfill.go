@@ -183,7 +183,7 @@ func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []s
 	if err != nil {
 		return nil, err
 	}
-	imported, err := a.cfg.Admin.Imports.ImportBlocks(ctx, dir)
+	imported, err := a.cfg.Admin.Imports.ImportBlocks(ctx, imports.Options{}, dir)
 	switch {
 	case errors.Is(err, imports.ErrRejected):
 		return nil, badData(err)

@@ -23,8 +23,8 @@ const importIdleTimeout = 5 * time.Minute
 // Importer imports TSDB blocks into the cluster. *imports.Importer implements it.
 type Importer interface {
 	// Import imports the blocks in a tar archive. It may return both a report and an error.
-	Import(ctx context.Context, tarball io.Reader) (*imports.Report, error)
-	ImportBlocks(ctx context.Context, dirs ...string) (*imports.Report, error)
+	Import(ctx context.Context, o imports.Options, tarball io.Reader) (*imports.Report, error)
+	ImportBlocks(ctx context.Context, o imports.Options, dirs ...string) (*imports.Report, error)
 	Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error)
 	Retention() imports.Retention
 	Limits(imports.Choice) imports.Limits
@@ -39,15 +39,15 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	if err != nil {
 		return res, badData(err)
 	}
-	ctx := imports.WithDedup(r.Context(), dedup)
+	ctx, options := r.Context(), imports.Options{Dedup: dedup}
 	isSet := func(name string) bool { return params.Get(name) == "true" }
 	if isSet("batch") {
-		ctx = imports.WithBatch(ctx, imports.Batch{SecondReplica: isSet("second_replica"), Verified: isSet("verified")})
+		options.Batch = &imports.Batch{SecondReplica: isSet("second_replica"), Verified: isSet("verified")}
 	}
 	if !isSet("accept_gaps") {
-		ctx = imports.WithoutGaps(ctx, a.cfg.Retention.choice())
+		options.RefuseGaps = new(a.cfg.Retention.choice())
 	}
-	report, err := a.cfg.Admin.Imports.Import(ctx, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
+	report, err := a.cfg.Admin.Imports.Import(ctx, options, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {
 		res = adminResult{index: report.Index, data: report}
 	}

@@ -265,7 +265,7 @@ func (n *node) ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal
 }
 
 // Import accepts any body and reports its size in bytes as the number of samples.
-func (n *node) Import(_ context.Context, tarball io.Reader) (*imports.Report, error) {
+func (n *node) Import(_ context.Context, _ imports.Options, tarball io.Reader) (*imports.Report, error) {
 	size, err := io.Copy(io.Discard, tarball)
 	if err != nil {
 		return nil, err
@@ -275,7 +275,7 @@ func (n *node) Import(_ context.Context, tarball io.Reader) (*imports.Report, er
 }
 
 // ImportBlocks accepts any blocks without reading them.
-func (n *node) ImportBlocks(context.Context, ...string) (*imports.Report, error) {
+func (n *node) ImportBlocks(context.Context, imports.Options, ...string) (*imports.Report, error) {
 	s := n.now()
 	return &imports.Report{Index: s.ImportIndex}, s.ImportErr
 }

@@ -115,7 +115,7 @@ func TestImportWithWrongClock(t *testing.T) {
 		n := nodes[1]
 		// Set the clock to 1970, just before the samples of blockOf.
 		off[n.ID()].Store(-time.Now().UnixNano())
-		_, err := n.Import(t.Context(), blockOf(t, 0, 10))
+		_, err := n.Import(t.Context(), imports.Options{}, blockOf(t, 0, 10))
 		require.ErrorIs(t, err, cluster.ErrClockOff)
 		require.NotErrorIs(t, err, imports.ErrRejected)
 		require.Empty(t, n.importDirs())

@@ -41,7 +41,7 @@ func TestImportOfManyBlocks(t *testing.T) {
 			write(start+2*i, 1)
 			write(start+2*i, 2)
 		}
-		r, err := n.Import(imports.WithDedup(t.Context(), imports.DedupNever), packDir(t, dir))
+		r, err := n.Import(t.Context(), imports.Options{Dedup: imports.DedupNever}, packDir(t, dir))
 		require.NoError(t, err)
 		require.Len(t, r.Blocks, written)
 		require.EqualValues(t, 2, r.Expired)

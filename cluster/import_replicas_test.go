@@ -64,7 +64,7 @@ func writeReplica(t testing.TB, dir string, d hatest.Data, length int64, replica
 
 func (n *testNode) importReplica(d hatest.Data, length int64, dedup imports.Dedup) *imports.Report {
 	n.t.Helper()
-	r, err := n.Import(imports.WithDedup(n.t.Context(), dedup), packDir(n.t, writeReplica(n.t, n.t.TempDir(), d, length, "")))
+	r, err := n.Import(n.t.Context(), imports.Options{Dedup: dedup}, packDir(n.t, writeReplica(n.t, n.t.TempDir(), d, length, "")))
 	require.NoError(n.t, err)
 	return r
 }
@@ -91,7 +91,7 @@ func TestImportPairConcurrently(t *testing.T) {
 		errs := make([]error, len(archives))
 		var wg sync.WaitGroup
 		for i, archive := range archives {
-			wg.Go(func() { _, errs[i] = nodes[i].Import(t.Context(), archive) })
+			wg.Go(func() { _, errs[i] = nodes[i].Import(t.Context(), imports.Options{}, archive) })
 		}
 		wg.Wait()
 		require.Equal(t, []error{nil, nil}, errs)
@@ -157,8 +157,8 @@ func TestBatchContinuesASecondReplica(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startSingleNode(t)
 		n.importReplica(a, hatest.Hour, imports.DedupAuto)
-		ctx := imports.WithBatch(t.Context(), imports.Batch{SecondReplica: true})
-		_, err := n.Import(ctx, packDir(t, writeReplica(t, t.TempDir(), b, hatest.Hour, "")))
+		options := imports.Options{Batch: &imports.Batch{SecondReplica: true}}
+		_, err := n.Import(t.Context(), options, packDir(t, writeReplica(t, t.TempDir(), b, hatest.Hour, "")))
 		require.NoError(t, err)
 		hatest.RequireSameResults(t, healthy, n.fsm, pairQueried, gaugeQueries)
 	})

@@ -73,7 +73,7 @@ func TestImportReportsTheSizeLimit(t *testing.T) {
 func TestImportWaitsForTheBucket(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startSingleNode(t)
-		n.SetBackfillUploader(func(context.Context, string, int64) error { return nil })
+		n.SetBackfillUploader(func(context.Context, string, int64, func() error) error { return nil })
 		var add, remove kv.Changes
 		for i := range uint64(8193) {
 			key := kv.HistoryChanges.Key(kv.HexID(i))
@@ -81,7 +81,7 @@ func TestImportWaitsForTheBucket(t *testing.T) {
 			key.Delete(&remove)
 		}
 		require.NoError(t, n.PutAsLeader(t.Context(), add))
-		_, err := n.Import(t.Context(), blockOf(t, 0, 5))
+		_, err := n.Import(t.Context(), imports.Options{}, blockOf(t, 0, 5))
 		require.ErrorContains(t, err, "waiting to be applied to object storage")
 		require.NotErrorIs(t, err, imports.ErrRejected, "the caller must retry")
 		require.NoError(t, n.PutAsLeader(t.Context(), remove))
@@ -92,9 +92,9 @@ func TestImportWaitsForTheBucket(t *testing.T) {
 func TestBatchOfExpiredBlocksSucceeds(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startWithCutoff(t, entry.Settings{})
-		_, err := n.Import(t.Context(), blockOf(t, 0, 4))
+		_, err := n.Import(t.Context(), imports.Options{}, blockOf(t, 0, 4))
 		require.ErrorIs(t, err, imports.ErrRejected)
-		r, err := n.Import(imports.WithBatch(t.Context(), imports.Batch{}), blockOf(t, 0, 4))
+		r, err := n.Import(t.Context(), imports.Options{Batch: &imports.Batch{}}, blockOf(t, 0, 4))
 		require.NoError(t, err)
 		require.EqualValues(t, 4, r.Expired)
 		require.Empty(t, n.importDirs())
@@ -105,7 +105,7 @@ func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startWithCutoff(t, entry.Settings{Bucket: true})
 		for _, to := range []int{5, 25} {
-			_, err := n.Import(t.Context(), blockOf(t, 0, to))
+			_, err := n.Import(t.Context(), imports.Options{}, blockOf(t, 0, to))
 			require.ErrorIs(t, err, imports.ErrRejected)
 			require.ErrorIs(t, err, imports.ErrNoBucket)
 		}
@@ -121,7 +121,7 @@ func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
 		_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 		require.NoError(t, err)
 		uploads, uploadErr := 0, io.ErrClosedPipe
-		n.SetBackfillUploader(func(_ context.Context, dir string, _ int64) error {
+		n.SetBackfillUploader(func(_ context.Context, dir string, _ int64, _ func() error) error {
 			require.FileExists(t, filepath.Join(dir, "index"))
 			uploads++
 			return uploadErr
@@ -131,14 +131,14 @@ func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
 		writeBlock(t, dir, 4, 25)
 		for _, full := range []*testNode{n, followers[0]} {
 			before := free[full.ID()].Swap(minFree + 1)
-			_, err = n.Import(t.Context(), packDir(t, dir))
+			_, err = n.Import(t.Context(), imports.Options{}, packDir(t, dir))
 			require.ErrorContains(t, err, cluster.ErrDiskFull.Error())
 			require.ErrorContains(t, err, "node "+full.ID())
 			require.Zero(t, uploads)
 			free[full.ID()].Store(before)
 		}
 
-		_, err = n.Import(t.Context(), packDir(t, dir))
+		_, err = n.Import(t.Context(), imports.Options{}, packDir(t, dir))
 		require.ErrorContains(t, err, "may already be in object storage")
 		for _, member := range nodes {
 			require.Empty(t, member.importDirs())
@@ -169,7 +169,7 @@ func TestImportBlocksOwnsItsFiles(t *testing.T) {
 			simulate(t, func(t *sim) {
 				n := startNode(t, cluster.Config{NodeID: "n0"})
 				n.waitReady()
-				_, err := n.ImportBlocks(t.Context(), blocks[0])
+				_, err := n.ImportBlocks(t.Context(), imports.Options{}, blocks[0])
 				require.NoError(t, err)
 				require.NoError(t, os.Remove(filepath.Join(dir, "index")))
 				for _, file := range filetest.ListFiles(t, filepath.Join(n.cfg.Dir, "imports")) {

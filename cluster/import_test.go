@@ -67,7 +67,7 @@ func (n *testNode) mustImport(b io.Reader) *imports.Report {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	defer cancel()
-	r, err := n.Import(ctx, b)
+	r, err := n.Import(ctx, imports.Options{}, b)
 	require.NoError(n.t, err)
 	return r
 }
@@ -137,7 +137,7 @@ func TestImportWithFullMember(t *testing.T) {
 			other.eventually("the level is known", func() bool { return other.Reports()[n.ID()].Disk == level })
 		}
 		setDisk(full, minFree-1, "low")
-		_, err := other.Import(t.Context(), blockOf(t, 0, 20))
+		_, err := other.Import(t.Context(), imports.Options{}, blockOf(t, 0, 20))
 		require.ErrorContains(t, err, "not all members could fetch the blocks: node "+full.ID())
 
 		setDisk(full, minFree/4, "critical")
@@ -155,7 +155,7 @@ func TestImportWithFullMember(t *testing.T) {
 		free[leader.ID()].Store(minFree / 4)
 		setDisk(full, minFree/4, "critical")
 		setDisk(leader, minFree/4, "critical")
-		_, err = other.Import(t.Context(), blockOf(t, 30, 40))
+		_, err = other.Import(t.Context(), imports.Options{}, blockOf(t, 30, 40))
 		require.ErrorContains(t, err, cluster.ErrDiskFull.Error(), "a quorum needs the blocks")
 	})
 }
@@ -215,7 +215,7 @@ func TestImportRejectsInvalidInput(t *testing.T) {
 			"flipped":           flipped(t, good),
 			"short tombstones":  shortTombstones(t, good),
 		} {
-			_, err := n.Import(t.Context(), bytes.NewReader(b))
+			_, err := n.Import(t.Context(), imports.Options{}, bytes.NewReader(b))
 			require.ErrorIs(t, err, imports.ErrRejected, name)
 			t.Log(name, err)
 		}
@@ -237,7 +237,7 @@ func TestImportOfTruncatedArchive(t *testing.T) {
 		writeBlock(t, dir, 5, 10)
 		whole := packDir(t, dir).Bytes()
 		for i := 0; i < len(whole); i += 128 {
-			_, err := n.Import(t.Context(), bytes.NewReader(whole[:i]))
+			_, err := n.Import(t.Context(), imports.Options{}, bytes.NewReader(whole[:i]))
 			require.ErrorIs(t, err, imports.ErrRejected, "%d of %d bytes", i, len(whole))
 			require.ErrorContains(t, err, "is truncated")
 		}
@@ -258,7 +258,7 @@ func TestImportOfSparseFile(t *testing.T) {
 		n.waitReady()
 		for _, bits := range []int{50, 61, 62} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			_, err := n.Import(ctx, bytes.NewReader(sparseTar(t, "x/index", 1<<bits)))
+			_, err := n.Import(ctx, imports.Options{}, bytes.NewReader(sparseTar(t, "x/index", 1<<bits)))
 			cancel()
 			require.ErrorIs(t, err, cluster.ErrDiskFull, "%d bits", bits)
 		}
@@ -336,7 +336,7 @@ func missedImport(t *sim) (up []*testNode, down *testNode) {
 	leader, rest := leaderOf(t, nodes)
 	rest[1].crash()
 	require.Eventually(t, func() bool {
-		_, err := leader.Import(t.Context(), blockOf(t, 0, 30))
+		_, err := leader.Import(t.Context(), imports.Options{}, blockOf(t, 0, 30))
 		return err == nil
 	}, time.Minute, 100*time.Millisecond)
 	time.Sleep(11 * time.Minute) // Wait until the files are no longer held open for other nodes.

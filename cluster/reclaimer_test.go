@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
@@ -233,7 +234,7 @@ func TestImportThatDoesNotFitLeavesNoFiles(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
 		free[nodes[2].ID()].Store(minFree + 1<<10)
-		_, err := nodes[0].Import(t.Context(), blockOf(t, 0, 30))
+		_, err := nodes[0].Import(t.Context(), imports.Options{}, blockOf(t, 0, 30))
 		require.ErrorContains(t, err, "node n2: disk is full")
 		time.Sleep(time.Second)
 		for _, n := range nodes {

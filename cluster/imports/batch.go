@@ -3,8 +3,6 @@
 
 package imports
 
-import "context"
-
 const (
 	// MaxBlocks limits the blocks in one archive. Commands split larger imports into batches.
 	MaxBlocks = 1024
@@ -21,16 +19,4 @@ type Batch struct {
 	// Verified reports that the caller compares the cluster's samples with its own, as a restore does.
 	// The import then does not look for conflicts, which can take a read of the bucket.
 	Verified bool
-}
-
-type batchKey struct{}
-
-// WithBatch returns a context whose imports are batches of a larger import.
-func WithBatch(ctx context.Context, b Batch) context.Context {
-	return context.WithValue(ctx, batchKey{}, b)
-}
-
-func batchOf(ctx context.Context) (b Batch, isBatch bool) {
-	b, isBatch = ctx.Value(batchKey{}).(Batch)
-	return b, isBatch
 }

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"os"
 	"time"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // cutoffMargin is how far the retention cutoff is expected to advance during an import. If it
@@ -19,11 +17,16 @@ const cutoffMargin = 6 * time.Hour
 
 var errChangesFull = errors.New("too many deletes and imports are waiting to be applied to object storage; check the bucket and retry")
 
-// SetBackfillUploader registers put, which uploads samples that are too old for the local retention
-// to long-term storage. put must store the samples of the block in dir that are older than before.
-// SetBackfillUploader must be called before the first import.
-func (m *Importer) SetBackfillUploader(put func(ctx context.Context, dir string, before int64) error) {
-	m.uploadOld = put
+// Uploader stores the samples of the block in dir that are older than before in long-term storage.
+// It calls checkDeletes each time it has noted which deletes a new block will claim to reflect.
+type Uploader func(ctx context.Context, dir string, before int64, checkDeletes func() error) error
+
+// SetBackfillUploader registers put for the samples that are too old for the local retention. It
+// must be called before the first import.
+func (m *Importer) SetBackfillUploader(put Uploader) { m.uploadOld = put }
+
+func (j *preparation) upload(ctx context.Context, dir string, before int64) error {
+	return j.uploadOld(ctx, dir, before, func() error { return j.checkDeletes(ctx, dir) })
 }
 
 // uploadBoundary returns the timestamp before which imported samples must be uploaded, because
@@ -60,7 +63,7 @@ func (j *preparation) transfer(ctx context.Context) error {
 	}
 	for _, b := range j.old {
 		dir := b.Dir(j.uploadDir)
-		err := j.uploadOld(ctx, dir, j.before)
+		err := j.upload(ctx, dir, j.before)
 		if err == nil {
 			err = os.RemoveAll(dir)
 		}
@@ -82,14 +85,14 @@ func (j *preparation) explainPartial(err error) error {
 
 // uploadRemainder uploads the samples that expired during the import, if the cutoff has advanced
 // past before, the boundary used for the first upload.
-func (m *Importer) uploadRemainder(ctx context.Context, x entry.Import, before int64) error {
-	now := m.fsm.Cutoff()
-	if m.uploadOld == nil || now <= before {
+func (j *preparation) uploadRemainder(ctx context.Context, before int64) error {
+	now := j.fsm.Cutoff()
+	if j.uploadOld == nil || now <= before {
 		return nil
 	}
-	for _, b := range x.Blocks {
+	for _, b := range j.entry.Blocks {
 		if b.MinTime < now {
-			if err := m.uploadOld(ctx, b.Dir(m.path(x.ID)), now+cutoffMargin.Milliseconds()); err != nil {
+			if err := j.upload(ctx, b.Dir(j.path(j.entry.ID)), now+cutoffMargin.Milliseconds()); err != nil {
 				return err
 			}
 		}

@@ -58,7 +58,7 @@ func (j *preparation) writeResolved(ctx context.Context, p storage.Prepared, dir
 		err = errors.Join(err, open.close())
 	}()
 	mint, maxt := p.MinTime, p.MaxTime-1
-	if !j.refusesGaps || j.uploadOld == nil {
+	if j.opts.RefuseGaps == nil || j.uploadOld == nil {
 		// No snapshot has older samples, and an import may be meant to replace unreadable ones.
 		mint = max(mint, j.fsm.Cutoff())
 	}
@@ -133,7 +133,7 @@ func (j *preparation) reportConflicts() error {
 	const replace = "to replace stored values, remove them with deucalion delete-series and import again"
 	// The rules of two HA replicas record their own values at the same timestamps.
 	isSecondReplica := j.reason != ""
-	if j.refusesGaps && !isSecondReplica {
+	if j.opts.RefuseGaps != nil && !isSecondReplica {
 		return fmt.Errorf("%w: %s; %s, %s", ErrRejected, problem, replace, orAcceptGaps)
 	}
 	r.Warnings = append(r.Warnings, problem+", and the earlier values stay; "+replace)

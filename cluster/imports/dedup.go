@@ -55,18 +55,6 @@ func ParseDedup(s string) (Dedup, error) {
 	return "", fmt.Errorf("invalid value %q for dedup; use auto, always or never", s)
 }
 
-type dedupKey struct{}
-
-// WithDedup returns a context whose imports use d.
-func WithDedup(ctx context.Context, d Dedup) context.Context {
-	return context.WithValue(ctx, dedupKey{}, d)
-}
-
-func dedupOf(ctx context.Context, fallback Dedup) Dedup {
-	d, _ := ctx.Value(dedupKey{}).(Dedup)
-	return cmp.Or(d, fallback)
-}
-
 // SetStored sets the existing samples against which imports are deduplicated, if there are more
 // than the local ones. They must not include samples that another program may delete. SetStored
 // must be called before the first import.
@@ -131,7 +119,7 @@ func (j *preparation) reportDedup() {
 // deduplicate returns the block to import instead of whole, which is prepared from b. The result
 // has no samples and no files if the block is redundant.
 func (j *preparation) deduplicate(ctx context.Context, b stagedBlock, whole storage.Prepared) (p storage.Prepared, err error) {
-	if j.from.dedup == DedupNever {
+	if j.opts.Dedup == DedupNever {
 		return whole, nil
 	}
 	parent, fill := j.path(j.entry.ID), filepath.Join(j.uploadDir, "fill-"+whole.ULID.String())
@@ -181,7 +169,7 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 	if err == nil && before.Alternating {
 		err = j.checkOrigin(b)
 	}
-	if err != nil || !j.decide(j.from.dedup, b, before) || before.Shared == whole.Samples {
+	if err != nil || !j.decide(j.opts.Dedup, b, before) || before.Shared == whole.Samples {
 		return s, err
 	}
 	from, to := replicas.Widen(mint, maxt)

@@ -18,15 +18,6 @@ import (
 // errOvertaken means that the caller of an import must apply further deletes to its blocks.
 var errOvertaken = errors.New("samples may have been deleted during their import, so it must be repeated without them")
 
-type deletesKey struct{}
-
-// WithDeletesApplied returns a context for the import of old samples that nobody has asked to
-// restore. The caller has applied the deletes up to the given log index to them. The import fails
-// instead of undoing a later delete, and the caller may then apply that one too and try again.
-func WithDeletesApplied(ctx context.Context, index uint64) context.Context {
-	return context.WithValue(ctx, deletesKey{}, index)
-}
-
 // MissedDeletes returns the deletes that users have made after a log index. complete is false if the
 // cluster no longer knows all of them.
 func MissedDeletes(f *fsm.FSM, after uint64) (missed []storage.Deletion, complete bool, _ error) {
@@ -46,15 +37,14 @@ func MissedDeletes(f *fsm.FSM, after uint64) (missed []storage.Deletion, complet
 	return missed, complete, nil
 }
 
-// CheckDeletes returns an error if ctx is from WithDeletesApplied, and f has applied a later delete
+// checkDeletes returns an error if the state machine has applied a delete after DeletesApplied
 // that may match samples of the blocks in dirs. Other deletes do not count, because a job that
 // deletes regularly could otherwise keep a long import from ever finishing.
-func CheckDeletes(ctx context.Context, f *fsm.FSM, dirs ...string) error {
-	applied, guarded := ctx.Value(deletesKey{}).(uint64)
-	if !guarded {
+func (j *preparation) checkDeletes(ctx context.Context, dirs ...string) error {
+	if j.opts.DeletesApplied == nil {
 		return nil
 	}
-	missed, complete, err := MissedDeletes(f, applied)
+	missed, complete, err := MissedDeletes(j.fsm, *j.opts.DeletesApplied)
 	switch {
 	case err != nil:
 		return err
@@ -96,22 +86,22 @@ func checkBlockAgainst(ctx context.Context, dir string, deletes []storage.Deleti
 	return nil
 }
 
-// guardAgainstDeletes checks x against all committed deletes, if ctx is from WithDeletesApplied. It
-// leaves the deletes between this check and the commit of x to the state machine.
-func (m *Importer) guardAgainstDeletes(ctx context.Context, x *entry.Import) error {
-	if ctx.Value(deletesKey{}) == nil {
+// guardAgainstDeletes checks the entry against all committed deletes, if DeletesApplied is set. It
+// leaves the deletes between this check and the commit to the state machine.
+func (j *preparation) guardAgainstDeletes(ctx context.Context) error {
+	if j.opts.DeletesApplied == nil {
 		return nil
 	}
-	checked, err := m.catchUp(ctx)
+	checked, err := j.catchUp(ctx)
 	if err != nil {
 		return err
 	}
-	x.DeletesChecked = checked
+	j.entry.DeletesChecked = checked
 	var dirs []string
-	for _, b := range x.Blocks {
-		dirs = append(dirs, b.Dir(m.path(x.ID)))
+	for _, b := range j.entry.Blocks {
+		dirs = append(dirs, b.Dir(j.path(j.entry.ID)))
 	}
-	return CheckDeletes(ctx, m.fsm, dirs...)
+	return j.checkDeletes(ctx, dirs...)
 }
 
 // explainLate returns the reason why the state machine has ignored x.

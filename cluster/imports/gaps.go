@@ -19,21 +19,11 @@ import (
 
 const orAcceptGaps = "or import only the other samples with --accept-gaps (API: accept_gaps=true)"
 
-type gapsKey struct{}
-
 // Choice is what a node's own settings say about the default retention.
 type Choice struct {
 	Chosen bool // See Limits.Chosen.
 	// Pending reports that the node awaits its first configuration, and that no flag sets a retention.
 	Pending bool
-}
-
-// WithoutGaps returns a context whose imports fail, before they store anything, if they would leave
-// out samples that the user has not chosen to lose.
-//
-// Imports that the server starts itself have nobody to ask, so they report such samples instead.
-func WithoutGaps(ctx context.Context, choice Choice) context.Context {
-	return context.WithValue(ctx, gapsKey{}, choice)
 }
 
 // Limits returns the limits that are in effect, or that the first configuration brings by default.
@@ -50,8 +40,8 @@ func (m *Importer) Limits(choice Choice) Limits {
 }
 
 // checkLimits refuses the gaps that the metadata of the blocks shows.
-func (j *preparation) checkLimits(staged []stagedBlock, isBatch bool) error {
-	if !j.refusesGaps {
+func (j *preparation) checkLimits(staged []stagedBlock) error {
+	if j.opts.RefuseGaps == nil {
 		return nil
 	}
 	var all []Meta
@@ -60,7 +50,7 @@ func (j *preparation) checkLimits(staged []stagedBlock, isBatch bool) error {
 	}
 	raw, now := rawBlocks(all), time.Now()
 	err := j.limits.checkDefault(raw, now, toleratedPause) // The newest blocks may be in another batch.
-	if !isBatch {                                          // Only the caller knows all blocks of a larger import.
+	if j.opts.Batch == nil {                               // Only the caller knows all blocks of a larger import.
 		err = j.limits.Check(all, now)
 	}
 	switch {
@@ -77,7 +67,7 @@ func (j *preparation) checkLimits(staged []stagedBlock, isBatch bool) error {
 // they are left to the default retention.
 func (j *preparation) checkOtherSeries(ctx context.Context, name string, p storage.Prepared) error {
 	oldest := OldestUsual(time.Now())
-	if !j.refusesGaps || !j.limits.IsDefault() || j.limits.OtherSeries == 0 || p.MinTime >= oldest {
+	if j.opts.RefuseGaps == nil || !j.limits.IsDefault() || j.limits.OtherSeries == 0 || p.MinTime >= oldest {
 		return nil
 	}
 	policy := j.fsm.RetentionState().Hiding()
@@ -102,7 +92,7 @@ func (j *preparation) checkOrigin(b seenBlock) error {
 	i := slices.IndexFunc(j.seen, func(x seenBlock) bool {
 		return x.origin != b.origin && x.minTime < b.maxTime && b.minTime < x.maxTime
 	})
-	if i < 0 || !j.refusesGaps || j.from.dedup != DedupAuto {
+	if i < 0 || j.opts.RefuseGaps == nil || j.opts.Dedup != DedupAuto {
 		return nil
 	}
 	return fmt.Errorf("%w: blocks with the external labels %s and %s have the same series, which the cluster would store as one; "+

@@ -23,6 +23,7 @@
 package imports
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,22 @@ var (
 	// ErrRejected is returned when the input cannot be imported.
 	ErrRejected = errors.New("import rejected")
 )
+
+// Options control one import. The zero value selects the defaults.
+type Options struct {
+	// Dedup defaults to DedupAuto for Import, and to DedupNever for ImportBlocks.
+	Dedup Dedup
+	// Batch is set if the import is a part of a larger one.
+	Batch *Batch
+	// RefuseGaps, if set, makes the import fail, before it stores anything, if it would leave out
+	// samples that the user has not chosen to lose. Imports that the server starts itself have nobody
+	// to ask, so they report such samples instead.
+	RefuseGaps *Choice
+	// DeletesApplied is set for old samples that nobody has asked to restore. The caller has applied
+	// the deletes up to this log index to them. The import fails instead of undoing a later delete,
+	// and the caller may then apply that one too and try again.
+	DeletesApplied *uint64
+}
 
 // Report describes the result of an import.
 type Report struct {
@@ -99,10 +116,10 @@ type Importer struct {
 	*store
 	cluster   *cluster.Node
 	fsm       *fsm.FSM
-	uploadOld func(ctx context.Context, dir string, before int64) error // See SetBackfillUploader.
-	stored    promstorage.Queryable                                     // See SetStored.
-	preceding promstorage.Queryable                                     // See SetPreceding.
-	claimed   atomic.Bool                                               // See acquireTurn.
+	uploadOld Uploader              // See SetBackfillUploader.
+	stored    promstorage.Queryable // See SetStored.
+	preceding promstorage.Queryable // See SetPreceding.
+	claimed   atomic.Bool           // See acquireTurn.
 	// Held while this node runs an import.
 	runMu     sync.Mutex
 	runningID atomic.Value // ID of that import, or "".
@@ -160,8 +177,7 @@ func (m *Importer) touch(id string) {
 // Import reads blocks from a tar archive, distributes them to all live members, and adds their
 // samples at a single log index. Existing samples win over imported ones. It can be called on any
 // node and returns once all live members serve the samples. If ctx carries a fencing term (see
-// cluster.TermOf), the import has no effect after that term. The samples of a second HA replica are
-// deduplicated with DedupAuto, unless ctx says otherwise; see WithDedup.
+// cluster.TermOf), the import has no effect after that term.
 //
 // An import may take any time, but fails if it makes no progress for progress.StallTimeout.
 //
@@ -169,21 +185,21 @@ func (m *Importer) touch(id string) {
 // cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
 // are returned together with the report. Samples for the bucket are stored before the entry, so they
 // can remain after a failure. The error then says so.
-func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
+func (m *Importer) Import(ctx context.Context, o Options, tarball io.Reader) (*Report, error) {
 	stage := func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }
-	return m.run(ctx, source{stage: stage, dedup: dedupOf(ctx, DedupAuto)})
+	o.Dedup = cmp.Or(o.Dedup, DedupAuto)
+	return m.run(ctx, source{stage: stage}, o)
 }
 
 // ImportBlocks is like Import, for blocks that a server on this machine has written. It follows
 // symbolic links, and hard-links the files where possible and copies them otherwise. The originals
-// are not modified. The default for WithDedup is DedupNever.
-func (m *Importer) ImportBlocks(ctx context.Context, dirs ...string) (*Report, error) {
-	from := m.localBlocks(dirs)
-	from.dedup = dedupOf(ctx, DedupNever)
-	return m.run(ctx, from)
+// are not modified.
+func (m *Importer) ImportBlocks(ctx context.Context, o Options, dirs ...string) (*Report, error) {
+	o.Dedup = cmp.Or(o.Dedup, DedupNever)
+	return m.run(ctx, m.localBlocks(dirs), o)
 }
 
-func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
+func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, error) {
 	if !m.runMu.TryLock() {
 		return nil, ErrBusy
 	}
@@ -199,13 +215,13 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		return nil, err
 	}
 	defer m.drop(x.ID + uploadSuffix)
-	job, err := m.prepareBlocks(ctx, &x, from, before)
+	job, err := m.prepareBlocks(ctx, &x, from, o, before)
 	if err != nil {
 		m.drop(x.ID)
 		return nil, err
 	}
 	if err = job.transfer(ctx); err == nil {
-		err = m.guardAgainstDeletes(ctx, &x)
+		err = job.guardAgainstDeletes(ctx)
 	}
 	if err != nil {
 		m.abort(x.ID)
@@ -235,7 +251,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	// A node that is down fetches the blocks before it applies later entries.
 	_, err = m.cluster.AwaitAll(ctx, res.Index, "")
 	if err == nil {
-		err = m.uploadRemainder(ctx, x, before)
+		err = job.uploadRemainder(ctx, before)
 	}
 	err = errors.Join(err, m.reportExpired(ctx, report, job.installs))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {

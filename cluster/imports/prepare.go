@@ -4,6 +4,7 @@
 package imports
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,16 +32,15 @@ import (
 type source struct {
 	stage   func(ctx context.Context, dir string) (n int, err error)
 	trusted bool // See storage.PrepareImport.
-	dedup   Dedup
 }
 
 // prepareBlocks validates and prepares the blocks from a source, and stores nothing yet. It adds the
 // blocks that extend past the retention cutoff to x.Blocks. If the node has a bucket, the blocks with
 // samples older than before stay in the upload directory, which the caller removes.
-func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from source, before int64) (*preparation, error) {
+func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from source, o Options, before int64) (*preparation, error) {
 	uploadDir := m.path(x.ID) + uploadSuffix
 	n, err := from.stage(ctx, uploadDir)
-	if err == nil && from.dedup != DedupNever {
+	if err == nil && o.Dedup != DedupNever {
 		err = m.acquireTurn(ctx, x.ID)
 	}
 	if err != nil {
@@ -49,9 +49,8 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 	if err := os.Mkdir(m.path(x.ID), 0o755); err != nil {
 		return nil, err
 	}
-	job, staged := m.newPreparation(ctx, x, from, before), m.stagedBlocks(uploadDir, n)
-	_, isBatch := batchOf(ctx)
-	if err := job.checkLimits(staged, isBatch); err != nil {
+	job, staged := m.newPreparation(x, from, o, before), m.stagedBlocks(uploadDir, n)
+	if err := job.checkLimits(staged); err != nil {
 		return nil, err
 	}
 	step := progress.Begin(ctx, "Verifying the blocks", int64(n), "blocks")
@@ -64,7 +63,7 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 	}
 	step.End()
 	r := job.report
-	if len(r.Blocks) == 0 && !isBatch {
+	if len(r.Blocks) == 0 && o.Batch == nil {
 		return nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
 	if err := job.reportConflicts(); err != nil {
@@ -112,11 +111,11 @@ type preparation struct {
 	*Importer
 	entry              *entry.Import
 	from               source
+	opts               Options
 	uploadDir          string
 	before             int64
 	safeUntil, maxTime time.Time // See cluster.Node.Newest.
 	limits             Limits
-	refusesGaps        bool // See WithoutGaps.
 	// compareWith has the samples with which the blocks can conflict. It is nil if the caller compares them.
 	compareWith promstorage.Queryable
 
@@ -127,12 +126,11 @@ type preparation struct {
 	dedupState
 }
 
-func (m *Importer) newPreparation(ctx context.Context, x *entry.Import, from source, before int64) *preparation {
-	j := &preparation{Importer: m, entry: x, from: from, before: before, uploadDir: m.path(x.ID) + uploadSuffix, report: &Report{}}
+func (m *Importer) newPreparation(x *entry.Import, from source, o Options, before int64) *preparation {
+	j := &preparation{Importer: m, entry: x, from: from, opts: o, before: before, uploadDir: m.path(x.ID) + uploadSuffix, report: &Report{}}
 	j.safeUntil, j.maxTime = m.cluster.Newest()
-	choice, refusesGaps := ctx.Value(gapsKey{}).(Choice)
-	j.limits, j.refusesGaps = m.Limits(choice), refusesGaps
-	batch, _ := batchOf(ctx)
+	j.limits = m.Limits(*cmp.Or(o.RefuseGaps, &Choice{}))
+	batch := cmp.Or(o.Batch, &Batch{})
 	if batch.SecondReplica {
 		j.reason = "like the earlier blocks of the import"
 	}
@@ -140,7 +138,7 @@ func (m *Importer) newPreparation(ctx context.Context, x *entry.Import, from sou
 	case batch.Verified:
 	case !from.trusted:
 		j.compareWith = m.preceding
-	case from.dedup != DedupNever && m.uploadOld != nil:
+	case o.Dedup != DedupNever && m.uploadOld != nil:
 		// A migration refuses nothing, so it compares only to agree with the bucket, and must not depend
 		// on other programs' blocks there. Island merges and rule backfills bring only missing samples.
 		j.compareWith = m.stored

@@ -98,7 +98,7 @@ func (p Progress) Write(b []byte) (int, error) {
 // ImportOptions are the parameters of an import. The zero value has the defaults of the server.
 type ImportOptions struct {
 	Dedup imports.Dedup
-	// AcceptGaps lets the import succeed although it leaves out samples. See imports.WithoutGaps.
+	// AcceptGaps lets the import succeed although it leaves out samples. See imports.Options.
 	AcceptGaps bool
 	// Batch is set for one batch of a larger import.
 	Batch *imports.Batch

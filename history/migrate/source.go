@@ -156,8 +156,8 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 		if !complete {
 			return 0, errDeletesUnknown
 		}
-		importCtx := imports.WithDeletesApplied(imports.WithDedup(ctx, mg.state.dedupFor(s.name, *r)), applied)
-		if report, err = mg.opts.Imports.ImportBlocks(importCtx, g.dirs...); err != nil {
+		options := imports.Options{Dedup: mg.state.dedupFor(s.name, *r), DeletesApplied: &applied}
+		if report, err = mg.opts.Imports.ImportBlocks(ctx, options, g.dirs...); err != nil {
 			if mg.opts.FSM.Cutoff() > g.newest && !mg.hasBucket(retention) {
 				// The samples expired during the import, so the retry skips them.
 				return mg.importGap(ctx, s, r)

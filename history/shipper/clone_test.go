@@ -54,7 +54,7 @@ func TestCloneLeavesBucketToOriginal(t *testing.T) {
 	dir, _ := h.block(generate("old", 1, window, hour, 0), window)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
 	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir}
-	require.ErrorIs(t, bf.Put(t.Context(), dir, window.To), errSharedWithOriginal)
+	require.ErrorIs(t, bf.Put(t.Context(), dir, window.To, func() error { return nil }), errSharedWithOriginal)
 	require.Equal(t, before, h.objects.Objects())
 	require.False(t, sharesWithOriginal(c.State, c.Blocks, h.scope+1), "with other labels")
 

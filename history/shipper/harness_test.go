@@ -201,7 +201,7 @@ func (h *harness) uploadOld(s samples, r bucket.Range) int64 {
 	dir, _ := h.block(s, r)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
 	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir, Store: h.opts.Samples.Store}
-	require.NoError(h, bf.Put(h.Context(), dir, r.To))
+	require.NoError(h, bf.Put(h.Context(), dir, r.To, func() error { return nil }))
 	return durable.Size(dir)
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -39,8 +38,8 @@ type Backfiller struct {
 }
 
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
-// two-hour boundary, so it may also upload some later samples.
-func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
+// two-hour boundary, so it may also upload some later samples. It is an imports.Uploader.
+func (bf *Backfiller) Put(ctx context.Context, dir string, before int64, checkDeletes func() error) error {
 	b, err := blockfile.Open(dir)
 	if err != nil {
 		return err
@@ -60,7 +59,7 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 		origin := originOf(bf.FSM)
 		origin.Imported = true
 		// The block will claim to reflect the deletes up to its origin. Masks cover the later ones.
-		if err := imports.CheckDeletes(ctx, bf.FSM, dir); err != nil {
+		if err := checkDeletes(); err != nil {
 			return err
 		}
 		out, err := bf.buildMissing(ctx, reader, source, window)

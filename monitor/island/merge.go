@@ -174,9 +174,8 @@ func writeMissing(ctx context.Context, f *appender.Filter, dir string) (block st
 }
 
 func (i *Island) importMissing(ctx context.Context, block string, lastDelete uint64) error {
-	ctx = imports.WithDeletesApplied(ctx, lastDelete)
 	// As a batch, a window that the retention has expired counts as merged.
-	report, err := i.opts.Imports.ImportBlocks(imports.WithBatch(ctx, imports.Batch{}), block)
+	report, err := i.opts.Imports.ImportBlocks(ctx, imports.Options{Batch: &imports.Batch{}, DeletesApplied: &lastDelete}, block)
 	// After an error that follows the commit, the next attempt finds no missing samples to offer.
 	isCommitted := report != nil && report.Index > 0
 	if !isCommitted {

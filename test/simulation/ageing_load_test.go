@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -204,7 +205,7 @@ func (l *ageingLoad) importSeries(rng *rand.Rand, all []labels.Labels, oldest, n
 	dir, err := tsdb.CreateBlock(series, filepath.Join(l.w.dir, "import"), 0, slog.New(slog.DiscardHandler))
 	require.NoError(l.w, err)
 	l.request("import", rng.Int(), func(ctx context.Context, p *process) error {
-		_, err := p.imports.ImportBlocks(ctx, dir)
+		_, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir)
 		return err
 	})
 	require.NoError(l.w, os.RemoveAll(dir))

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
@@ -55,7 +56,7 @@ func TestBucketChunksSuitThanos(t *testing.T) {
 		imported := w.blockWithStartTimestamps(scraped(ago(0), ago(-time.Hour)))
 		w.must(func(ctx context.Context, p *process) error {
 			p.fsm.Storage().SetFloatEncoding(chunkenc.EncXOR2)
-			_, err := p.imports.ImportBlocks(ctx, imported)
+			_, err := p.imports.ImportBlocks(ctx, imports.Options{}, imported)
 			return err
 		})
 		w.push(orders, scraped(ago(-3*time.Hour), ago(-4*time.Hour)))

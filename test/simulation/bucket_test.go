@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
@@ -352,7 +353,10 @@ func TestBucketAfterRaisedRetention(t *testing.T) {
 		w.requireSamples(orders, written)
 		imported := scraped(ago(10*day), ago(2*day))
 		dir := w.blockOf(refunds, imported)
-		w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
+		w.must(func(ctx context.Context, p *process) error {
+			_, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir)
+			return err
+		})
 		w.requireSamples(refunds, imported)
 		w.dropLocal()
 		w.restart(pastGracePeriod)

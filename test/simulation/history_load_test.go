@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	own "github.com/deucaliondb/deucalion/storage"
@@ -242,7 +243,7 @@ func (s *historyLoad) importRange(begin, end int64) {
 		return
 	}
 	s.commit(x, func(ctx context.Context, p *process) (uint64, error) {
-		if _, err := p.imports.ImportBlocks(ctx, dir); err != nil {
+		if _, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir); err != nil {
 			return 0, err
 		}
 		return p.cluster.ReadIndex(ctx)

@@ -163,7 +163,7 @@ func TestKeptFilesStayOutOnceDeletesAreForgotten(t *testing.T) {
 		require.False(w, w.machines[0].holdsDeletes())
 
 		w.must(func(ctx context.Context, p *process) error {
-			_, err := p.imports.ImportBlocks(ctx, migrate.Blocks(p.dir)...)
+			_, err := p.imports.ImportBlocks(ctx, imports.Options{}, migrate.Blocks(p.dir)...)
 			return err
 		})
 		require.Equal(w, all, w.stored(refunds))
@@ -183,11 +183,11 @@ func TestDeleteDuringImport(t *testing.T) {
 				time.Sleep(5 * time.Minute)
 				p := w.machines[0].running.Load()
 				applied, _ := p.fsm.Applied()
-				ctx := imports.WithDeletesApplied(w.Context(), applied)
+				options := imports.Options{DeletesApplied: &applied}
 				w.deleteSeries(refunds)
-				_, err := p.imports.ImportBlocks(ctx, w.blockOf(refunds, row))
+				_, err := p.imports.ImportBlocks(w.Context(), options, w.blockOf(refunds, row))
 				require.ErrorContains(w, err, "deleted during their import")
-				_, err = p.imports.ImportBlocks(ctx, w.blockOf(orders, row))
+				_, err = p.imports.ImportBlocks(w.Context(), options, w.blockOf(orders, row))
 				require.NoError(w, err, "the delete does not match")
 				w.requireSamples(orders, row)
 				w.requireSamples(refunds, nil)
@@ -315,7 +315,7 @@ func TestIslandIsDownDuringDelete(t *testing.T) {
 			require.NoError(w, err)
 			require.Len(w, aside, 1)
 			w.must(func(ctx context.Context, p *process) error {
-				_, err := p.imports.ImportBlocks(ctx, migrate.Blocks(aside[0])...)
+				_, err := p.imports.ImportBlocks(ctx, imports.Options{}, migrate.Blocks(aside[0])...)
 				return err
 			})
 			require.GreaterOrEqual(w, count("storm"), outageScrapes)

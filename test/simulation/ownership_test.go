@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	own "github.com/deucaliondb/deucalion/storage"
@@ -218,7 +219,10 @@ func (s *sharedBucketRun) replaceCluster() {
 	w.awaitHealthy()
 	for key, row := range s.expected(s.from, s.from+(4*time.Hour).Milliseconds()) {
 		dir := w.blockOf(s.series[key].labels, row)
-		w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
+		w.must(func(ctx context.Context, p *process) error {
+			_, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir)
+			return err
+		})
 	}
 	w.push(labels.FromStrings("__name__", "m", "pod", trialPod), scraped(time.Now().Add(-time.Minute).UnixMilli(), time.Now().UnixMilli()))
 	w.must(func(ctx context.Context, p *process) error {

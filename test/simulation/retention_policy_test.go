@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -270,7 +271,10 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		w.dropLocal()
 		for _, ls := range []labels.Labels{orders, refunds} {
 			dir := w.blockOf(ls, old)
-			w.must(func(ctx context.Context, p *process) error { _, err := p.imports.ImportBlocks(ctx, dir); return err })
+			w.must(func(ctx context.Context, p *process) error {
+				_, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir)
+				return err
+			})
 		}
 		sidecar := w.sidecarUpload("a", orders, foreign)
 		objects := w.bucket.objectsOf(sidecar)
