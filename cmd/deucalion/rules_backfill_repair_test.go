@@ -65,7 +65,7 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	node, err := url.Parse(base)
 	require.NoError(t, err)
 	query := url.Values{"query": {"sum_over_time(hours[61h])"}, "time": {fmt.Sprint(end)}}
-	sum, err := client.PostForm[struct{ Result model.Vector }](t.Context(), node, "api/v1/query", query)
+	sum, err := client.PostForm[struct{ Result model.Vector }](t.Context(), client.Endpoint{URL: node}, "api/v1/query", query)
 	require.NoError(t, err)
 	require.Len(t, sum.Result, 1)
 	require.EqualValues(t, 61*72, sum.Result[0].Value)

@@ -212,7 +212,7 @@ func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (go
 	deadline := time.Now().Add(stallLimit)
 	err = progress.RetryLoop(ctx, progress.Doubling(minDigestPause, maxDigestPause), func() error {
 		err := t.node.Do(ctx, func() (err error) {
-			got, err = client.PostForm[consistency.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
+			got, err = client.PostForm[consistency.Report](ctx, t.node.api, "api/v1/admin/cluster/digest", form)
 			return err
 		})
 		if err != nil || !slices.ContainsFunc(got.Nodes, isBusy) || time.Now().After(deadline) {

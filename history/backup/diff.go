@@ -35,7 +35,7 @@ type difference struct {
 // export downloads what the target serves from its nodes and its bucket to dir, and hashes it.
 func (t *restoreTarget) export(ctx context.Context, p client.Partition, dir string) (found bool, d fsm.DigestRange, err error) {
 	d.TimeRange = entry.TimeRange{Mint: p.Start, Maxt: p.End - 1}
-	found, err = t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.url, p, t.state.Index, dir) })
+	found, err = t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.api, p, t.state.Index, dir) })
 	if err == nil && found {
 		d, err = digestOf(ctx, []string{dir}, d.TimeRange)
 	}

@@ -63,16 +63,15 @@ func (t *backupRun) newestExemplars(ctx context.Context) ([]Exemplars, error) {
 // exceed maxExemplarBytes, or if the node lacks the memory to send them.
 func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars, error) {
 	end := time.Now().Add(time.Hour)
-	at := *n.url
-	at.RawQuery = url.Values{
+	at := n.api.WithQuery(url.Values{
 		"query": {`{__name__=~".+"}`},
 		"start": {client.Seconds(start.UnixMilli())},
 		"end":   {client.Seconds(end.UnixMilli())},
-	}.Encode()
+	})
 	var all client.Response[[]Exemplars]
 	var refusal error
 	err := n.Do(ctx, func() error {
-		resp, err := client.Do(ctx, &at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
+		resp, err := client.Do(ctx, at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
 		if err != nil {
 			return err
 		}
@@ -166,6 +165,6 @@ func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error
 	body := snappy.Encode(nil, raw)
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
 	return t.node.Do(ctx, func() error {
-		return client.Discard(client.Do(ctx, t.node.url, http.MethodPost, restoreMetadataPath, header, bytes.NewReader(body)))
+		return client.Discard(client.Do(ctx, t.node.api, http.MethodPost, restoreMetadataPath, header, bytes.NewReader(body)))
 	})
 }

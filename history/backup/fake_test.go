@@ -52,7 +52,7 @@ func noProgress(int64) client.Progress { return func(int64) {} }
 // samples at the timestamps 0 to samples-1 after its start.
 type fakeCluster struct {
 	t   *testing.T
-	url *url.URL
+	api client.Endpoint
 	client.History
 	partitions       []fakePartition
 	content          []samples // If set, replaces the samples of the partitions.
@@ -92,7 +92,7 @@ func newCluster(t *testing.T, id, name string, metrics ...string) *fakeCluster {
 	}
 	s := httptest.NewServer(c)
 	t.Cleanup(s.Close)
-	c.url, _ = url.Parse(s.URL)
+	c.api.URL, _ = url.Parse(s.URL)
 	return c
 }
 
@@ -267,13 +267,13 @@ func (c *fakeCluster) restored() string {
 	return strings.Join(names, " ")
 }
 
-func takeBackup(ctx context.Context, to objstore.Bucket, node *url.URL, logger *slog.Logger) (*Backup, error) {
+func takeBackup(ctx context.Context, to objstore.Bucket, node client.Endpoint, logger *slog.Logger) (*Backup, error) {
 	return NewRepository(to, "", logger).Take(ctx, node)
 }
 
 func (c *fakeCluster) backUp(b objstore.Bucket) *Backup {
 	c.t.Helper()
-	made, err := NewRepository(b, "", quiet).Take(c.t.Context(), c.url)
+	made, err := NewRepository(b, "", quiet).Take(c.t.Context(), c.api)
 	require.NoError(c.t, err)
 	return made
 }
@@ -288,7 +288,7 @@ func (c *fakeCluster) backUpAndPrune(b objstore.Bucket, keep int) *Backup {
 }
 
 func (c *fakeCluster) restore(b objstore.Bucket, r Restore) error {
-	r.From, r.To, r.Logger, r.TempDir = b, c.url, quiet, c.tempDir
+	r.From, r.To, r.Logger, r.TempDir = b, c.api, quiet, c.tempDir
 	if r.Progress == nil {
 		r.Progress = noProgress
 	}

@@ -201,7 +201,7 @@ func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64
 	var report *imports.Report
 	done, err := r.units.run(ctx, staged[0].mint, newest, func() error {
 		return node.Do(ctx, func() (err error) {
-			report, err = client.Import(ctx, node.url, dirsOf(staged), options, func(int64) {})
+			report, err = client.Import(ctx, node.api, dirsOf(staged), options, func(int64) {})
 			return err
 		})
 	})

@@ -32,7 +32,7 @@ func (t *restoreTarget) sendDeletes(ctx context.Context, b *Backup) error {
 		}
 		form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
 		err = t.node.Do(ctx, func() error {
-			_, err := client.PostForm[struct{}](ctx, t.node.url, "api/v1/admin/bucket/inherit", form)
+			_, err := client.PostForm[struct{}](ctx, t.node.api, "api/v1/admin/bucket/inherit", form)
 			return err
 		})
 		if err != nil {

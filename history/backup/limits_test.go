@@ -93,7 +93,7 @@ func TestRestoreAsksForFewDigestsAtOnce(t *testing.T) {
 func TestBackupStaysWithOneCluster(t *testing.T) {
 	c := newCluster(t, "a", "eu", "m0", "m1")
 	c.beforeExport = func(int) { c.ClusterID = "b" }
-	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.api, quiet)
 	require.ErrorContains(t, err, "cluster b responded instead of cluster a")
 }
 
@@ -186,7 +186,7 @@ func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
 			var log strings.Builder
 			warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 
-			made, err := takeBackup(t.Context(), b, cluster.url, warnings)
+			made, err := takeBackup(t.Context(), b, cluster.api, warnings)
 			require.NoError(t, err)
 			require.Len(t, made.Blocks, 1)
 			require.NoError(t, verifyBackup(t, b, made))

@@ -29,14 +29,16 @@ func jsonSize[T any](x T) BatchSize {
 // node is the HTTP API of a cluster. Its requests are retried after transient failures.
 type node struct {
 	client.Retrier
-	url *url.URL
+	api client.Endpoint
 }
 
-func newNode(u *url.URL, logger *slog.Logger) *node { return &node{client.Retrier{Logger: logger}, u} }
+func newNode(api client.Endpoint, logger *slog.Logger) *node {
+	return &node{client.Retrier{Logger: logger}, api}
+}
 
 func get[T any](ctx context.Context, n *node, path string, params url.Values) (data *T, err error) {
 	err = n.Do(ctx, func() error {
-		data, err = client.Get[T](ctx, n.url, path, params)
+		data, err = client.Get[T](ctx, n.api, path, params)
 		return err
 	})
 	return data, err
@@ -44,7 +46,7 @@ func get[T any](ctx context.Context, n *node, path string, params url.Values) (d
 
 func (n *node) readHistory(ctx context.Context, params url.Values) (h *client.History, err error) {
 	err = n.Do(ctx, func() error {
-		h, err = client.ReadHistory(ctx, n.url, params)
+		h, err = client.ReadHistory(ctx, n.api, params)
 		return err
 	})
 	return h, err

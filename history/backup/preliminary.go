@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"time"
 
@@ -27,7 +26,7 @@ var errPaused = errors.New("the copy of long-term storage has paused for a preli
 //
 // The node exports the bucket's blocks as it serves them, with deletes applied and HA pairs
 // deduplicated. The copies are therefore ordinary blocks of the backup.
-func (r *Repository) TakeSelfContained(ctx context.Context, node *url.URL, progressed func(*Backup)) (*Backup, error) {
+func (r *Repository) TakeSelfContained(ctx context.Context, node client.Endpoint, progressed func(*Backup)) (*Backup, error) {
 	if err := newNode(node, r.logger).awaitListing(ctx); err != nil {
 		return nil, err
 	}

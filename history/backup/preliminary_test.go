@@ -47,7 +47,7 @@ func TestCopyFailsForBlocksThatQueriesLeaveOut(t *testing.T) {
 	s, repo := newSource(t, samples{"recent": {1}}), NewRepository(objstore.NewInMemBucket(), "", quiet)
 	s.addWindows(nil, 1)
 	s.Excluded = []string{"other labels"}
-	_, err := repo.TakeSelfContained(inProcess(t.Context(), s.fakeCluster), s.url, func(*Backup) {})
+	_, err := repo.TakeSelfContained(t.Context(), s.inProcess(), func(*Backup) {})
 	require.ErrorContains(t, err, "other labels")
 	require.Equal(t, []string{"self-contained"}, kindsIn(t, repo), "the other samples are saved")
 }
@@ -58,7 +58,7 @@ func TestCopyFailsIfTheBucketIsNeverListed(t *testing.T) {
 	s.Unlisted = true
 	synctest.Test(t, func(t *testing.T) {
 		repo, start := NewRepository(objstore.NewInMemBucket(), "", quiet), time.Now()
-		_, err := repo.TakeSelfContained(inProcess(t.Context(), s.fakeCluster), s.url, func(*Backup) {})
+		_, err := repo.TakeSelfContained(t.Context(), s.inProcess(), func(*Backup) {})
 		require.ErrorContains(t, err, "has not listed its bucket")
 		require.GreaterOrEqual(t, time.Since(start), listingTimeout)
 		require.Len(t, kindsIn(t, repo), 1, "the samples of the nodes are saved")
@@ -83,7 +83,7 @@ func TestLongCopyDoesNotDelayTheRecentSamples(t *testing.T) {
 			copies++
 			time.Sleep(exportTime)
 		}
-		made, err := repo.TakeSelfContained(inProcess(t.Context(), s.fakeCluster), s.url, func(*Backup) { reports++ })
+		made, err := repo.TakeSelfContained(t.Context(), s.inProcess(), func(*Backup) { reports++ })
 		require.NoError(t, err)
 		require.Equal(t, windows, copies)
 		require.Equal(t, windows+1, s.exports, "the copy reuses the block of the preliminary backup")
@@ -102,7 +102,7 @@ func TestBucketOutageDoesNotStopTheBackupOfTheNodes(t *testing.T) {
 		repo := NewRepository(backups, "", quiet)
 		take := func() error {
 			time.Sleep(time.Minute)
-			_, err := repo.TakeSelfContained(inProcess(t.Context(), s.fakeCluster), s.url, func(*Backup) { t.Error("a failure is no progress") })
+			_, err := repo.TakeSelfContained(t.Context(), s.inProcess(), func(*Backup) { t.Error("a failure is no progress") })
 			return err
 		}
 		require.NoError(t, take())
@@ -121,8 +121,8 @@ func TestBucketOutageDoesNotStopTheBackupOfTheNodes(t *testing.T) {
 			require.ErrorContains(t, take(), "there is only the preliminary backup")
 			require.Equal(t, []string{"self-contained", "preliminary"}, kindsIn(t, repo))
 		}
-		r := Restore{From: backups, To: target.url, TempDir: target.tempDir, Logger: quiet}
-		require.ErrorContains(t, r.Run(inProcess(t.Context(), target)), "also restore the newest self-contained backup")
+		r := Restore{From: backups, To: target.inProcess(), TempDir: target.tempDir, Logger: quiet}
+		require.ErrorContains(t, r.Run(t.Context()), "also restore the newest self-contained backup")
 		require.Equal(t, "recent", target.restored())
 
 		s.intercept = nil
@@ -134,7 +134,7 @@ func TestBucketOutageDoesNotStopTheBackupOfTheNodes(t *testing.T) {
 func TestNeedsCopy(t *testing.T) {
 	s := newSource(t)
 	needsCopy := func(to objstore.Bucket) bool {
-		needed, err := NewRepository(to, "", quiet).NeedsCopy(t.Context(), s.url)
+		needed, err := NewRepository(to, "", quiet).NeedsCopy(t.Context(), s.api)
 		require.NoError(t, err)
 		return needed
 	}

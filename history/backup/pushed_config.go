@@ -142,7 +142,7 @@ func (n *node) push(ctx context.Context, request config.Request) (result *config
 		return nil, err
 	}
 	err = n.Do(ctx, func() (err error) {
-		result, err = client.Post[config.Result](ctx, n.url, "api/v1/admin/config/push", "application/json", body)
+		result, err = client.Post[config.Result](ctx, n.api, "api/v1/admin/config/push", "application/json", body)
 		return err
 	})
 	return result, err

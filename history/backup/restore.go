@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"net/url"
 	"slices"
 	"time"
 
@@ -30,7 +29,7 @@ import (
 // the blocks that it has.
 type Restore struct {
 	From objstore.Bucket
-	To   *url.URL // The URL of any node. The admin API must be enabled.
+	To   client.Endpoint // Any node. The admin API must be enabled.
 	// Name selects the backup. If it is empty, the newest backup of the source cluster is used.
 	Name string
 	// Labels and ClusterID select the source cluster if From has data of several clusters.

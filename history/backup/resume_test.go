@@ -107,9 +107,9 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// inProcess returns a context whose requests reach the cluster without a network, for simulated time.
-func inProcess(ctx context.Context, c *fakeCluster) context.Context {
-	return client.WithHTTPClient(ctx, &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
+// inProcess returns an endpoint that reaches c without a network, for simulated time.
+func (c *fakeCluster) inProcess() client.Endpoint {
+	return client.Endpoint{URL: c.api.URL, Client: &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
 		c.ServeHTTP(w, r)
 		if err := r.Context().Err(); err != nil {
@@ -118,7 +118,7 @@ func inProcess(ctx context.Context, c *fakeCluster) context.Context {
 		resp := w.Result()
 		resp.Request = r
 		return resp, nil
-	})})
+	})}}
 }
 
 func clusterOf(t *testing.T, blocks int) *fakeCluster {
@@ -131,14 +131,14 @@ func TestKilledBackupRedoesOneBlock(t *testing.T) {
 	for last, finished := 1, false; !finished; last++ {
 		synctest.Test(t, func(t *testing.T) {
 			b, requests := objstore.NewInMemBucket(), 0
-			ctx, killed := killAt(inProcess(t.Context(), c), b, func(op, _ string) bool {
+			ctx, killed := killAt(t.Context(), b, func(op, _ string) bool {
 				if op == "put" || op == "delete" {
 					requests++
 				}
 				return requests == last
 			})
 			c.exports = 0
-			_, err := NewRepository(killed, c.tempDir, quiet).Take(ctx, c.url)
+			_, err := NewRepository(killed, c.tempDir, quiet).Take(ctx, c.inProcess())
 			finished = ctx.Err() == nil
 			repo := NewRepository(b, c.tempDir, quiet)
 			if err != nil {
@@ -148,7 +148,7 @@ func TestKilledBackupRedoesOneBlock(t *testing.T) {
 			time.Sleep(2 * leaseTTL)
 			require.NoError(t, repo.collectGarbage(t.Context()))
 
-			made, err := repo.Take(inProcess(t.Context(), c), c.url)
+			made, err := repo.Take(t.Context(), c.inProcess())
 			require.NoError(t, err)
 			require.LessOrEqual(t, c.exports, blocks+1, "killed at write %d", last)
 			require.NoError(t, verifyBackup(t, b, made))
@@ -162,13 +162,13 @@ func TestKilledBackupRedoesOneBlock(t *testing.T) {
 // interruptBackup kills a backup once it has stored some more blocks.
 func interruptBackup(t *testing.T, c *fakeCluster, b objstore.Bucket, blocks int) {
 	t.Helper()
-	ctx, killed := killAt(inProcess(t.Context(), c), b, func(op, name string) bool {
+	ctx, killed := killAt(t.Context(), b, func(op, name string) bool {
 		if op == "put" && path.Base(name) == "tombstones" {
 			blocks--
 		}
 		return blocks == 0
 	})
-	_, err := NewRepository(killed, c.tempDir, quiet).Take(ctx, c.url)
+	_, err := NewRepository(killed, c.tempDir, quiet).Take(ctx, c.inProcess())
 	require.ErrorIs(t, err, context.Canceled)
 }
 
@@ -193,7 +193,7 @@ func TestAbandonedBackupIsRemoved(t *testing.T) {
 			blocks int
 		}{{abandonedAfter - time.Hour, 3}, {2 * time.Hour, 1}} {
 			time.Sleep(c.after)
-			_, err := NewRepository(b, other.tempDir, quiet).Take(inProcess(t.Context(), other), other.url)
+			_, err := NewRepository(b, other.tempDir, quiet).Take(t.Context(), other.inProcess())
 			require.NoError(t, err)
 			ids, err := bucket.IDs(t.Context(), objstore.NewPrefixedBucket(b, folder))
 			require.NoError(t, err)
@@ -214,7 +214,7 @@ func TestFailingTimeRangeDoesNotBlockTheBackupOfOthers(t *testing.T) {
 	}
 	for _, metric := range []string{"m1", "m2", "m3"} {
 		c.set(3, metric)
-		_, err := takeBackup(t.Context(), b, c.url, quiet)
+		_, err := takeBackup(t.Context(), b, c.api, quiet)
 		require.ErrorContains(t, err, "bad disk")
 	}
 	require.Equal(t, 2+3, c.exports)
@@ -233,8 +233,8 @@ func TestBackupOnlyListsOldBlocks(t *testing.T) {
 			files, err := bucket.OpenPath(dir)
 			require.NoError(t, err)
 			b := &spyBucket{Bucket: files}
-			repo, ctx := NewRepository(b, c.tempDir, quiet), inProcess(t.Context(), c)
-			made, err := repo.Take(ctx, c.url)
+			repo, ctx := NewRepository(b, c.tempDir, quiet), t.Context()
+			made, err := repo.Take(ctx, c.inProcess())
 			require.NoError(t, err)
 			remains := filepath.Join(dir, blockObject(made, 0, "index.0123456789abcdef.swap"))
 			require.NoError(t, os.WriteFile(remains, nil, 0o600))
@@ -242,7 +242,7 @@ func TestBackupOnlyListsOldBlocks(t *testing.T) {
 
 			b.requests, b.downloads = 0, 0
 			c.set(1, "m") // The node reports a change, but exports the same block.
-			_, err = repo.Take(ctx, c.url)
+			_, err = repo.Take(ctx, c.inProcess())
 			require.NoError(t, err)
 			require.Zero(t, b.downloads)
 			require.NoFileExists(t, remains, "the file of a killed upload must not stay")
@@ -276,14 +276,14 @@ func TestBackupsRepairCorruptionWithinThePeriod(t *testing.T) {
 		c := clusterOf(t, blocks)
 		synctest.Test(t, func(t *testing.T) {
 			b := &spyBucket{Bucket: objstore.NewInMemBucket()}
-			repo, ctx := NewRepository(b, c.tempDir, quiet), inProcess(t.Context(), c)
-			first, err := repo.Take(ctx, c.url)
+			repo, ctx := NewRepository(b, c.tempDir, quiet), t.Context()
+			first, err := repo.Take(ctx, c.inProcess())
 			require.NoError(t, err)
 			edit(t, b, blockObject(first, 3, "chunks/000001"), flipBit)
 			b.downloads = 0
 			for _, pause := range pauses {
 				time.Sleep(pause)
-				_, err := repo.Take(ctx, c.url)
+				_, err := repo.Take(ctx, c.inProcess())
 				require.NoError(t, err)
 			}
 			require.Equal(t, blocks+2, b.downloads, "each block is read once, and the repair reads its block twice more")
@@ -296,15 +296,15 @@ func TestVerificationInTurnResumes(t *testing.T) {
 	c := clusterOf(t, 10)
 	synctest.Test(t, func(t *testing.T) {
 		b := &spyBucket{Bucket: objstore.NewInMemBucket()}
-		repo, ctx := NewRepository(b, c.tempDir, quiet), inProcess(t.Context(), c)
-		_, err := repo.Take(ctx, c.url)
+		repo, ctx := NewRepository(b, c.tempDir, quiet), t.Context()
+		_, err := repo.Take(ctx, c.inProcess())
 		require.NoError(t, err)
 		time.Sleep(verifyPeriod)
 		b.downloads = 0
 		killedCtx, killed := killAt(ctx, b, func(string, string) bool { return b.downloads == 6 })
-		_, err = NewRepository(killed, c.tempDir, quiet).Take(killedCtx, c.url)
+		_, err = NewRepository(killed, c.tempDir, quiet).Take(killedCtx, c.inProcess())
 		require.Error(t, err)
-		_, err = repo.Take(ctx, c.url)
+		_, err = repo.Take(ctx, c.inProcess())
 		require.NoError(t, err)
 		require.Equal(t, 10+1, b.downloads)
 	})
@@ -409,8 +409,8 @@ func TestRestoreWaitsForOutages(t *testing.T) {
 					}
 					return isDown("cluster")
 				}
-				r := Restore{From: b, To: target.url, TempDir: target.tempDir, Logger: quiet}
-				err := r.Run(inProcess(t.Context(), target))
+				r := Restore{From: b, To: target.inProcess(), TempDir: target.tempDir, Logger: quiet}
+				err := r.Run(t.Context())
 				if !succeeds {
 					require.ErrorContains(t, err, "no progress for 1h")
 					return
@@ -427,7 +427,7 @@ func TestBackupEndsOnlyIfItStalls(t *testing.T) {
 		c := clusterOf(t, 30)
 		synctest.Test(t, func(t *testing.T) {
 			c.beforeExport = func(int) { time.Sleep(delay) }
-			_, err := NewRepository(objstore.NewInMemBucket(), c.tempDir, quiet).Take(inProcess(t.Context(), c), c.url)
+			_, err := NewRepository(objstore.NewInMemBucket(), c.tempDir, quiet).Take(t.Context(), c.inProcess())
 			if succeeds {
 				require.NoError(t, err)
 			} else {

@@ -17,8 +17,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // flakyNetwork is a bucket and a transport that fail every other request of each kind.
@@ -82,13 +80,15 @@ func TestTransfersAreRetried(t *testing.T) {
 	source, target := newCluster(t, "a", "eu", "m0", "m1"), newCluster(t, "new", "eu")
 	synctest.Test(t, func(t *testing.T) {
 		n := &flakyNetwork{Bucket: objstore.NewInMemBucket(), cluster: source}
-		ctx, repo := client.WithHTTPClient(t.Context(), &http.Client{Transport: n}), NewRepository(n, "", quiet)
-		made, err := repo.Take(ctx, source.url)
+		ctx, repo := t.Context(), NewRepository(n, "", quiet)
+		flaky := &http.Client{Transport: n}
+		source.api.Client, target.api.Client = flaky, flaky
+		made, err := repo.Take(ctx, source.api)
 		require.NoError(t, err)
 		require.NoError(t, repo.Verify(ctx, made, noProgress))
 		uploadBlock(t, n.Bucket, "eu", 2, "m2")
 		n.cluster = target
-		r := Restore{From: n, To: target.url, Logger: quiet, Progress: noProgress}
+		r := Restore{From: n, To: target.api, Logger: quiet, Progress: noProgress}
 		require.NoError(t, r.Run(ctx))
 		require.Equal(t, "m0 m1 m2", target.restored())
 

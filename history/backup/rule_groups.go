@@ -21,7 +21,7 @@ func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error 
 	}
 	for _, some := range SplitBatches(b.RuleGroups, jsonLimit, jsonSize) {
 		err := t.node.Do(ctx, func() error {
-			return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulestore.Change{Set: some})
+			return client.PostJSON(ctx, t.node.api, "api/v1/admin/rule_groups/restore", rulestore.Change{Set: some})
 		})
 		if err != nil {
 			return fmt.Errorf("restore rule groups (they need the feature flags of the old cluster; "+

@@ -32,7 +32,7 @@ const (
 
 // NeedsCopy reports whether a cluster has long-term storage, and the repository is in another place.
 // It looks for the newest block, because an old copy of the bucket has the others too.
-func (r *Repository) NeedsCopy(ctx context.Context, node *url.URL) (bool, error) {
+func (r *Repository) NeedsCopy(ctx context.Context, node client.Endpoint) (bool, error) {
 	h, err := newNode(node, r.logger).readHistory(ctx, url.Values{"partitions": {"false"}})
 	if err != nil || !h.Retention.Bucket {
 		return false, err

@@ -27,7 +27,7 @@ func TestSelfContained(t *testing.T) {
 	take := func(exports int) *Backup {
 		t.Helper()
 		s.exports = 0
-		made, err := repo.TakeSelfContained(t.Context(), s.url, func(*Backup) {})
+		made, err := repo.TakeSelfContained(t.Context(), s.api, func(*Backup) {})
 		require.NoError(t, err)
 		require.Equal(t, exports, s.exports)
 		_, err = repo.Prune(t.Context(), made, 1)
@@ -50,7 +50,7 @@ func TestSelfContained(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	}
-	_, err := repo.TakeSelfContained(ctx, s.url, func(*Backup) {})
+	_, err := repo.TakeSelfContained(ctx, s.api, func(*Backup) {})
 	require.ErrorIs(t, err, context.Canceled)
 	require.Equal(t, []string{"preliminary"}, kindsIn(t, repo))
 

@@ -31,12 +31,12 @@ import (
 //
 // It verifies each block that it stores. Of the blocks that the repository already has, it checks the
 // sizes, and reads a share, so that each is read once in 30 days. It repairs those that are corrupt.
-func (r *Repository) Take(ctx context.Context, node *url.URL) (*Backup, error) {
+func (r *Repository) Take(ctx context.Context, node client.Endpoint) (*Backup, error) {
 	return r.take(ctx, node, &Backup{}, false)
 }
 
 // take fills in b and stores it. hasPreliminary is whether a preliminary backup has just been taken.
-func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup, hasPreliminary bool) (*Backup, error) {
+func (r *Repository) take(ctx context.Context, node client.Endpoint, b *Backup, hasPreliminary bool) (*Backup, error) {
 	b.Version, b.Time, b.facts = version, time.Now().UTC(), map[ulid.ULID]blockFacts{}
 	b.name = newName(b.Time)
 	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: b, hasPreliminary: hasPreliminary, changed: map[uint64]map[int64]bool{}}
@@ -237,7 +237,7 @@ func (t *backupRun) export(ctx context.Context, p client.Partition) (err error) 
 	if t.backup.SelfContained {
 		fetch = client.FetchServed
 	}
-	found, err := t.node.download(ctx, dir, func() (bool, error) { return fetch(ctx, t.node.url, p, t.backup.Index, dir) })
+	found, err := t.node.download(ctx, dir, func() (bool, error) { return fetch(ctx, t.node.api, p, t.backup.Index, dir) })
 	if err == nil {
 		err = t.updateRetention(ctx, p)
 	}

@@ -63,7 +63,7 @@ func TestBackupFailsIfABlockIsRemovedDuringBackup(t *testing.T) {
 	first := c.backUp(b)
 	c.set(1, "m1")
 	c.beforeExport = func(int) { _ = b.Delete(t.Context(), blockObject(first, 0, "index")) }
-	_, err := takeBackup(t.Context(), b, c.url, quiet)
+	_, err := takeBackup(t.Context(), b, c.api, quiet)
 	require.ErrorIs(t, err, bucket.ErrCorrupt)
 	l, err := NewRepository(b, "", quiet).List(t.Context())
 	require.NoError(t, err)
@@ -106,7 +106,7 @@ func TestBackupFailsIfTheStorageCorruptsUploads(t *testing.T) {
 			if strings.HasSuffix(object, suffix) && !strings.HasSuffix(object, "/meta.json") {
 				edit(t, b, object, flipBit)
 			}
-		}}, newCluster(t, "a", "eu", "m0").url, quiet)
+		}}, newCluster(t, "a", "eu", "m0").api, quiet)
 		require.Error(t, err, suffix)
 		err = verifyNamed(t, b, "")
 		require.ErrorIs(t, err, errNoBackup)
@@ -186,6 +186,6 @@ func TestPolicyChangesDuringBackup(t *testing.T) {
 	require.Equal(t, 2, c.exports, "a block that was exported under a reverted policy must not be reused")
 
 	c.RetentionPolicy, c.beforeExport = mistake, func(int) { c.RetentionPolicy = nil }
-	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	_, err := takeBackup(t.Context(), objstore.NewInMemBucket(), c.api, quiet)
 	require.ErrorContains(t, err, "policy changed")
 }

@@ -53,7 +53,7 @@ func (t *restoreTarget) readRetention(ctx context.Context) error {
 	}
 	var limits imports.Limits
 	err = t.node.Do(ctx, func() (err error) {
-		limits, err = client.ReadLimits(ctx, t.node.url, state)
+		limits, err = client.ReadLimits(ctx, t.node.api, state)
 		return err
 	})
 	t.localRetention, t.retentionUnset, t.sizeLimit = limits.Local, limits.IsDefault(), limits.SizeBytes > 0

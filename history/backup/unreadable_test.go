@@ -38,8 +38,8 @@ func TestUnreadableBlockIsRepaired(t *testing.T) {
 				t.Run(storage+" "+file+" "+finder, func(t *testing.T) {
 					b, cluster := &spyBucket{Bucket: objstore.NewInMemBucket()}, newCluster(t, "a", "eu", "m0", "m1", "m2")
 					synctest.Test(t, func(t *testing.T) {
-						ctx, repo := inProcess(t.Context(), cluster), NewRepository(b, t.TempDir(), quiet)
-						made, err := repo.Take(ctx, cluster.url)
+						ctx, repo := t.Context(), NewRepository(b, t.TempDir(), quiet)
+						made, err := repo.Take(ctx, cluster.inProcess())
 						require.NoError(t, err)
 						failReads(b, blockObject(made, 1, file), failure)
 						if finder == "verify" {
@@ -47,7 +47,7 @@ func TestUnreadableBlockIsRepaired(t *testing.T) {
 						} else {
 							time.Sleep(verifyPeriod)
 						}
-						_, err = repo.Take(ctx, cluster.url)
+						_, err = repo.Take(ctx, cluster.inProcess())
 						require.NoError(t, err)
 						require.NoError(t, repo.Verify(ctx, made, nil))
 					})

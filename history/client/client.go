@@ -35,17 +35,17 @@ import (
 const minIndexHeader = "X-Deucalion-Min-Index"
 
 // PostForm posts a form and returns the "data" field of the response.
-func PostForm[T any](ctx context.Context, base *url.URL, path string, form url.Values) (*T, error) {
+func PostForm[T any](ctx context.Context, base Endpoint, path string, form url.Values) (*T, error) {
 	return dataOf[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, strings.NewReader(form.Encode())))
 }
 
 // Post posts a body and returns the "data" field of the response.
-func Post[T any](ctx context.Context, base *url.URL, path, contentType string, body []byte) (*T, error) {
+func Post[T any](ctx context.Context, base Endpoint, path, contentType string, body []byte) (*T, error) {
 	return dataOf[T](Do(ctx, base, http.MethodPost, path, map[string]string{"Content-Type": contentType}, bytes.NewReader(body)))
 }
 
 // PostJSON posts request as JSON, and discards a successful response.
-func PostJSON(ctx context.Context, base *url.URL, path string, request any) error {
+func PostJSON(ctx context.Context, base Endpoint, path string, request any) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err
@@ -54,20 +54,14 @@ func PostJSON(ctx context.Context, base *url.URL, path string, request any) erro
 }
 
 // Get sends a GET request with query parameters and returns the "data" field of the response.
-func Get[T any](ctx context.Context, base *url.URL, path string, params url.Values) (*T, error) {
-	return dataOf[T](Do(ctx, withQuery(base, params), http.MethodGet, path, nil, nil))
+func Get[T any](ctx context.Context, base Endpoint, path string, params url.Values) (*T, error) {
+	return dataOf[T](Do(ctx, base.WithQuery(params), http.MethodGet, path, nil, nil))
 }
 
-func withQuery(base *url.URL, params url.Values) *url.URL {
-	at := *base
-	at.RawQuery = params.Encode()
-	return &at
-}
-
-// Do sends a request to the server at base. See WithHTTPClient for credentials and TLS. An admin
-// call may take any time, as long as the server makes progress.
-func Do(ctx context.Context, base *url.URL, method, path string, header map[string]string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, base.JoinPath(path).String(), body)
+// Do sends a request to the server at base. An admin call may take any time, as long as the server
+// makes progress.
+func Do(ctx context.Context, base Endpoint, method, path string, header map[string]string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, base.URL.JoinPath(path).String(), body)
 	if err != nil {
 		return nil, err
 	}
@@ -75,9 +69,9 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 		req.Header.Set(name, value)
 	}
 	if strings.Contains(path, "/admin/") {
-		return progress.DoRequest(httpClient(ctx), req)
+		return progress.DoRequest(base.httpClient(), req)
 	}
-	return httpClient(ctx).Do(req)
+	return base.httpClient().Do(req)
 }
 
 // dataOf returns the "data" field of a response from Do.
@@ -123,8 +117,8 @@ func (o ImportOptions) params() url.Values {
 }
 
 // Import imports the blocks in dirs into the cluster, and reports the uploaded bytes to sent.
-func Import(ctx context.Context, base *url.URL, dirs []string, o ImportOptions, sent Progress) (*imports.Report, error) {
-	base = withQuery(base, o.params())
+func Import(ctx context.Context, base Endpoint, dirs []string, o ImportOptions, sent Progress) (*imports.Report, error) {
+	base = base.WithQuery(o.params())
 	out, in := io.Pipe()
 	packed := make(chan struct{})
 	go func() {
@@ -209,7 +203,7 @@ var ErrOldRelease = errors.New("the cluster runs 0.7.0 or earlier, so use the de
 
 // ReadHistory returns the description of a cluster, in which LastDelete, Retention and its UndoWindow
 // are set. Releases up to 0.7.0 omit some of them, and get ErrOldRelease.
-func ReadHistory(ctx context.Context, base *url.URL, params url.Values) (*History, error) {
+func ReadHistory(ctx context.Context, base Endpoint, params url.Values) (*History, error) {
 	h, err := Get[History](ctx, base, "api/v1/admin/tsdb/partitions", params)
 	if err != nil {
 		return nil, err
@@ -248,20 +242,20 @@ type Partition struct {
 
 // Fetch downloads the samples of a partition, as of the given log index or later, as a block into
 // the new directory dir. If the partition has no samples, it creates no block and returns false.
-func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
+func Fetch(ctx context.Context, base Endpoint, p Partition, index uint64, dir string) (some bool, err error) {
 	return fetch(ctx, base, url.Values{}, p, index, dir)
 }
 
 // FetchServed is like Fetch, but includes long-term storage if Retention.Bucket is set.
-func FetchServed(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
+func FetchServed(ctx context.Context, base Endpoint, p Partition, index uint64, dir string) (some bool, err error) {
 	return fetch(ctx, base, url.Values{"long_term": {"true"}}, p, index, dir)
 }
 
-func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, index uint64, dir string) (some bool, err error) {
+func fetch(ctx context.Context, base Endpoint, params url.Values, p Partition, index uint64, dir string) (some bool, err error) {
 	params.Set("start", Seconds(p.Start))
 	params.Set("end", Seconds(p.End))
 	header := map[string]string{minIndexHeader: strconv.FormatUint(index, 10)}
-	resp, err := Do(ctx, withQuery(base, params), http.MethodGet, "api/v1/admin/tsdb/export", header, nil)
+	resp, err := Do(ctx, base.WithQuery(params), http.MethodGet, "api/v1/admin/tsdb/export", header, nil)
 	if err != nil {
 		return false, err
 	}

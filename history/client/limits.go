@@ -6,7 +6,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"strings"
 	"time"
 
@@ -20,7 +19,7 @@ const retentionTimeFlag = "storage.tsdb.retention.time"
 
 // ReadLimits returns the retention limits of the cluster that h describes. h alone lacks the retention
 // time in a new cluster, whose leader has not recorded it yet.
-func ReadLimits(ctx context.Context, base *url.URL, h *History) (imports.Limits, error) {
+func ReadLimits(ctx context.Context, base Endpoint, h *History) (imports.Limits, error) {
 	l := imports.Limits{
 		InBucket: h.Retention.BucketRetention, OtherSeries: h.RetentionPolicy.DefaultRetention(),
 		Cutoff: h.Retention.Cutoff, Bucket: h.Retention.Bucket, Chosen: h.RetentionChosen,

@@ -40,9 +40,9 @@ const (
 
 var apiURL = &url.URL{Scheme: "http", Host: "deucalion.invalid"}
 
-// apiContext returns a context in which backups and restores call the API of p.
-func (p *process) apiContext() context.Context {
-	return apiclient.WithHTTPClient(p.m.w.Context(), &http.Client{Transport: handlerTransport{p.api()}})
+// endpoint returns the API of p for backups, restores and other clients.
+func (p *process) endpoint() apiclient.Endpoint {
+	return apiclient.Endpoint{URL: apiURL, Client: &http.Client{Transport: handlerTransport{p.api()}}}
 }
 
 // api returns the handler of p. It is built on first use, which saves the time if nothing calls it.

@@ -7,7 +7,6 @@ package simulation_test
 
 import (
 	"context"
-	"net/url"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,11 +28,11 @@ func (w *world) backUpTo(to objstore.Bucket, p *process, selfContained bool) *ba
 	repository := backup.NewRepository(to, w.dir, w.logger)
 	take := repository.Take
 	if selfContained {
-		take = func(ctx context.Context, node *url.URL) (*backup.Backup, error) {
+		take = func(ctx context.Context, node apiclient.Endpoint) (*backup.Backup, error) {
 			return repository.TakeSelfContained(ctx, node, func(*backup.Backup) {})
 		}
 	}
-	b, err := take(p.apiContext(), apiURL)
+	b, err := take(w.Context(), p.endpoint())
 	require.NoError(w, err, "backup through %s", p.m.id)
 	return b
 }
@@ -41,8 +40,8 @@ func (w *world) backUpTo(to objstore.Bucket, p *process, selfContained bool) *ba
 // restoreTo runs a restore through p. x needs only the source and the options.
 func (w *world) restoreTo(p *process, x backup.Restore) {
 	w.Helper()
-	x.To, x.TempDir, x.Logger, x.Progress = apiURL, w.dir, w.logger, noProgress
-	require.NoError(w, x.Run(p.apiContext()), "restore through %s", p.m.id)
+	x.To, x.TempDir, x.Logger, x.Progress = p.endpoint(), w.dir, w.logger, noProgress
+	require.NoError(w, x.Run(w.Context()), "restore through %s", p.m.id)
 }
 
 // replaceCluster stops all nodes, and starts an empty cluster on new machines. policy may be nil.

@@ -32,13 +32,13 @@ import (
 )
 
 func (w *world) importByAPI(o apiclient.ImportOptions, dirs ...string) (*imports.Report, error) {
-	return apiclient.Import(w.machines[0].running.Load().apiContext(), apiURL, dirs, o, func(int64) {})
+	return apiclient.Import(w.Context(), w.machines[0].running.Load().endpoint(), dirs, o, func(int64) {})
 }
 
 // inSnapshot returns the samples that a new user snapshot has of a series.
 func (w *world) inSnapshot(ls labels.Labels) []sample {
 	m := w.machines[0]
-	created, err := apiclient.PostForm[struct{ Name string }](m.running.Load().apiContext(), apiURL, "api/v1/admin/tsdb/snapshot", url.Values{})
+	created, err := apiclient.PostForm[struct{ Name string }](w.Context(), m.running.Load().endpoint(), "api/v1/admin/tsdb/snapshot", url.Values{})
 	require.NoError(w, err)
 	db, err := tsdb.OpenDBReadOnly(filepath.Join(m.dir, "snapshots", created.Name), w.TempDir(), nil)
 	require.NoError(w, err)

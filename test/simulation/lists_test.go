@@ -94,7 +94,7 @@ func TestListsDuringFailover(t *testing.T) {
 		defer w.stopAll()
 		serveAPIs := func() {
 			for _, m := range w.machines {
-				m.running.Load().apiContext()
+				m.running.Load().api()
 			}
 		}
 		serveAPIs()

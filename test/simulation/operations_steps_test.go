@@ -165,7 +165,7 @@ func (c command) idle() error {
 }
 
 func (c command) importBlocks() error {
-	_, err := apiclient.Import(c.ctx, c.url, c.oldDirs, apiclient.ImportOptions{Dedup: imports.DedupNever}, func(int64) {})
+	_, err := apiclient.Import(c.ctx, c.endpoint, c.oldDirs, apiclient.ImportOptions{Dedup: imports.DedupNever}, func(int64) {})
 	return err
 }
 
@@ -182,7 +182,7 @@ func (c command) backups() *backup.Repository {
 }
 
 func (c command) backUp() error {
-	_, err := c.backups().Take(c.ctx, c.url)
+	_, err := c.backups().Take(c.ctx, c.endpoint)
 	return err
 }
 
@@ -196,7 +196,7 @@ func (c command) verifyBackup() error {
 }
 
 func (c command) restore() error {
-	r := backup.Restore{From: c.open(c.repository), To: c.url, TempDir: c.dir, Logger: c.logger, Progress: noProgress}
+	r := backup.Restore{From: c.open(c.repository), To: c.endpoint, TempDir: c.dir, Logger: c.logger, Progress: noProgress}
 	if c.longTerm != nil {
 		r.LongTerm = c.open(c.longTerm)
 	}
@@ -204,7 +204,7 @@ func (c command) restore() error {
 }
 
 func (c command) digest() error {
-	r, err := apiclient.PostForm[consistency.Report](c.ctx, c.url, "api/v1/admin/cluster/digest", nil)
+	r, err := apiclient.PostForm[consistency.Report](c.ctx, c.endpoint, "api/v1/admin/cluster/digest", nil)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (c command) awaitScheduledCheck() error {
 }
 
 func (c command) previewDelete() error {
-	r, err := apiclient.PostForm[api.DryRunResult](c.ctx, c.url, "api/v1/admin/tsdb/delete_series/preview", url.Values{"match[]": {"old"}})
+	r, err := apiclient.PostForm[api.DryRunResult](c.ctx, c.endpoint, "api/v1/admin/tsdb/delete_series/preview", url.Values{"match[]": {"old"}})
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (c command) clean() error {
 	if err := c.awaitReady(); err != nil {
 		return err
 	}
-	resp, err := apiclient.Do(c.ctx, c.url, http.MethodPost, "api/v1/admin/tsdb/clean_tombstones", nil, nil)
+	resp, err := apiclient.Do(c.ctx, c.endpoint, http.MethodPost, "api/v1/admin/tsdb/clean_tombstones", nil, nil)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (c command) clean() error {
 }
 
 func (c command) snapshotAsXOR() error {
-	_, err := apiclient.PostForm[struct{}](c.ctx, c.url, "api/v1/admin/tsdb/snapshot", url.Values{"chunk_encoding": {"xor"}})
+	_, err := apiclient.PostForm[struct{}](c.ctx, c.endpoint, "api/v1/admin/tsdb/snapshot", url.Values{"chunk_encoding": {"xor"}})
 	return err
 }
 

@@ -74,8 +74,8 @@ type trial struct {
 // command is one run of a command of deucalion.
 type command struct {
 	*trial
-	ctx context.Context
-	url *url.URL
+	ctx      context.Context
+	endpoint apiclient.Endpoint
 }
 
 // inTrial prepares op with old blocks of the given size, and calls play.
@@ -205,8 +205,8 @@ func (x *trial) attempt(run func(command) error, kill <-chan struct{}, limit tim
 	client := &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) },
 	}}
-	ctx, cancel := context.WithCancel(apiclient.WithHTTPClient(x.Context(), client))
-	c := command{x, ctx, x.serveAPI()}
+	ctx, cancel := context.WithCancel(x.Context())
+	c := command{x, ctx, apiclient.Endpoint{URL: x.serveAPI(), Client: client}}
 	var err error
 	done := make(chan struct{})
 	go func() {

@@ -193,13 +193,13 @@ func (r *mistakeRun) cleanTombstones() {
 
 func (r *mistakeRun) backUp() {
 	r.w.awaitHealthy()
-	_, err := backup.NewRepository(r.repository, r.w.dir, r.w.logger).Take(r.node().apiContext(), apiURL)
+	_, err := backup.NewRepository(r.repository, r.w.dir, r.w.logger).Take(r.w.Context(), r.node().endpoint())
 	require.NoError(r.w, err)
 }
 
 func (r *mistakeRun) restore() {
-	x := backup.Restore{From: r.repository, To: apiURL, TempDir: r.w.dir, Logger: r.w.logger, Progress: func(int64) apiclient.Progress { return func(int64) {} }}
-	require.NoError(r.w, x.Run(r.node().apiContext()))
+	x := backup.Restore{From: r.repository, To: r.node().endpoint(), TempDir: r.w.dir, Logger: r.w.logger, Progress: func(int64) apiclient.Progress { return func(int64) {} }}
+	require.NoError(r.w, x.Run(r.w.Context()))
 	time.Sleep(time.Minute)
 }
 

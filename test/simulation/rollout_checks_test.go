@@ -181,7 +181,7 @@ func (r *configChange) checkStatus(stragglers []*machine) {
 		stragglers = nil // One edit has undone another.
 	}
 	for _, m := range r.machines {
-		status, err := apiclient.Get[api.ClusterStatus](m.running.Load().apiContext(), apiURL, "api/v1/cluster", nil)
+		status, err := apiclient.Get[api.ClusterStatus](m.w.Context(), m.running.Load().endpoint(), "api/v1/cluster", nil)
 		require.NoError(r, err)
 		require.Len(r, status.Configuration.Nodes, len(r.machines))
 		for _, n := range status.Configuration.Nodes {

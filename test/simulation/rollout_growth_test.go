@@ -49,7 +49,7 @@ func TestGrowthWithoutFilesKeepsAlerting(t *testing.T) {
 			}
 		}
 		status := func() *rollout.Status {
-			s, err := apiclient.Get[api.ClusterStatus](w.machines[1].running.Load().apiContext(), apiURL, "api/v1/cluster", nil)
+			s, err := apiclient.Get[api.ClusterStatus](w.Context(), w.machines[1].running.Load().endpoint(), "api/v1/cluster", nil)
 			require.NoError(w, err)
 			return s.Configuration
 		}

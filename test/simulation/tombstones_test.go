@@ -375,7 +375,7 @@ func (r *tombstoneRun) importAndBackUp() {
 	require.NoError(r, err)
 	require.NoError(r, head.Corruption)
 	dirs := append(migrate.Blocks(r.source), head.Blocks...)
-	_, err = apiclient.Import(r.machines[0].running.Load().apiContext(), apiURL, dirs, apiclient.ImportOptions{Dedup: imports.DedupAuto}, func(int64) {})
+	_, err = apiclient.Import(r.Context(), r.machines[0].running.Load().endpoint(), dirs, apiclient.ImportOptions{Dedup: imports.DedupAuto}, func(int64) {})
 	require.NoError(r, err)
 	r.checkCluster("import")
 	r.deleteSome()

@@ -40,8 +40,8 @@ func (r *walk) snapshot() bool {
 	form := url.Values{"chunk_encoding": {pick(r.random, "", "", "xor")}}
 	r.announce("snapshot with %s", form.Encode())
 	var s walkSnapshot
-	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
-		created, err := apiclient.PostForm[struct{ Name string }](ctx, apiURL, "api/v1/admin/tsdb/snapshot", form)
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, p *process) error {
+		created, err := apiclient.PostForm[struct{ Name string }](ctx, p.endpoint(), "api/v1/admin/tsdb/snapshot", form)
 		if err == nil {
 			s.name = created.Name
 		}

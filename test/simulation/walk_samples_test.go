@@ -151,8 +151,8 @@ func (r *walk) importBlock() bool {
 	dir, err := tsdb.CreateBlock(list, parent, (2 * blockSpan).Milliseconds(), slog.New(slog.DiscardHandler))
 	require.NoError(r, err)
 	// An import fails unless every live node can fetch it from the node that has received it.
-	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
-		_, err := apiclient.Import(ctx, apiURL, []string{dir}, apiclient.ImportOptions{Dedup: imports.DedupNever, AcceptGaps: true}, func(int64) {})
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, p *process) error {
+		_, err := apiclient.Import(ctx, p.endpoint(), []string{dir}, apiclient.ImportOptions{Dedup: imports.DedupNever, AcceptGaps: true}, func(int64) {})
 		return err
 	})
 	r.model.add(samples)
@@ -194,9 +194,9 @@ func (r *walk) cleanTombstones() bool {
 // post makes an admin call that returns no data.
 func (r *walk) post(name string, form url.Values) {
 	// Such a call succeeds only once its node has heard from every live node.
-	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, _ *process) error {
+	r.callOn(pick(r.random, r.fullyConnectedNodes()...), func(ctx context.Context, p *process) error {
 		header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
-		resp, err := apiclient.Do(ctx, apiURL, http.MethodPost, "api/v1/admin/tsdb/"+name, header, strings.NewReader(form.Encode()))
+		resp, err := apiclient.Do(ctx, p.endpoint(), http.MethodPost, "api/v1/admin/tsdb/"+name, header, strings.NewReader(form.Encode()))
 		if err != nil {
 			return err
 		}

@@ -254,7 +254,7 @@ func (r *walk) call(f func(context.Context, *process) error) {
 func (r *walk) callOn(p *process, f func(context.Context, *process) error) {
 	r.Helper()
 	attempt := func() error {
-		ctx, cancel := context.WithTimeout(p.apiContext(), time.Minute)
+		ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 		defer cancel()
 		return f(ctx, p)
 	}

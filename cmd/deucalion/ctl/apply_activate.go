@@ -113,7 +113,6 @@ func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatu
 		return api.ClusterStatus{}, err
 	}
 	defer s.Client.CloseIdleConnections()
-	ctx = client.WithHTTPClient(ctx, s.Client)
 	status, err := awaitStatus(ctx, s, a.Timeout)
 	switch {
 	case hasStatus(err, http.StatusNotFound) && slices.Contains(a.Restart, node):
@@ -144,7 +143,7 @@ func awaitStatus(ctx context.Context, s *Server, timeout time.Duration) (*api.Cl
 	var ticks uint64
 	for deadline := time.Now().Add(timeout); ; cluster.Sleep(ctx, agreementPollInterval) {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
-		status, err := client.Get[api.ClusterStatus](requestCtx, s.URL, "api/v1/cluster", nil)
+		status, err := client.Get[api.ClusterStatus](requestCtx, s.Endpoint, "api/v1/cluster", nil)
 		cancel()
 		refusal, refused := errors.AsType[*client.StatusError](err)
 		if refused && refusal.Starting != nil && refusal.Starting.Ticks != ticks {
@@ -162,7 +161,7 @@ const reloadTimeout = 5 * time.Minute
 func reloadNode(ctx context.Context, s *Server) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
-	resp, err := client.Do(ctx, s.URL, http.MethodPost, "-/reload", nil, nil)
+	resp, err := client.Do(ctx, s.Endpoint, http.MethodPost, "-/reload", nil, nil)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/url"
 	"slices"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -60,7 +60,7 @@ func backupCommand(stdout, stderr io.Writer) cli.Job {
 		if err != nil {
 			return err
 		}
-		return explainDenied(o.run(ctx, backup.NewRepository(b, temp, commandLogger(stderr)), node.URL, stdout, stderr))
+		return explainDenied(o.run(ctx, backup.NewRepository(b, temp, commandLogger(stderr)), node.Endpoint, stdout, stderr))
 	})}
 }
 
@@ -96,7 +96,7 @@ type backupOptions struct {
 }
 
 // run takes a backup if one is due, removes the old ones, and reports both to the cluster.
-func (o backupOptions) run(ctx context.Context, repo *backup.Repository, node *url.URL, stdout, stderr io.Writer) error {
+func (o backupOptions) run(ctx context.Context, repo *backup.Repository, node client.Endpoint, stdout, stderr io.Writer) error {
 	reporter := newBackupReporter(node, commandLogger(stderr))
 	if o.ifDue {
 		turn, err := reporter.begin(ctx)

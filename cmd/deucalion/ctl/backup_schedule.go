@@ -27,7 +27,7 @@ const backupReportTimeout = 45 * time.Second
 
 // backupReporter tells the cluster about one run of "deucalion backup".
 type backupReporter struct {
-	node   *url.URL
+	node   client.Endpoint
 	logger *slog.Logger
 	began  time.Time
 	// turn identifies a scheduled run, and is empty for any other.
@@ -35,7 +35,7 @@ type backupReporter struct {
 	stopRenewing func()
 }
 
-func newBackupReporter(node *url.URL, logger *slog.Logger) *backupReporter {
+func newBackupReporter(node client.Endpoint, logger *slog.Logger) *backupReporter {
 	return &backupReporter{node: node, logger: logger, began: time.Now(), stopRenewing: func() {}}
 }
 

@@ -31,7 +31,7 @@ func bucketListCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the bucket", Work: func(ctx context.Context) error {
-		all, err := client.Get[shipper.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
+		all, err := client.Get[shipper.Inventory](ctx, node.Endpoint, "api/v1/admin/bucket/blocks", nil)
 		if err != nil {
 			return err
 		}
@@ -67,7 +67,7 @@ func bucketVerifyCommand(stdout, stderr io.Writer) cli.Job {
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "verifying the bucket", Work: func(ctx context.Context) error {
 		if len(*blocks) == 0 {
-			all, err := client.Get[shipper.Inventory](ctx, node.URL, "api/v1/admin/bucket/blocks", nil)
+			all, err := client.Get[shipper.Inventory](ctx, node.Endpoint, "api/v1/admin/bucket/blocks", nil)
 			if err != nil {
 				return err
 			}
@@ -79,10 +79,10 @@ func bucketVerifyCommand(stdout, stderr io.Writer) cli.Job {
 			cli.PrintWarnings(stderr, all.Warnings)
 		}
 		if !asJSON() {
-			_, err := verifyBlocks(ctx, node.URL, *blocks, stdout)
+			_, err := verifyBlocks(ctx, node.Endpoint, *blocks, stdout)
 			return err
 		}
-		checks, err := verifyBlocks(ctx, node.URL, *blocks, stderr)
+		checks, err := verifyBlocks(ctx, node.Endpoint, *blocks, stderr)
 		if checks == nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func bucketVerifyCommand(stdout, stderr io.Writer) cli.Job {
 
 // verifyBlocks prints the result for each block as it arrives. It returns nil results if it could
 // not attempt all blocks.
-func verifyBlocks(ctx context.Context, node *url.URL, ids []string, w io.Writer) ([]blockCheckJSON, error) {
+func verifyBlocks(ctx context.Context, node client.Endpoint, ids []string, w io.Writer) ([]blockCheckJSON, error) {
 	checks, failed := []blockCheckJSON{}, 0
 	var cause error // the last failed request, for which the caller may know a remedy
 	step := progress.Begin(ctx, "Verifying", int64(len(ids)), "blocks")
@@ -130,7 +130,7 @@ func bucketForgetCommand(stdout, _ io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	block := app.Flag("block", "ULID of the block.").Required().String()
 	return cli.Job{App: app, Node: node, Action: "forgetting the block", Work: func(ctx context.Context) error {
-		b, err := client.PostForm[shipper.BlockInfo](ctx, node.URL, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
+		b, err := client.PostForm[shipper.BlockInfo](ctx, node.Endpoint, "api/v1/admin/bucket/forget", url.Values{"block": {*block}})
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func bucketAdoptCommand(stdout, _ io.Writer) cli.Job {
 		if matching {
 			form.Set("match", *match)
 		}
-		plan, err := client.PostForm[shipper.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form)
+		plan, err := client.PostForm[shipper.AdoptPlan](ctx, node.Endpoint, "api/v1/admin/bucket/adopt", form)
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func bucketAdoptCommand(stdout, _ io.Writer) cli.Job {
 			form.Set("plan", plan.ID) // The operator has agreed to this plan only.
 		}
 		form.Del("dry_run")
-		plan, err = client.PostForm[shipper.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form)
+		plan, err = client.PostForm[shipper.AdoptPlan](ctx, node.Endpoint, "api/v1/admin/bucket/adopt", form)
 		if err == nil {
 			fmt.Fprintf(stdout, "Adopted %s.\n", countBlocks(len(plan.Blocks)))
 		}

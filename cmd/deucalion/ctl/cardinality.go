@@ -55,7 +55,7 @@ func cardinalityCommand(stdout, stderr io.Writer) cli.Job {
 		if *consistency != "" {
 			params.Set("consistency", *consistency)
 		}
-		status, err := client.Get[querier.CardinalityStatus](ctx, node.URL, "api/v1/status/tsdb", params)
+		status, err := client.Get[querier.CardinalityStatus](ctx, node.Endpoint, "api/v1/status/tsdb", params)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -25,7 +24,7 @@ import (
 
 // tombstoneCleanup is a run of "deucalion clean-tombstones".
 type tombstoneCleanup struct {
-	node           *url.URL
+	node           client.Endpoint
 	yes            bool
 	stdin          *bufio.Reader
 	stdout, stderr io.Writer
@@ -39,7 +38,7 @@ func cleanTombstonesCommand(stdout, stderr io.Writer) cli.Job {
 	app.Flag("yes", "Destroy hidden samples without asking.").BoolVar(&c.yes)
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "cleaning the tombstones", Work: func(ctx context.Context) error {
-		c.node = node.URL
+		c.node = node.Endpoint
 		return c.run(ctx)
 	}}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
@@ -61,7 +62,7 @@ func TestCleanTombstonesAsks(t *testing.T) {
 			node, err := url.Parse(server.URL)
 			require.NoError(t, err)
 			var out strings.Builder
-			cleanup := tombstoneCleanup{node: node, yes: c.yes, stdin: bufio.NewReader(strings.NewReader(c.answers)), stdout: &out, stderr: &out}
+			cleanup := tombstoneCleanup{node: client.Endpoint{URL: node}, yes: c.yes, stdin: bufio.NewReader(strings.NewReader(c.answers)), stdout: &out, stderr: &out}
 			err = cleanup.run(t.Context())
 			if c.wantErr == "" {
 				require.NoError(t, err)

@@ -54,7 +54,7 @@ func (c *configClient) withTimeout(work func(context.Context) error) func(contex
 
 func (c *configClient) history(ctx context.Context) (versions []config.Version, _ error) {
 	err := c.retry(ctx, func() error {
-		got, err := client.Get[[]config.Version](ctx, c.node.URL, configRoutes+"history", nil)
+		got, err := client.Get[[]config.Version](ctx, c.node.Endpoint, configRoutes+"history", nil)
 		if err == nil {
 			versions = *got
 		}
@@ -81,7 +81,7 @@ func postConfig[T any](ctx context.Context, c *configClient, route string, r con
 		return nil, err
 	}
 	err = c.retry(ctx, func() (err error) {
-		result, err = client.Post[T](ctx, c.node.URL, configRoutes+route, "application/json", body)
+		result, err = client.Post[T](ctx, c.node.Endpoint, configRoutes+route, "application/json", body)
 		return err
 	})
 	// The message is about the user's files, not about the request.
@@ -124,7 +124,7 @@ func (c *configClient) cause(ctx context.Context, err error) error {
 	if !ok || status.Message != http.StatusText(http.StatusServiceUnavailable) {
 		return c.node.Explain(err)
 	}
-	resp, readyErr := client.Do(ctx, c.node.URL, http.MethodGet, "-/ready", nil, nil)
+	resp, readyErr := client.Do(ctx, c.node.Endpoint, http.MethodGet, "-/ready", nil, nil)
 	if readyErr != nil {
 		return readyErr
 	}

@@ -92,7 +92,7 @@ func (c *configClient) postToEach(ctx context.Context, addresses []*url.URL, rou
 		a.address, one.options.URL, one.options.Fallbacks = address, address, nil
 		all.Go(func() {
 			a.err = one.Call(ctx, func(ctx context.Context) (err error) {
-				a.node, err = client.Post[config.Override](ctx, one.URL, configRoutes+route, "application/json", body)
+				a.node, err = client.Post[config.Override](ctx, one.Endpoint, configRoutes+route, "application/json", body)
 				_, unknownHost := errors.AsType[*net.DNSError](err)
 				a.silent = err != nil && (isTemporary(err) || unknownHost || ctx.Err() != nil)
 				status, ok := errors.AsType[*client.StatusError](err)

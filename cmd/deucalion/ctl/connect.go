@@ -20,6 +20,8 @@ import (
 
 	"github.com/prometheus/common/config"
 	"github.com/prometheus/common/version"
+
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 const (
@@ -54,9 +56,8 @@ type ConnectOptions struct {
 
 // Server is a server and the client that calls it.
 type Server struct {
-	// URL has no credentials, so it is safe to print. Client adds them to each request.
-	URL    *url.URL
-	Client *http.Client
+	// The URL has no credentials, so it is safe to print. The client adds them to each request.
+	client.Endpoint
 
 	cfg           config.HTTPClientConfig
 	portIsDefault bool // Whether URL has got defaultPort.

@@ -99,7 +99,7 @@ func fakeCluster(t *testing.T, faults string) (context.Context, *Server, []*fake
 		nodes = append(nodes, &fakeNode{fault: fault})
 		s.Client.Transport.(*failover).nodes[i].Client.Transport = nodes[i]
 	}
-	return client.WithHTTPClient(t.Context(), s.Client), s, nodes
+	return t.Context(), s, nodes
 }
 
 func TestFailover(t *testing.T) {
@@ -127,7 +127,7 @@ func TestFailover(t *testing.T) {
 		for path, want := range map[string]string{"api/query": want.read, "api/backfill": want.read, "api/remove_peer": want.change} {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, s, nodes := fakeCluster(t, faults)
-				got, err := client.PostForm[string](ctx, s.URL, path, url.Values{"k": {"v"}})
+				got, err := client.PostForm[string](ctx, s.Endpoint, path, url.Values{"k": {"v"}})
 				if want != a && want != b {
 					require.ErrorContains(t, s.Explain(err), want, faults)
 					require.NotContains(t, err.Error(), "hunter2")
@@ -137,7 +137,7 @@ func TestFailover(t *testing.T) {
 				require.NoError(t, err, faults)
 				require.Equal(t, want+path+" k=v", *got, faults)
 
-				got, err = client.Get[string](ctx, s.URL, "next", url.Values{"k": {"v"}})
+				got, err = client.Get[string](ctx, s.Endpoint, "next", url.Values{"k": {"v"}})
 				require.NoError(t, err, faults)
 				require.Equal(t, want+"next?k=v ", *got, faults)
 				require.True(t, want == a || nodes[0].requests.Load() <= 1, "%s: returned to the failed node", faults)
@@ -152,7 +152,7 @@ func TestRetriesDoNotRepeatWarnings(t *testing.T) {
 		warnings := 0
 		s.Client.Transport.(*failover).warn = func(error) { warnings++ }
 		for range 10 {
-			_, err := client.Get[string](ctx, s.URL, "api/query", nil)
+			_, err := client.Get[string](ctx, s.Endpoint, "api/query", nil)
 			require.Error(t, err)
 		}
 		require.Contains(t, []int{1, 2}, warnings, "at most one warning per node")
@@ -163,7 +163,7 @@ func TestRemedyWithoutAddress(t *testing.T) {
 	s, err := Connect(ConnectOptions{URL: &url.URL{Host: "localhost:9090"}, Defaulted: true})
 	require.NoError(t, err)
 	s.Client.Transport = &fakeNode{fault: "down"}
-	_, err = client.Get[string](client.WithHTTPClient(t.Context(), s.Client), s.URL, "api/query", nil)
+	_, err = client.Get[string](t.Context(), s.Endpoint, "api/query", nil)
 	require.ErrorContains(t, s.Explain(err), "source operator/env")
 }
 
@@ -193,11 +193,11 @@ func TestNoFailoverToAnotherCluster(t *testing.T) {
 				}
 				s.Client.Transport.(*failover).nodes[i].Client.Transport = node
 			}
-			ctx := client.WithHTTPClient(t.Context(), s.Client)
+			ctx := t.Context()
 			var got string
 			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
 			err = retrier.Do(ctx, func() error {
-				response, err := client.PostForm[string](ctx, s.URL, "import", nil)
+				response, err := client.PostForm[string](ctx, s.Endpoint, "import", nil)
 				if err == nil {
 					got = *response
 				}
@@ -213,7 +213,7 @@ func TestNoFailoverToAnotherCluster(t *testing.T) {
 func TestUnknownRouteReachesCaller(t *testing.T) {
 	for _, faults := range []string{"old old", "old down"} {
 		ctx, s, _ := fakeCluster(t, faults)
-		resp, err := client.Do(ctx, s.URL, http.MethodGet, "new", nil, nil)
+		resp, err := client.Do(ctx, s.Endpoint, http.MethodGet, "new", nil, nil)
 		require.NoError(t, err, faults)
 		require.ErrorContains(t, s.Explain(client.ResponseError(resp)), "older than this command", faults)
 		require.NoError(t, resp.Body.Close())
@@ -228,7 +228,7 @@ func TestRetriedTransferMovesToNextNode(t *testing.T) {
 			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
 			require.NoError(t, retrier.Do(ctx, func() error {
 				stream := io.MultiReader(strings.NewReader("block"))
-				resp, err := client.Do(ctx, s.URL, http.MethodPost, "import", nil, stream)
+				resp, err := client.Do(ctx, s.Endpoint, http.MethodPost, "import", nil, stream)
 				if err != nil {
 					return err
 				}

@@ -64,7 +64,7 @@ func TestLongCallWithSeveralAddresses(t *testing.T) {
 				s.Client.Transport.(*failover).nodes[i].Client.Transport = node
 			}
 			start := time.Now()
-			got, err := client.Get[string](ctx, s.URL, "api/v1/admin/export", nil)
+			got, err := client.Get[string](ctx, s.Endpoint, "api/v1/admin/export", nil)
 			require.WithinDuration(t, start.Add(c.duration), time.Now(), time.Minute, name)
 			if c.fails {
 				require.Error(t, err, name)

@@ -35,9 +35,9 @@ var (
 
 // probe returns nil if the node is ready.
 func (s *Server) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(client.WithHTTPClient(ctx, s.Client), probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	resp, err := client.Do(ctx, s.URL, http.MethodGet, "-/ready", nil, nil)
+	resp, err := client.Do(ctx, s.Endpoint, http.MethodGet, "-/ready", nil, nil)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errSilent
 	}

@@ -44,7 +44,7 @@ func call(ctx context.Context, address, file string) (string, error) {
 		return "", err
 	}
 	defer s.Client.CloseIdleConnections()
-	got, err := client.Get[string](client.WithHTTPClient(ctx, s.Client), s.URL, "api", nil)
+	got, err := client.Get[string](ctx, s.Endpoint, "api", nil)
 	if err != nil {
 		return "", s.Explain(err)
 	}

@@ -26,7 +26,7 @@ const deleteSeriesPath = "api/v1/admin/tsdb/delete_series"
 
 // seriesDeletion is a run of "deucalion delete-series".
 type seriesDeletion struct {
-	node                          *url.URL
+	node                          client.Endpoint
 	form                          url.Values // the parameters of both the dry run and the delete
 	dryRun, yes, allowAll, asJSON bool
 	stdin                         *bufio.Reader
@@ -62,7 +62,7 @@ func deleteSeriesCommand(stdout, stderr io.Writer) cli.Job {
 		return nil
 	})
 	return cli.Job{App: app, Node: node, Action: "deleting series", Work: func(ctx context.Context) error {
-		d.node, d.asJSON = node.URL, asJSON()
+		d.node, d.asJSON = node.Endpoint, asJSON()
 		d.form = url.Values{"match[]": *match, "start": {start.param}, "end": {end.param}}
 		return d.run(ctx)
 	}}

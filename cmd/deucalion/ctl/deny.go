@@ -60,7 +60,7 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "adding the deny rule", Work: func(ctx context.Context) error {
 		add := func(confirmed bool) (*deny.Rule, error) {
-			return callAndWarn[deny.Rule](ctx, node.URL, http.MethodPost, "api/v1/admin/deny_rules/add", url.Values{
+			return callAndWarn[deny.Rule](ctx, node.Endpoint, http.MethodPost, "api/v1/admin/deny_rules/add", url.Values{
 				"selector": {target.Selector}, "pattern": {target.Pattern}, "dashboard": {target.Dashboard},
 				"for": {lifetime.String()}, "reason": {*reason}, "allow_all": {strconv.FormatBool(confirmed)},
 			}, stderr)
@@ -91,7 +91,7 @@ func denyListCommand(stdout, _ io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the deny rules", Work: func(ctx context.Context) error {
-		rules, err := client.Get[[]deny.Rule](ctx, node.URL, "api/v1/status/deny_rules", nil)
+		rules, err := client.Get[[]deny.Rule](ctx, node.Endpoint, "api/v1/status/deny_rules", nil)
 		switch {
 		case err != nil:
 			return err
@@ -122,7 +122,7 @@ func denyRemoveCommand(stdout, stderr io.Writer) cli.Job {
 	id := app.Arg("id", `ID of the rule, as shown by "deucalion deny list".`).Required().String()
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "removing the deny rule", Work: func(ctx context.Context) error {
-		rule, err := callAndWarn[deny.Rule](ctx, node.URL, http.MethodPost, "api/v1/admin/deny_rules/remove", url.Values{"id": {*id}}, stderr)
+		rule, err := callAndWarn[deny.Rule](ctx, node.Endpoint, http.MethodPost, "api/v1/admin/deny_rules/remove", url.Values{"id": {*id}}, stderr)
 		if err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ func digestCommand(stdout, stderr io.Writer) cli.Job {
 		return code
 	}
 	return cli.Job{App: app, Node: node, Action: "comparing the data", ExitCode: exitCode, Work: func(ctx context.Context) error {
-		report, err := compareInParts(ctx, node.URL, start.param, end.param, stderr)
+		report, err := compareInParts(ctx, node.Endpoint, start.param, end.param, stderr)
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ import (
 
 // compareInParts compares a time range from its end, one part at a time, and merges the reports. So
 // the nodes hold on to few blocks, and an interruption costs only one part.
-func compareInParts(ctx context.Context, node *url.URL, start, end string, stderr io.Writer) (*consistency.Report, error) {
+func compareInParts(ctx context.Context, node client.Endpoint, start, end string, stderr io.Writer) (*consistency.Report, error) {
 	form := url.Values{"start": {start}, "end": {end}, "partial": {"true"}}
 	var total *consistency.Report
 	for {

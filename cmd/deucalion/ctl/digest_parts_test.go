@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func TestDigestComparesOnePartAtATime(t *testing.T) {
@@ -50,7 +51,7 @@ func TestDigestComparesOnePartAtATime(t *testing.T) {
 	require.NoError(t, err)
 
 	var stderr strings.Builder
-	total, err := compareInParts(t.Context(), to, "", "", &stderr)
+	total, err := compareInParts(t.Context(), client.Endpoint{URL: to}, "", "", &stderr)
 	require.NoError(t, err)
 	require.Equal(t, consistency.Mismatch, total.Result)
 	require.Equal(t, []string{"n2"}, total.Differing)
@@ -62,6 +63,6 @@ func TestDigestComparesOnePartAtATime(t *testing.T) {
 	require.True(t, rows[1].Differs)
 
 	delete(byEnd, "0.999")
-	_, err = compareInParts(t.Context(), to, "", "", &stderr)
+	_, err = compareInParts(t.Context(), client.Endpoint{URL: to}, "", "", &stderr)
 	require.ErrorContains(t, err, "repeat the command with --end=0.999")
 }

@@ -33,7 +33,7 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "exporting", Work: func(ctx context.Context) error {
 		e := &export{
-			from:   node.URL,
+			from:   node.Endpoint,
 			params: url.Values{"match[]": *selectors, "start": {start.param}, "end": {end.param}},
 			out:    bufio.NewWriterSize(cli.Unshared(stdout), 256<<10),
 			step:   progress.Begin(ctx, "Exporting", 0, progress.Bytes),
@@ -52,7 +52,7 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 
 // export copies whole lines from /api/v1/export, and resumes after the last one.
 type export struct {
-	from     *url.URL
+	from     client.Endpoint
 	params   url.Values
 	out      *bufio.Writer
 	step     *progress.Step
@@ -121,7 +121,7 @@ func (e *export) request(ctx context.Context) error {
 	return nil
 }
 
-func postForm(ctx context.Context, base *url.URL, path string, params url.Values) (*http.Response, error) {
+func postForm(ctx context.Context, base client.Endpoint, path string, params url.Values) (*http.Response, error) {
 	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
 	return client.Do(ctx, base, http.MethodPost, path, header, strings.NewReader(params.Encode()))
 }

@@ -51,10 +51,10 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		if err := collect(ctx, *path, stderr); err != nil {
 			return err
 		}
-		if err := set.checkLimits(ctx, node.URL, stderr); err != nil {
+		if err := set.checkLimits(ctx, node.Endpoint, stderr); err != nil {
 			return err
 		}
-		report, err := set.send(ctx, node.URL, imports.Dedup(*dedup), stderr)
+		report, err := set.send(ctx, node.Endpoint, imports.Dedup(*dedup), stderr)
 		if err != nil {
 			return err
 		}

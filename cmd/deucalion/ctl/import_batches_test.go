@@ -83,7 +83,7 @@ func TestImportSumsItsBatches(t *testing.T) {
 	to, err := url.Parse(node.URL)
 	require.NoError(t, err)
 	set := importSet{dirs: fakeBlocks(t, "a 0 1", "b 1 2", "c 2 3")}
-	total, err := set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+	total, err := set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 	require.NoError(t, err)
 	require.Equal(t, &imports.Report{
 		Index: 8, Blocks: []imports.Block{{MinTime: 1}, {MinTime: 2}}, Samples: 30, Expired: 1, Deduplicated: 2, Duplicates: 3,
@@ -92,7 +92,7 @@ func TestImportSumsItsBatches(t *testing.T) {
 	require.Equal(t, []string{first, first, next}, queries)
 
 	queries = queries[:1]
-	_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+	_, err = set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 	require.ErrorContains(t, err, "2 of 3 batches are imported")
 }
 
@@ -133,18 +133,18 @@ func TestImportResumesUnlessSamplesMayBeGone(t *testing.T) {
 			to, err := url.Parse(node.URL)
 			require.NoError(t, err)
 			set := importSet{dirs: fakeBlocks(t, "a 0 1", "b 1 2", "c 2 3")}
-			_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			_, err = set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 			require.ErrorContains(t, err, "2 of 3 batches are imported")
 
 			tc.change(&target)
 			sent, limit = 0, -1
-			total, err := set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			total, err := set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 			require.NoError(t, err)
 			require.Equal(t, tc.wantSent, sent)
 			require.EqualValues(t, 30, total.Samples)
 
 			sent = 0
-			_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			_, err = set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 			require.NoError(t, err)
 			require.Equal(t, 3, sent, "a finished import leaves no checkpoint")
 		})

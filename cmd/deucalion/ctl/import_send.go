@@ -21,7 +21,7 @@ import (
 
 // checkLimits fails if the cluster would leave out samples of the blocks. The node checks that too,
 // but it sees only one batch at a time, and only after the upload.
-func (s *importSet) checkLimits(ctx context.Context, to *url.URL, stderr io.Writer) error {
+func (s *importSet) checkLimits(ctx context.Context, to client.Endpoint, stderr io.Writer) error {
 	if s.acceptGaps {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (s *importSet) checkLimits(ctx context.Context, to *url.URL, stderr io.Writ
 
 // send imports the blocks, in batches if they exceed importLimit, and prints the warnings. It returns
 // the sum of the reports.
-func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, stderr io.Writer) (*imports.Report, error) {
+func (s *importSet) send(ctx context.Context, to client.Endpoint, dedup imports.Dedup, stderr io.Writer) (*imports.Report, error) {
 	blocks := readImportBlocks(s.dirs)
 	size := sizeOfBlocks(blocks)
 	run := &importRun{to: to, dedup: dedup, acceptGaps: s.acceptGaps, stderr: stderr, retrier: client.Retrier{Logger: commandLogger(stderr)}}
@@ -125,7 +125,7 @@ func hashBatches(batches [][]importBlock) string {
 
 // importRun sends the batches of one import.
 type importRun struct {
-	to         *url.URL
+	to         client.Endpoint
 	dedup      imports.Dedup
 	acceptGaps bool
 	isSplit    bool

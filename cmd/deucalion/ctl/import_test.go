@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
@@ -33,7 +34,7 @@ func TestImportThatDoesNotFitIsNotRetried(t *testing.T) {
 	for _, dir := range set.dirs {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "index"), make([]byte, 100), 0o600))
 	}
-	_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+	_, err = set.send(t.Context(), client.Endpoint{URL: to}, imports.DedupAuto, io.Discard)
 	require.ErrorContains(t, err, "the import of 200 bytes does not fit")
 	require.ErrorContains(t, err, "node n3")
 	require.EqualValues(t, 1, requests.Load())

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/client"
@@ -19,7 +18,7 @@ const requestTimeout = time.Minute
 
 // Fetch returns the advice for the cluster of the node at base. It takes the time from the response,
 // because a late clock on the operator's machine would advise too short a retention.
-func Fetch(ctx context.Context, base *url.URL) (Advice, error) {
+func Fetch(ctx context.Context, base client.Endpoint) (Advice, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := client.ReadResponse[struct{ Nodes []LowDiskNode }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // serverTime is far from the time at which the test runs.
@@ -45,7 +47,7 @@ func fetchFrom(t *testing.T, body string) (Advice, error) {
 	defer s.Close()
 	base, err := url.Parse(s.URL)
 	require.NoError(t, err)
-	return Fetch(t.Context(), base)
+	return Fetch(t.Context(), client.Endpoint{URL: base})
 }
 
 func TestAdvice(t *testing.T) {

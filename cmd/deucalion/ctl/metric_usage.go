@@ -50,7 +50,7 @@ func metricUsageCommand(stdout, stderr io.Writer) cli.Job {
 				cli.PrintWarnings(stderr, []string{"--unused-for=" + hint})
 			}
 		}
-		report, err := client.Get[usage.Report](ctx, node.URL, metricUsagePath, params)
+		report, err := client.Get[usage.Report](ctx, node.Endpoint, metricUsagePath, params)
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func dropRulesCommand(stdout, stderr io.Writer) cli.Job {
 	return cli.Job{App: app, Node: node, Action: "creating the drop rules", Work: func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, metricUsageTimeout)
 		defer cancel()
-		rules, err := client.PostForm[usage.DropRules](ctx, node.URL, metricUsagePath+"/drop_rules", url.Values{"metric[]": *names})
+		rules, err := client.PostForm[usage.DropRules](ctx, node.Endpoint, metricUsagePath+"/drop_rules", url.Values{"metric[]": *names})
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -107,7 +106,7 @@ func (n *nodeFlags) checkRecipients() error {
 		configFileVariable, strings.Join(recipients, ", "), urlVariable)
 }
 
-// Call runs work with a context in which package client uses the configured HTTP client.
+// Call runs work with n.Server connected, and adds a remedy to its error.
 func (n *nodeFlags) Call(ctx context.Context, work func(context.Context) error) (err error) {
 	if n.Server, err = Connect(n.options); err != nil {
 		if n.options.ConfigFile != "" && !n.configFileSet {
@@ -116,5 +115,5 @@ func (n *nodeFlags) Call(ctx context.Context, work func(context.Context) error) 
 		return err
 	}
 	defer n.Client.CloseIdleConnections()
-	return n.Explain(work(client.WithHTTPClient(ctx, n.Client)))
+	return n.Explain(work(ctx))
 }

@@ -20,15 +20,13 @@ func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
 
 // getAndWarn is like client.Get, but also prints the warnings of the response.
-func getAndWarn[T any](ctx context.Context, base *url.URL, path string, params url.Values, stderr io.Writer) (*T, error) {
+func getAndWarn[T any](ctx context.Context, base client.Endpoint, path string, params url.Values, stderr io.Writer) (*T, error) {
 	return callAndWarn[T](ctx, base, http.MethodGet, path, params, stderr)
 }
 
 // callAndWarn is like getAndWarn, for any method.
-func callAndWarn[T any](ctx context.Context, base *url.URL, method, path string, params url.Values, stderr io.Writer) (*T, error) {
-	target := *base
-	target.RawQuery = params.Encode()
-	resp, err := client.ReadResponse[T](client.Do(ctx, &target, method, path, nil, nil))
+func callAndWarn[T any](ctx context.Context, base client.Endpoint, method, path string, params url.Values, stderr io.Writer) (*T, error) {
+	resp, err := client.ReadResponse[T](client.Do(ctx, base.WithQuery(params), method, path, nil, nil))
 	cli.PrintWarnings(stderr, resp.Warnings)
 	return resp.Data, err
 }

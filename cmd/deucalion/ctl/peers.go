@@ -41,7 +41,7 @@ func peersCommand(stdout, stderr io.Writer) cli.Job {
 	timeout := app.Flag("timeout", "How long --wait-for-agreement waits. 0 checks once.").Default("1m").Duration()
 	return cli.Job{App: app, Node: node, Action: "checking the nodes", Work: func(ctx context.Context) error {
 		get := func(ctx context.Context) (*api.ClusterStatus, error) {
-			return client.Get[api.ClusterStatus](ctx, node.URL, "api/v1/cluster", nil)
+			return client.Get[api.ClusterStatus](ctx, node.Endpoint, "api/v1/cluster", nil)
 		}
 		var result *api.ClusterStatus
 		var err error
@@ -171,7 +171,7 @@ func transferLeaderCommand(stdout, _ io.Writer) cli.Job {
 	return cli.Job{App: app, Node: node, Action: "transferring leadership", Work: func(ctx context.Context) error {
 		result, err := client.PostForm[struct {
 			Leader string `json:"leader"`
-		}](ctx, node.URL, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
+		}](ctx, node.Endpoint, "api/v1/admin/cluster/transfer_leader", url.Values{"id": {*id}})
 		if err == nil {
 			fmt.Fprintf(stdout, "node %s is now the leader\n", result.Leader)
 		}
@@ -190,7 +190,7 @@ func removePeerCommand(stdout, _ io.Writer) cli.Job {
 		if *force {
 			form.Set("force", "true")
 		}
-		result, err := client.PostForm[cluster.Removal](ctx, node.URL, "api/v1/admin/cluster/remove_peer", form)
+		result, err := client.PostForm[cluster.Removal](ctx, node.Endpoint, "api/v1/admin/cluster/remove_peer", form)
 		if err == nil {
 			printRemoval(stdout, *id, result)
 		}

@@ -27,7 +27,7 @@ func queriesListCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the active queries", Work: func(ctx context.Context) error {
-		active, err := getAndWarn[[]querystats.Active](ctx, node.URL, "api/v1/status/active_queries", nil, stderr)
+		active, err := getAndWarn[[]querystats.Active](ctx, node.Endpoint, "api/v1/status/active_queries", nil, stderr)
 		if err != nil {
 			return err
 		}
@@ -67,7 +67,7 @@ func queriesTopCommand(stdout, stderr io.Writer) cli.Job {
 	})
 	return cli.Job{App: app, Node: node, Action: "ranking the queries", Work: func(ctx context.Context) error {
 		params := url.Values{"topN": {strconv.Itoa(*limit)}, "maxLifetime": {model.Duration(*since).String()}}
-		top, err := getAndWarn[querystats.Rankings](ctx, node.URL, "api/v1/status/top_queries", params, stderr)
+		top, err := getAndWarn[querystats.Rankings](ctx, node.Endpoint, "api/v1/status/top_queries", params, stderr)
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func queriesCancelCommand(stdout, _ io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "canceling the query", Work: func(ctx context.Context) error {
-		q, err := client.PostForm[querystats.Active](ctx, node.URL, "api/v1/admin/queries/cancel", url.Values{"id": {*id}})
+		q, err := client.PostForm[querystats.Active](ctx, node.Endpoint, "api/v1/admin/queries/cancel", url.Values{"id": {*id}})
 		if err != nil {
 			return err
 		}

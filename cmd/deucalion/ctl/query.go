@@ -53,7 +53,7 @@ func queryCommand(stdout, stderr io.Writer) cli.Job {
 		if *consistency != "" {
 			params.Set("consistency", *consistency)
 		}
-		resp, err := client.ReadResponse[queryData](postForm(ctx, node.URL, path, params))
+		resp, err := client.ReadResponse[queryData](postForm(ctx, node.Endpoint, path, params))
 		cli.PrintWarnings(stderr, resp.Warnings)
 		if err != nil {
 			return err

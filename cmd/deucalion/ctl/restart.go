@@ -46,7 +46,7 @@ func rollingJob(app *kingpin.Application, action, defaultTimeout string, work fu
 				return err
 			}
 			defer s.Client.CloseIdleConnections()
-			addresses = append(addresses, Address{URL: s.URL, Client: s.Client, Explain: s.Explain})
+			addresses = append(addresses, Address{Endpoint: s.Endpoint, Explain: s.Explain})
 		}
 		if err := work(ctx, addresses, timeout); err != nil {
 			return errors.New(err.Error()) // It already has its remedy, which node would add again.

@@ -70,7 +70,7 @@ func restoreCommand(stdout, stderr io.Writer) cli.Job {
 		if r.TempDir, err = tempDir(); err != nil {
 			return err
 		}
-		r.To, r.Labels, r.ClusterID = node.URL, selector().Labels, selector().ClusterID
+		r.To, r.Labels, r.ClusterID = node.Endpoint, selector().Labels, selector().ClusterID
 		if isatty.IsTerminal(os.Stdin.Fd()) {
 			receivers.terminal = bufio.NewReader(os.Stdin)
 		}

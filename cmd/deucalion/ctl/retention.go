@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -29,7 +28,7 @@ func retentionShowCommand(stdout, _ io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "reading the retention policy", Work: func(ctx context.Context) error {
-		s, err := client.Get[api.RetentionStatus](ctx, node.URL, "api/v1/status/retention", nil)
+		s, err := client.Get[api.RetentionStatus](ctx, node.Endpoint, "api/v1/status/retention", nil)
 		if err != nil {
 			return err
 		}
@@ -71,7 +70,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 	})
 	return cli.Job{App: app, Node: node, Action: "previewing the retention policy", Work: func(ctx context.Context) error {
 		if *freeSpace {
-			return previewFreeSpace(ctx, node.URL, stdout, asJSON())
+			return previewFreeSpace(ctx, node.Endpoint, stdout, asJSON())
 		}
 		text, err := expiry.ReadFile(*path)
 		if err != nil {
@@ -80,7 +79,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 		if _, err := expiry.Parse(text); err != nil {
 			return fmt.Errorf("%s: %w", *path, err)
 		}
-		result, err := client.Post[expiry.Preview](ctx, node.URL, "api/v1/admin/retention/preview", "application/yaml", text)
+		result, err := client.Post[expiry.Preview](ctx, node.Endpoint, "api/v1/admin/retention/preview", "application/yaml", text)
 		if err != nil {
 			return err
 		}
@@ -105,7 +104,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 }
 
 // previewFreeSpace prints the retention that frees enough space on the low disks.
-func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bool) error {
+func previewFreeSpace(ctx context.Context, node client.Endpoint, w io.Writer, asJSON bool) error {
 	advice, err := Fetch(ctx, node)
 	if err != nil {
 		return err

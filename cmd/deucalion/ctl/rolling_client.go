@@ -28,8 +28,7 @@ const (
 
 // Address is one address of --url: a node or a load balancer.
 type Address struct {
-	URL    *url.URL
-	Client *http.Client
+	client.Endpoint
 	// Explain adds a remedy to the error of a request, which may be nil.
 	Explain func(error) error
 }
@@ -50,11 +49,9 @@ func NewRollingClient(addresses []Address) *RollingClient {
 
 // send sends a request. The caller limits its time, and explains its error.
 func (a Address) send(ctx context.Context, method, path string, params url.Values) (*http.Response, error) {
-	at := *a.URL
-	at.RawQuery = params.Encode()
 	// With this level, a node also responds before it has caught up.
 	header := map[string]string{"X-Deucalion-Consistency": "local"}
-	return client.Do(client.WithHTTPClient(ctx, a.Client), &at, method, path, header, nil)
+	return client.Do(ctx, a.WithQuery(params), method, path, header, nil)
 }
 
 // call sends a request whose response has no data.

@@ -99,7 +99,7 @@ func (c *mockCluster) client(hosts ...string) *RollingClient {
 	var addresses []Address
 	for _, host := range hosts {
 		at := &url.URL{Scheme: "https", Host: host + ":9090"}
-		addresses = append(addresses, Address{at, &http.Client{Transport: c}, func(err error) error { return err }})
+		addresses = append(addresses, Address{URL: at, Client: &http.Client{Transport: c}, Explain: func(err error) error { return err }})
 	}
 	return NewRollingClient(addresses)
 }

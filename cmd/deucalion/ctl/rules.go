@@ -44,7 +44,7 @@ func (s ruleScope) filter(groups []rulestore.Group) []rulestore.Group {
 func (s ruleScope) fetch(ctx context.Context, node *nodeFlags) ([]rulestore.Group, error) {
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
-	groups, err := client.Get[[]rulestore.Group](ctx, node.URL, ruleGroupsPath, nil)
+	groups, err := client.Get[[]rulestore.Group](ctx, node.Endpoint, ruleGroupsPath, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (c *ruleComparison) apply(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
-	if err := client.PostJSON(bounded, c.node.URL, ruleGroupsPath, c.change); err != nil {
+	if err := client.PostJSON(bounded, c.node.Endpoint, ruleGroupsPath, c.change); err != nil {
 		return err
 	}
 	got, err := c.scope.fetch(ctx, c.node)

@@ -26,7 +26,7 @@ import (
 
 // ruleBackfill is a run of "deucalion rules backfill".
 type ruleBackfill struct {
-	node    *url.URL
+	node    client.Endpoint
 	form    url.Values
 	retrier client.Retrier
 	stderr  io.Writer
@@ -53,7 +53,7 @@ func rulesBackfillCommand(stdout, stderr io.Writer) cli.Job {
 		return nil
 	})
 	return cli.Job{App: app, Node: node, Action: "backfilling rules", Work: func(ctx context.Context) error {
-		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
+		b := &ruleBackfill{node: node.Endpoint, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
 		b.form = url.Values{"start": {start.param}, "end": {end.param}, "namespace": *namespaces, "group": *groups}
 		for _, file := range *files {
 			if err := b.addPath(file); err != nil {

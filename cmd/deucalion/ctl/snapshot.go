@@ -22,7 +22,7 @@ func snapshotListCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the snapshots", Work: func(ctx context.Context) error {
-		list, err := getAndWarn[[]usersnapshot.Info](ctx, node.URL, "api/v1/admin/tsdb/snapshots", nil, stderr)
+		list, err := getAndWarn[[]usersnapshot.Info](ctx, node.Endpoint, "api/v1/admin/tsdb/snapshots", nil, stderr)
 		if err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func snapshotDeleteCommand(stdout, stderr io.Writer) cli.Job {
 	return cli.Job{App: app, Node: node, Action: "deleting the snapshot", Work: func(ctx context.Context) error {
 		for _, name := range *names {
 			params := url.Values{"name": {name}}
-			deleted, err := callAndWarn[usersnapshot.Deletion](ctx, node.URL, http.MethodPost, "api/v1/admin/tsdb/snapshots/delete", params, stderr)
+			deleted, err := callAndWarn[usersnapshot.Deletion](ctx, node.Endpoint, http.MethodPost, "api/v1/admin/tsdb/snapshots/delete", params, stderr)
 			if err != nil {
 				return err
 			}

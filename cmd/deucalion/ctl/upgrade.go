@@ -27,7 +27,7 @@ func confirmUpgradeCommand(stdout, _ io.Writer) cli.Job {
 		"All nodes must be up and upgraded. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "confirming the upgrade", Work: func(ctx context.Context) error {
-		result, err := client.PostForm[cluster.Confirmation](ctx, node.URL, "api/v1/admin/cluster/confirm_upgrade", nil)
+		result, err := client.PostForm[cluster.Confirmation](ctx, node.Endpoint, "api/v1/admin/cluster/confirm_upgrade", nil)
 		switch {
 		case err != nil:
 		case result.Raised:

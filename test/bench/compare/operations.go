@@ -131,7 +131,7 @@ func (b *operationsBench) fill(ctx context.Context, size int64) error {
 			return err
 		}
 		b.bytes, b.samples = b.bytes+sizeOf(dir), b.samples+samples
-		_, err = apiclient.Import(ctx, &url.URL{Scheme: "http", Host: b.leader.Addr}, []string{dir}, apiclient.ImportOptions{Dedup: imports.DedupNever}, func(int64) {})
+		_, err = apiclient.Import(ctx, apiclient.Endpoint{URL: &url.URL{Scheme: "http", Host: b.leader.Addr}}, []string{dir}, apiclient.ImportOptions{Dedup: imports.DedupNever}, func(int64) {})
 		if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (b *operationsBench) clean(ctx context.Context) error {
 
 func (b *operationsBench) post(ctx context.Context, call string, form url.Values) error {
 	base := &url.URL{Scheme: "http", Host: b.leader.Addr, RawQuery: form.Encode()}
-	resp, err := apiclient.Do(ctx, base, http.MethodPost, "api/v1/admin/tsdb/"+call, nil, nil)
+	resp, err := apiclient.Do(ctx, apiclient.Endpoint{URL: base}, http.MethodPost, "api/v1/admin/tsdb/"+call, nil, nil)
 	if err != nil {
 		return err
 	}
