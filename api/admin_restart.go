@@ -21,7 +21,7 @@ import (
 const maxRefusalBytes = 16 << 10
 
 // restartNode asks the node in the id parameter to restart, if it is still in the given run. That
-// node decides whether the restart is safe; see package maintenance.
+// node decides whether the restart is safe; see maintenance.RestartGate.
 func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id, run := r.FormValue("id"), r.FormValue("run")
 	if id == "" || run == "" {

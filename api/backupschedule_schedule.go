@@ -3,8 +3,8 @@
 
 package api
 
-// The code in backupschedule*.go records the last verified backup of a cluster, and lets one of the timers on
-// its machines take a backup per interval.
+// The code in backupschedule*.go records the last verified backup of a cluster, and lets one of the
+// timers on its machines take a backup per interval.
 //
 // The interval is a flag of each node, so that the cluster expects backups even if no attempt ever
 // reaches it. Everything else is in the replicated store.
@@ -36,7 +36,8 @@ const (
 // ErrNoSchedule is returned by Begin on a node without an interval.
 var ErrNoSchedule = errors.New("this node has no backup schedule; start all nodes with --backup.interval, or remove the job that passes --if-due")
 
-// BackupCluster is the part of *cluster.Node that a BackupSchedule uses. The methods are documented there.
+// BackupCluster is the part of *cluster.Node that a BackupSchedule uses. The methods are documented
+// there.
 type BackupCluster interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)

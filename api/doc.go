@@ -24,4 +24,15 @@
 // The consistency level is enforced before Prometheus's handler runs, because creating a
 // storage.Querier takes no context. Once the state is recent enough, everything that the handler
 // reads is too.
+//
+// # Groups of files
+//
+//	admin*.go           the admin API
+//	backupschedule*.go  which machine takes the next scheduled backup
+//	federate*.go        /federate
+//	rolloutcheck*.go    the comparison of the nodes' configurations
+//	target*.go          the lists of targets, merged from all nodes
+//	thanos*.go          the Thanos Store and Query APIs; package thanos has the others
+//
+// Package web has the listeners, authentication and roles.
 package api

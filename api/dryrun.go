@@ -6,7 +6,7 @@ package api
 // This file counts the samples that a delete would remove. The API serves the result, and the
 // command line prints it.
 //
-// For the effect of a retention policy, see package server.
+// For the effect of a retention policy, see server/retentionpreview_estimator.go.
 
 import (
 	"context"
@@ -28,7 +28,8 @@ const (
 	maxExamples = 20
 	// samplesPerCheck is the number of samples between two checks for cancellation.
 	samplesPerCheck = 1 << 16
-	// MaxCounted is the usual DryRunDelete.MaxCounted. Decoding so many samples takes about 20 seconds.
+	// MaxCounted is the usual DryRunDelete.MaxCounted. Decoding so many samples takes about 20
+	// seconds.
 	MaxCounted = 1_000_000_000
 )
 

@@ -3,9 +3,9 @@
 
 package api
 
-// The code in federate*.go implements Prometheus's /federate endpoint, which serves the latest sample of
-// selected series in an exposition format. Prometheus's own handler cannot be imported without its
-// whole web server.
+// The code in federate*.go implements Prometheus's /federate endpoint, which serves the latest
+// sample of selected series in an exposition format. Prometheus's own handler cannot be imported
+// without its whole web server.
 
 import (
 	"context"

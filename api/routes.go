@@ -39,7 +39,8 @@ type router struct {
 
 func (a *API) newRouter(base string) router { return router{http.NewServeMux(), base, &a.paths} }
 
-// Handle registers h for a pattern of http.ServeMux. The path also needs a role in package web.
+// Handle registers h for a pattern of http.ServeMux. The path also needs a role in
+// web/access_routes.go.
 func (r router) Handle(pattern string, h http.Handler) {
 	*r.paths = append(*r.paths, r.base+pattern[strings.Index(pattern, "/"):])
 	r.mux.Handle(pattern, h)

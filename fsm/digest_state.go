@@ -3,12 +3,12 @@
 
 package fsm
 
-// The code in digest_state*.go hashes the replicated state for the consistency check between nodes. Nodes at the
-// same log index must compute the same hashes, so everything that depends on the physical layout of
-// their storage is excluded.
+// The code in digest_state*.go hashes the replicated state for the consistency check between nodes.
+// Nodes at the same log index must compute the same hashes, so everything that depends on the
+// physical layout of their storage is excluded.
 //
-// This package only computes the hashes of one node. Package cluster/consistency schedules the check and
-// compares the results.
+// This code only computes the hashes of one node. Package cluster/consistency schedules the check
+// and compares the results.
 
 import (
 	"context"
@@ -34,7 +34,8 @@ type DigestRange struct {
 	Hash    string `json:"hash"`
 }
 
-// DigestState hashes the replicated state other than the samples. series takes the place of s.Series.
+// DigestState hashes the replicated state other than the samples. series takes the place of
+// s.Series.
 //
 // It excludes the index and term, which are those of the digest entry on every node. It also
 // excludes the pending tombstone cleanups, which reflect local progress, and the list of recent

@@ -10,8 +10,17 @@
 // nodes, but never affects query results.
 //
 // Package entry defines the format of log entries, and package snapshot the format of snapshots.
-// Package digest hashes the state so that nodes can check their consistency. DESIGN.md explains the
-// reasons behind the design.
+// DESIGN.md explains the reasons behind the design.
+//
+// # Groups of files
+//
+//	apply*.go      apply the entries
+//	batch*.go      build and commit the entries of a write
+//	digest*.go     hash the state, so that nodes can check their consistency
+//	exemplars*.go  store the exemplars
+//	families*.go   store the metadata of metric families
+//	limit*.go      enforce the series limit
+//	refusals*.go   record the samples of recent entries that were not stored
 //
 // # Series IDs
 //

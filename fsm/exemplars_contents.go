@@ -40,7 +40,8 @@ func (s *slot) exemplar() exemplar.Exemplar {
 
 type page [pageSlots]slot
 
-// exemplarSeries is a series that has exemplars. A View reads only labels, which never changes.
+// exemplarSeries is a series that has exemplars. An ExemplarView reads only labels, which never
+// changes.
 type exemplarSeries struct {
 	labels labels.Labels
 	hash   uint64

@@ -3,8 +3,8 @@
 
 package fsm
 
-// The code in exemplars*.go stores the exemplars of the replicated state in a ring buffer. The state
-// machine adds them in log order, so all nodes hold the same exemplars.
+// The code in exemplars*.go stores the exemplars of the replicated state in a ring buffer. The
+// state machine adds them in log order, so all nodes hold the same exemplars.
 
 import (
 	"slices"

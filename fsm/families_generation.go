@@ -3,8 +3,8 @@
 
 package fsm
 
-// The code in families*.go stores the type, unit and help text of metric families compactly, with snapshots
-// that copy almost nothing.
+// The code in families*.go stores the type, unit and help text of metric families compactly, with
+// snapshots that copy almost nothing.
 
 import (
 	"slices"
@@ -17,7 +17,8 @@ import (
 
 // These limits are part of the rules for applying a log entry, so they must never change.
 const (
-	// MaxMetadataText limits the total size of the names, types, units and help texts of a generation.
+	// MaxMetadataText limits the total size of the names, types, units and help texts of a
+	// generation.
 	MaxMetadataText = 64 << 20
 	// MaxPerFamily limits the distinct metadata of one family. Targets may disagree, but more than
 	// a few variants indicate a source that generates them.
@@ -27,8 +28,8 @@ const (
 // recordBytes is the average overhead of the two records that metadata needs at most.
 const recordBytes = 28
 
-// familyGeneration holds the metadata that was written during one period. The zero value is empty. Add
-// must not be called concurrently with any other method.
+// familyGeneration holds the metadata that was written during one period. The zero value is empty.
+// Add must not be called concurrently with any other method.
 type familyGeneration struct {
 	// descriptions holds each distinct combination of type, unit and help text once, because
 	// generated families usually share one.

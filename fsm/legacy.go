@@ -36,7 +36,7 @@ type legacyRules struct {
 	// lacksOwnership: the state forgets a delete once the bucket has it, and does not record the
 	// last import.
 	lacksOwnership bool
-	// electsPerSeries: HA deduplication follows package dedup instead of package dedup.
+	// electsPerSeries: HA deduplication follows dedup.Pair instead of dedup.Tracker.
 	electsPerSeries bool
 	// laxElections: elections lack the rules of dedup.Tracker.SetStrict.
 	laxElections bool
@@ -170,7 +170,7 @@ func (f *FSM) moveSlotsToJobs() {
 	f.values.apply(changes)
 }
 
-// deduplicate applies the rule of package dedup. It reports whether a replica's sample is dropped
+// deduplicate applies the rule of dedup.Pair. It reports whether a replica's sample is dropped
 // because the other replica's sample covers the same scrape. If it is not, the caller must still admit
 // it. An earlier standby sample may be stored to fill a gap.
 func (a *appendOp) deduplicate(u pendingSample, s *seriestable.Series) (bool, error) {

@@ -3,9 +3,9 @@
 
 package fsm
 
-// The code in refusals*.go records which samples of recent log entries the state machine did not store.
-// Components that read the log later, such as remote write, use it to see the same samples as the
-// storage.
+// The code in refusals*.go records which samples of recent log entries the state machine did not
+// store. Components that read the log later, such as remote write, use it to see the same samples
+// as the storage.
 
 import (
 	"slices"
@@ -21,15 +21,15 @@ type ExtraSample struct {
 	storage.Sample
 }
 
-// maxRefusals limits the total number of runs in a refusalLog, which then holds 16 MiB. An extra sample
-// counts as extraSize runs.
+// maxRefusals limits the total number of runs in a refusalLog, which then holds 16 MiB. An extra
+// sample counts as extraSize runs.
 const (
 	maxRefusals = 1 << 20
 	extraSize   = 6
 )
 
-// refusalLog holds the Refusals of the most recent append entries. The apply goroutine writes it. Safe for
-// concurrent use.
+// refusalLog holds the Refusals of the most recent append entries. The apply goroutine writes it.
+// Safe for concurrent use.
 type refusalLog struct {
 	mu     sync.Mutex        // mu guards the fields below.
 	since  uint64            // There is no information about entries up to this index.
@@ -52,8 +52,8 @@ func (l *refusalLog) size() int { return len(l.runs.items) + extraSize*len(l.ext
 
 // Add records the outcome of the entry at index. none means that the whole entry was rejected, also
 // lists the extra samples that were stored, and positions lists the samples that were not stored.
-// The oldest records are evicted when the refusalLog is full. If entries are replayed, Add discards the
-// earlier records from index on.
+// The oldest records are evicted when the refusalLog is full. If entries are replayed, Add discards
+// the earlier records from index on.
 func (l *refusalLog) Add(index uint64, none bool, also []ExtraSample, positions ...[]uint32) {
 	runs := runsOf(positions...)
 	if none {
@@ -84,8 +84,8 @@ func (l *refusalLog) Of(index uint64) (v Refusals, known bool) {
 	return v, index > l.since
 }
 
-// Skip records that the refusalLog has no complete information about the entries up to index, for example
-// because this node did not apply them itself.
+// Skip records that the refusalLog has no complete information about the entries up to index, for
+// example because this node did not apply them itself.
 func (l *refusalLog) Skip(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -219,7 +219,7 @@ func (m *twinModel) minValidTime() int64 {
 	return max(m.cutoff, m.maxT-max(m.settings.OutOfOrderWindow.Milliseconds(), 60*minute))
 }
 
-// deduplicate reports whether a sample from an HA replica is dropped. See package dedup.
+// deduplicate reports whether a sample from an HA replica is dropped. See dedup.Pair.
 func (m *twinModel) deduplicate(s int, x storage.Sample, owner string, by dedup.Sender) bool {
 	if m.coveredByStored(s, x.T) {
 		return true

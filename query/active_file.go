@@ -20,7 +20,7 @@ import (
 
 // activeFile is Prometheus's memory-mapped list of running queries, which is logged after a crash.
 // Queries must work on a full disk, so the first failed write disables the list until a restart.
-// Package quarantine, which also records queries, resumes by itself.
+// quarantine.InflightFile, which also records queries, resumes by itself.
 type activeFile struct {
 	name     string
 	list     *promql.ActiveQueryTracker

@@ -7,9 +7,9 @@ package query
 // evaluates only the steps that are new or whose samples have changed.
 //
 // An answer from the cache equals the answer without it. The storage reports every change of its
-// samples (Source), package planner decides whether the steps of a query are independent (Query),
-// and reuse.go decides whether values, annotations and the sample limit can be derived from parts.
-// In any doubt, the whole query is evaluated.
+// samples (CacheSource), the planner decides whether the steps of a query are independent
+// (CachedQuery), and cache_reuse.go decides whether values, annotations and the sample limit can be
+// derived from parts. In any doubt, the whole query is evaluated.
 //
 // A cached query can succeed where an evaluation would fail for lack of time, memory or the bucket.
 // If the new steps cannot be combined with the cached ones, both attempts count toward the timeout.

@@ -1,8 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package query decides how each PromQL query is evaluated, and runs it within the node's memory
-// and CPUs. plan.go has the steps from top to bottom.
+// Package query parses PromQL queries, decides how each is evaluated, runs it within the node's
+// memory and CPUs, and caches the results of range queries:
+//
+//	syntax*.go  the parser, with limits on size, nesting and regular expressions
+//	plan.go     the planner: the steps of a query from top to bottom
+//	cache*.go   the result cache
 //
 // Prometheus's engine sees every query once. It queues it, selects its series, times it out, logs
 // it and counts it. The planner may only take over the evaluation in between: package stream

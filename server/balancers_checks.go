@@ -3,8 +3,8 @@
 
 package server
 
-// The code in balancers*.go keeps a stopping node serving until the load balancers have noticed that it is
-// not ready.
+// The code in balancers*.go keeps a stopping node serving until the load balancers have noticed
+// that it is not ready.
 //
 // No fixed delay suits them all. By default, HAProxy gives up on a server after three failed checks,
 // 2 s apart. Traefik and Caddy need one failure and AWS needs two, but they check every 30 s. So the
@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// minBalancerWait applies after any recent check, because the interval is known only from the third one
-	// on. It also gives Kubernetes the time to remove a deleted pod from its Services.
+	// minBalancerWait applies after any recent check, because the interval is known only from the
+	// third one on. It also gives Kubernetes the time to remove a deleted pod from its Services.
 	minBalancerWait = 5 * time.Second
 	// maxBalancerWait bounds the wait from the start of the shutdown.
 	maxBalancerWait = maxNoticeTime + noticeMargin
@@ -48,8 +48,8 @@ const (
 	ownAgent = "Deucalion/"
 )
 
-// balancerChecks records who checks the readiness of this node. The zero value is ready to use. Safe for
-// concurrent use.
+// balancerChecks records who checks the readiness of this node. The zero value is ready to use.
+// Safe for concurrent use.
 type balancerChecks struct {
 	mu         sync.Mutex
 	checkers   map[string]*checker // By IP address and User-Agent.

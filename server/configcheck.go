@@ -3,10 +3,10 @@
 
 package server
 
-// The code in configcheck*.go checks the files that a Prometheus configuration refers to, one at a time.
-// It uses no network and writes no file.
+// The code in configcheck*.go checks the files that a Prometheus configuration refers to, one at a
+// time. It uses no network and writes no file.
 //
-// Package api compares the configurations of running nodes.
+// api.RolloutStatus compares the configurations of running nodes.
 
 import (
 	"errors"

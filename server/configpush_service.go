@@ -3,8 +3,8 @@
 
 package server
 
-// The code in configpush*.go carries out a push of the configuration, through any node: the live nodes check
-// the bundle, the leader commits it, and the live nodes load it.
+// The code in configpush*.go carries out a push of the configuration, through any node: the live
+// nodes check the bundle, the leader commits it, and the live nodes load it.
 //
 // Without a quorum, a node can take files for itself alone (Override). They never enter the log, so
 // only another push can make them the cluster's version.

@@ -3,14 +3,14 @@
 
 package server
 
-// The code in node*.go builds the components of a Deucalion node that do not depend on HTTP or on the
-// configuration file: state, replication, crash-loop protection, long-term storage, scraping and
-// rules. Package server and the simulation tests both use it, so the simulation runs the same
+// The code in node*.go builds the components of a Deucalion node that do not depend on HTTP or on
+// the configuration file: state, replication, crash-loop protection, long-term storage, scraping
+// and rules. Server and the simulation tests both use it, so the simulation runs the same
 // wiring as production.
 //
 // Each constructor takes the components that it depends on as arguments, and registers its own
 // cleanup with Env.Shutdown. The order of the calls therefore also determines the shutdown order.
-// See server/start.go for that order and the reasons for it.
+// See start.go for that order and the reasons for it.
 
 import (
 	"log/slog"

@@ -3,12 +3,12 @@
 
 package server
 
-// The code in retentionpreview*.go estimates how much data each rule of a retention policy would remove, and
-// how much a change of the policy has hidden. It reads the indexes of the blocks, but hardly any
-// samples.
+// The code in retentionpreview*.go estimates how much data each rule of a retention policy would
+// remove, and how much a change of the policy has hidden. It reads the indexes of the blocks, but
+// hardly any samples.
 //
 // Package storage/expiry defines the policy, and cluster/retention enforces it. The
-// preview of a delete is in api.
+// preview of a delete is in api/dryrun.go.
 
 import (
 	"context"

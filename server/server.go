@@ -27,7 +27,14 @@
 // Run one Server per process, because the Prometheus libraries keep the tracer provider and some
 // metrics in global variables.
 //
-// To see how the components fit together, read start.go.
+// To see how the components fit together, read start.go. The larger groups of files are:
+//
+//	node*.go              the components that the simulation shares with Server
+//	configcheck*.go       the check of the files that a configuration refers to
+//	configpush*.go        a push of the configuration to all nodes
+//	pushed*.go            this node's part in a push
+//	retentionpreview*.go  the estimate of what a retention policy removes
+//	balancers*.go         the wait for load balancers during a shutdown
 package server
 
 import (

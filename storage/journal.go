@@ -3,8 +3,8 @@
 
 package storage
 
-// The code in journal*.go records which time ranges of the stored samples have changed since a version, so
-// that cached query results can be validated. A journal is local to a process.
+// The code in journal*.go records which time ranges of the stored samples have changed since a
+// version, so that cached query results can be validated. A journal is local to a process.
 
 import (
 	"cmp"

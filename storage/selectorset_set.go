@@ -5,11 +5,11 @@ package storage
 
 // The code in selectorset*.go matches a series against many selectors without testing each of them.
 //
-// A Set is a tree. Each edge is a matcher, and each selector is a path from the root, so selectors
-// test the matchers that they share only once. Among the edges that leave a node, an index finds
-// those that may accept a series: by the label's name, then by its exact value, or by a substring
-// that a regular expression requires. The index only rules edges out, and the matcher itself decides
-// about the rest, so the result is that of testing every selector.
+// A SelectorSet is a tree. Each edge is a matcher, and each selector is a path from the root, so
+// selectors test the matchers that they share only once. Among the edges that leave a node, an
+// index finds those that may accept a series: by the label's name, then by its exact value, or by a
+// substring that a regular expression requires. The index only rules edges out, and the matcher
+// itself decides about the rest, so the result is that of testing every selector.
 //
 // No index covers a matcher that accepts a missing label, such as env!="prod". Such matchers come
 // last in a path, and they accept most series, which ends the search.
@@ -31,8 +31,8 @@ const (
 	fewKeys = 4
 )
 
-// SelectorSet is a list of selectors, numbered from 0. The zero value is empty. A Set is safe for concurrent
-// use, except for Add.
+// SelectorSet is a list of selectors, numbered from 0. The zero value is empty. It is safe for
+// concurrent use, except for Add.
 type SelectorSet struct {
 	root *node
 	len  int

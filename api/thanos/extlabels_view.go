@@ -3,8 +3,8 @@
 
 package thanos
 
-// The code in extlabels*.go shows PromQL the series as Thanos sees them: with the cluster's external labels,
-// which override a series' own labels, and without replica labels.
+// The code in extlabels*.go shows PromQL the series as Thanos sees them: with the cluster's
+// external labels, which override a series' own labels, and without replica labels.
 //
 // Adding the labels to the result of a query instead would be wrong in general, because the
 // expression may group, match or rewrite them. View.Postpone has the exception.

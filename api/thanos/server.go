@@ -1,12 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package thanos serves the Thanos Rules, Targets, Metadata and Exemplars APIs.
+package thanos
+
+// This file serves the Thanos Rules, Targets, Metadata and Exemplars APIs.
 //
 // Like a Thanos sidecar, it translates each call to a request to /api/v1. The calls therefore share
 // that API's limits, its redaction of secrets, and its view of the whole cluster. No entry names the
 // node that served it, so Thanos Query deduplicates the responses of several nodes.
-package thanos
 
 import (
 	"net/http"
@@ -30,8 +31,8 @@ type server struct {
 	externalLabels func() labels.Labels
 }
 
-// RegisterSidecar adds the four services to r. The requests to api have the context of the gRPC call. api
-// runs on its own goroutine, and must not panic except with http.ErrAbortHandler.
+// RegisterSidecar adds the four services to r. The requests to api have the context of the gRPC
+// call. api runs on its own goroutine, and must not panic except with http.ErrAbortHandler.
 func RegisterSidecar(r grpc.ServiceRegistrar, api http.Handler, externalLabels func() labels.Labels) {
 	s := &server{api: api, externalLabels: externalLabels}
 	sidecarpb.RegisterRulesServer(r, s)

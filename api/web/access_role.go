@@ -6,8 +6,9 @@ package web
 // The code in access*.go decides which callers of the HTTP port may use which endpoints.
 //
 // The HTTP server authenticates each request and describes the result as a Caller. A Policy, parsed
-// from the roles file, assigns roles to callers. The table in routes.go lists the roles that each
-// route and gRPC method accepts. Package api enforces the result before it reads the request body.
+// from the roles file, assigns roles to callers. The table in access_routes.go lists the roles that
+// each route and gRPC method accepts. Package api enforces the result before it reads the request
+// body.
 
 import (
 	"errors"
@@ -19,7 +20,8 @@ import (
 // Roles is a set of roles.
 type Roles uint
 
-// To add a role, add a constant before Admin, its name to roleNames, and its routes to routes.go.
+// To add a role, add a constant before Admin, its name to roleNames, and its routes to
+// access_routes.go.
 const (
 	// Read allows queries, the web UI and the status endpoints.
 	Read Roles = 1 << iota

@@ -1,9 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package web serves one HTTP handler on several listeners. It adds TLS and authentication as
-// configured by a file of the Prometheus exporter toolkit, and a connection limit that slow or idle
-// clients cannot exhaust.
+// Package web serves one HTTP handler on several listeners, authenticates its callers, and defines
+// their roles (access*.go). It adds TLS and authentication as configured by a file of the
+// Prometheus exporter toolkit, and a connection limit that slow or idle clients cannot exhaust.
 package web
 
 import (

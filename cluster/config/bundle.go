@@ -1,13 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package config holds a pushed configuration: prometheus.yml and the files that it names by
-// relative paths.
+package config
+
+// A bundle is a pushed configuration: prometheus.yml and the files that it names by relative paths.
 //
 // The command line reads a bundle from the operator's directory (Read). The cluster keeps the latest
 // versions in the key-value store (Plan), and each node unpacks the current one into its data
-// directory (Dir). Package server connects these steps.
-package config
+// directory (Dir). server/configpush*.go connects these steps.
 
 import (
 	"archive/tar"

@@ -3,12 +3,12 @@
 
 package config
 
-// This file holds the defaults that the command and The code in server*.go apply only under a
+// This file holds the defaults that the command and package server apply only under a
 // condition, so that they cannot be values in server.DefaultConfig.
 
 const (
-	// DefaultVersion is the version of a program that was built without -ldflags. It is a copy of the file
-	// VERSION; TestCopiesOfVersion compares them.
+	// DefaultVersion is the version of a program that was built without -ldflags. It is a copy of
+	// the file VERSION; TestCopiesOfVersion compares them.
 	DefaultVersion = "0.9.0-dev"
 	// DefaultFile is the Prometheus configuration file if none is named. It need not exist.
 	DefaultFile = "prometheus.yml"

@@ -1,15 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package consistency implements the cluster's consistency check, similar to etcd's corruption check.
-// All members hash their data at the same log index and the hashes are compared. A mismatch reveals
-// a fault that nothing else would detect, such as silent disk or memory corruption, or a bug.
+// Package consistency implements the cluster's consistency check, similar to etcd's corruption
+// check. All members hash their data at the same log index and the hashes are compared. A mismatch
+// reveals a fault that nothing else would detect, such as silent disk or memory corruption, or a
+// bug.
 //
 // The leader starts a comparison once an hour by default, and a node starts one after each catch-up
 // from a snapshot. Operators can start one at any time.
 //
-// This package schedules the check and compares the results. Package fsm computes the hashes
-// on each node.
+// This package schedules the check and compares the results. Package fsm computes the hashes on
+// each node (digest_state.go).
 package consistency
 
 import (

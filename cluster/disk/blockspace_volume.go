@@ -13,7 +13,7 @@ package disk
 // snapshots and new blocks. The backlog of remote_write gets no space of its own: when space runs
 // short, each node drops its oldest part, so that writes continue.
 //
-// Package cluster/retention enforces the limit, and package cluster/disk stops the writes.
+// Package cluster/retention enforces the limit, and Monitor stops the writes.
 
 const (
 	// ext4 counts the 5% that it reserves for root as part of the volume.

@@ -1,18 +1,21 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package disk monitors free disk space and decides when a node must stop writing.
+// Package disk monitors free disk space, and decides when a node must stop writing and when it
+// frees space:
+//
+//	disk.go         measures the free space
+//	blockspace*.go  computes how much space the blocks may take
+//	reserve.go      selects the log entries that a low disk still accepts
+//	reclaim*.go     frees replaced blocks that snapshots and imports still link
 //
 // Other packages keep the disk from filling up, or end a shortage:
 //
-//	storage/diskbudget     grants free space to compactions, imports and catch-ups
-//	cluster/disk  computes how much space the blocks may take
-//	cluster/disk     selects the log entries that a low disk still accepts
-//	cluster/maintenance   lists what occupies the disk, for operators
-//	cluster/disk     frees replaced blocks that snapshots and imports still link
-//	cluster/snapshotstore    keeps the files of an earlier process until they are replaced
-//	cluster/snapshotstore     deletes an outdated state to make space for a catch-up
-//	cluster/retention                 drops old samples on all nodes
+//	storage/diskbudget                 grants free space to compactions, imports and catch-ups
+//	cluster/maintenance/diskusage*.go  lists what occupies the disk, for operators
+//	cluster/snapshotstore/leftover.go  keeps an earlier process's files until they are replaced
+//	cluster/snapshotstore/rebuild*.go  deletes an outdated state to make space for a catch-up
+//	cluster/retention                  drops old samples on all nodes
 //
 // # A low disk
 //

@@ -3,12 +3,12 @@
 
 package disk
 
-// The code in reclaim*.go decides when a node frees its pinned blocks: those that were compacted, cleaned or
-// expired, but stay on disk because a Raft snapshot or an import has hard links to them. It also
-// deletes quarantined Raft state after a repair.
+// The code in reclaim*.go decides when a node frees its pinned blocks: those that were compacted,
+// cleaned or expired, but stay on disk because a Raft snapshot or an import has hard links to them.
+// It also deletes quarantined Raft state after a repair.
 //
 // Reclaiming is local, and changes no query result. Package cluster/retention drops samples, and
-// package cluster/disk lists the other packages that manage disk space.
+// doc.go lists the other code that manages disk space.
 
 import (
 	"maps"

@@ -7,7 +7,7 @@ package disk
 // reserve exists to end a shortage, so it admits everything except new samples and imports: the
 // bucket catalog, deletes, cleanups, retention and membership.
 //
-// Package cluster/disk detects the shortage. The reservations that compactions and imports
+// Monitor detects the shortage. The reservations that compactions and imports
 // make for their output are a different matter; see package storage/diskbudget.
 
 import (
@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
-// ReserveMargin is the space that every admitted entry leaves for those that start a term. Raft writes them
-// without asking, and no read is confirmed until they are committed.
+// ReserveMargin is the space that every admitted entry leaves for those that start a term. Raft
+// writes them without asking, and no read is confirmed until they are committed.
 const ReserveMargin = 256 << 10
 
 // backlogDivisor sets the part of --storage.min-free that a lagging follower keeps, so that it can

@@ -25,7 +25,7 @@ import (
 const remeasureInterval = time.Second
 
 // fitnessMonitor runs this node's health checks and reports how fit the node is to lead. See
-// package health.
+// cluster/health/fitness_report.go.
 type fitnessMonitor struct {
 	id         string // The ID of this node.
 	timeouts   raftnode.Timeouts

@@ -1,11 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip provides peer discovery, using hashicorp/memberlist over package transport. It reports
-// which nodes exist and at which addresses. Membership is defined by the Raft configuration, and
-// package peers decides which members are up: gossip takes about half a minute to drop a dead node.
+// Package gossip provides peer discovery, using hashicorp/memberlist over package transport. It
+// reports which nodes exist and at which addresses. Membership is defined by the Raft
+// configuration, and package peers decides which members are up: gossip takes about half a minute
+// to drop a dead node.
 //
-// Nodes that have no cluster yet use the metadata that they gossip (see Meta) to bootstrap one.
+// Nodes that have no cluster yet use the metadata that they gossip (see Meta) to bootstrap one. The
+// IDs of the node and of its cluster are stored by identity.go.
 package gossip
 
 import (

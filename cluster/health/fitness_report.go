@@ -3,11 +3,12 @@
 
 package health
 
-// The code in fitness*.go decides when a degraded leader transfers its leadership, and to which voter.
+// The code in fitness*.go decides when a degraded leader transfers its leadership, and to which
+// voter.
 //
 // Every node includes a Fitness in its responses to polls. Nodes are compared by the reasons in
 // Ranked, most severe first. A leader only transfers to a strictly fitter voter, so a fault
-// that all nodes share moves nothing. The package does no I/O; package cluster feeds it.
+// that all nodes share moves nothing. This code does no I/O; package failover feeds it.
 
 import (
 	"cmp"
@@ -45,7 +46,8 @@ func (r Fitness) IsUnfit(reason Reason) bool { return slices.Contains(r.Unfit, r
 // ReachesQuorum reports whether the node could collect the votes of a majority of the voters.
 func (r Fitness) ReachesQuorum(voters int) bool { return voters-len(r.CannotReach) > voters/2 }
 
-// CompareFitness orders candidates for the leadership. The result is negative if a is the better one.
+// CompareFitness orders candidates for the leadership. The result is negative if a is the better
+// one.
 func CompareFitness(a, b Fitness) int {
 	for _, reason := range Ranked {
 		if c := FalseFirst(a.IsUnfit(reason), b.IsUnfit(reason)); c != 0 {

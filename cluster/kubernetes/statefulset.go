@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kubernetes discovers the nodes of a cluster through the Kubernetes API. The nodes are
-// the pods of one StatefulSet, whether ready or not, so no Service is needed.
+// Package kubernetes discovers the nodes of a cluster through the Kubernetes API, and keeps their
+// cluster key in a Secret (keysecret.go). The nodes are the pods of one StatefulSet, whether ready
+// or not, so no Service is needed.
 package kubernetes
 
 import (

@@ -5,8 +5,8 @@ package maintenance
 
 // The code in diskusage*.go lists what occupies the disk of a data directory.
 //
-// It only measures used space. Package cluster/disk monitors the free space, and package
-// reclaim deletes files.
+// It only measures used space. Package cluster/disk monitors the free space, and decides which
+// files to reclaim.
 
 import (
 	"cmp"
@@ -53,8 +53,8 @@ const (
 	Other UsageKind = "other"
 )
 
-// UsageKinds lists all kinds. A file with several hard links counts toward the first kind that has one,
-// so a snapshot counts only the blocks that are no longer live.
+// UsageKinds lists all kinds. A file with several hard links counts toward the first kind that has
+// one, so a snapshot counts only the blocks that are no longer live.
 var UsageKinds = []UsageKind{
 	Blocks, Hidden, AwaitingUpload, Prometheus, UserSnapshots, BeforeRecovery, Quarantined,
 	RaftSnapshots, Imports, RaftLog, Island, Cache, Other,

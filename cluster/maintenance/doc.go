@@ -1,12 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package maintenance keeps this node's Raft log and snapshots small and intact.
+// Package maintenance keeps this node's Raft log and snapshots small and intact, reports what
+// occupies its disk (diskusage*.go), and decides whether it may restart on request (restart*.go).
 //
 // Log opens and verifies the Raft log, and decides how far it may be truncated. Manager takes and
 // fetches snapshots, frees pinned blocks, erases deleted series, reports the disk usage, and restarts
-// the node for a repair. Its decisions concern only this node's disk. A block is pinned if it has
-// been replaced or has expired, and only a snapshot or an import still keeps it on disk.
+// the node for a repair. The Manager's decisions concern only this node's disk. A block is pinned
+// if it has been replaced or has expired, and only a snapshot or an import still keeps it on disk.
 //
 // Invariants:
 //

@@ -18,7 +18,7 @@ import (
 )
 
 // SettleLeftovers deletes the files of the previous process if the snapshot and the verified log
-// replace them, and otherwise once the other nodes have. See package snapshotstore.
+// replace them, and otherwise once the other nodes have. See cluster/snapshotstore/leftover.go.
 func (l *Log) SettleLeftovers() error {
 	last, err := l.stores.Log.LastIndex()
 	if err != nil {

@@ -42,8 +42,8 @@ const (
 	maxImportWait = time.Minute
 )
 
-// reclaimer frees pinned blocks and quarantined files; see package disk. It needs no new log
-// entry and no quorum, because full disks may prevent both.
+// reclaimer frees pinned blocks and quarantined files; see cluster/disk/reclaim.go. It needs no new
+// log entry and no quorum, because full disks may prevent both.
 type reclaimer struct {
 	raft        *raftnode.Raft
 	fsm         *fsm.FSM

@@ -33,7 +33,7 @@ var repairAttr = attribute.NewKey[bool]("repairs")
 
 // repairer restarts the node when one of its blocks is corrupt or its state is wrong. The next
 // start moves the bad data aside and fetches it from the other nodes. It also restarts a node whose
-// outdated data leaves no space for a catch-up; see package snapshotstore.
+// outdated data leaves no space for a catch-up; see cluster/snapshotstore/rebuild.go.
 //
 // The restart waits until the other members are healthy, and never happens in a single-node
 // cluster. Until then the node keeps running, unless it hit the corruption while applying the log.

@@ -5,10 +5,10 @@ package maintenance
 
 // The code in restart*.go decides whether a node may restart on request without costing the quorum.
 //
-// The node itself decides, in its RestartGate. It first announces the restart, and then polls all members.
-// Of two nodes that do so at the same time, at least one sees the announcement of the other, or
-// cannot reach the other and so does not count on it. This needs no leader and no log entry, so it
-// also works while the disks are too full to commit anything.
+// The node itself decides, in its RestartGate. It first announces the restart, and then polls all
+// members. Of two nodes that do so at the same time, at least one sees the announcement of the
+// other, or cannot reach the other and so does not count on it. This needs no leader and no log
+// entry, so it also works while the disks are too full to commit anything.
 
 import (
 	"cmp"
@@ -135,7 +135,8 @@ func isRestarting(m RestartMember, members []RestartMember) bool {
 	return m.Repairing || m.State.Announced || m.Restarting && Unavailable(m, members) != ""
 }
 
-// CheckRestartSize returns an error if the cluster is too small to keep its quorum without any one voter.
+// CheckRestartSize returns an error if the cluster is too small to keep its quorum without any one
+// voter.
 func CheckRestartSize(members []RestartMember) error {
 	const remedy = "restart each node on its machine, such as with \"sudo systemctl restart deucalion\", " +
 		"which interrupts writes until the node is back; with three voters, a restart interrupts nothing"
@@ -148,8 +149,8 @@ func CheckRestartSize(members []RestartMember) error {
 	return nil
 }
 
-// CheckRestart returns nil if node id may restart now. Nodes restart one at a time, and a voter only if a
-// majority of the voters stays available without it.
+// CheckRestart returns nil if node id may restart now. Nodes restart one at a time, and a voter
+// only if a majority of the voters stays available without it.
 func CheckRestart(id string, members []RestartMember) error {
 	var (
 		isVoter     bool

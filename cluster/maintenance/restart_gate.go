@@ -49,7 +49,8 @@ type RestartGate struct {
 	started, announced, admitted atomic.Bool
 }
 
-// NewRestartGate returns the gate of a node that is starting. The caller must publish RestartState as RestartField.
+// NewRestartGate returns the gate of a node that is starting. The caller must publish the result of
+// State as RestartField.
 func NewRestartGate(node RestartNode, process RestartProcess, logger *slog.Logger) *RestartGate {
 	return &RestartGate{node: node, process: process, logger: logger, run: rand.Text()}
 }
@@ -69,8 +70,8 @@ func (g *RestartGate) State() RestartState {
 	}
 }
 
-// Request ends the given run of the node if CheckRestart allows it. It succeeds without an effect if that
-// run is ending or has ended, so it can be retried.
+// Request ends the given run of the node if CheckRestart allows it. It succeeds without an effect
+// if that run is ending or has ended, so it can be retried.
 func (g *RestartGate) Request(ctx context.Context, run string) error {
 	g.deciding.Lock()
 	defer g.deciding.Unlock()

@@ -37,7 +37,7 @@ type Placement struct {
 
 // CheckClone returns an error if another copy of the data directory runs as this node, or has done so
 // since the two parted. It runs before the node opens its port, so that a clone takes no part in gossip
-// or Raft. See clone*.go.
+// or Raft. See clone.go.
 func (p *Preflight) CheckClone() (Placement, error) {
 	dir := p.Dir
 	if err := CheckClone(dir); err != nil {

@@ -5,7 +5,7 @@
 //
 // Preflight checks, before the node opens its port, that its flags and its data directory fit the
 // cluster. Manager discovers the other nodes, forms a new cluster, adds, promotes and removes members,
-// and stops a node that turns out to be a clone.
+// and stops a node that turns out to be a clone (clone*.go).
 //
 // Invariants:
 //

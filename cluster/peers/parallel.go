@@ -7,9 +7,9 @@ package peers
 
 import "sync"
 
-// AskAll calls ask for each target in its own goroutine, and waits for all calls. The results and the
-// errors are in the order of targets. A failure cancels no other call, and a result is kept even if
-// it comes with an error, because each caller has its own policy for failures.
+// AskAll calls ask for each target in its own goroutine, and waits for all calls. The results and
+// the errors are in the order of targets. A failure cancels no other call, and a result is kept
+// even if it comes with an error, because each caller has its own policy for failures.
 func AskAll[T, R any](targets []T, ask func(T) (R, error)) ([]R, []error) {
 	results, errs := make([]R, len(targets)), make([]error, len(targets))
 	var calls sync.WaitGroup

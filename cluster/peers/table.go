@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package peers holds the member table, the only source of knowledge about whether the other nodes
-// are alive and what state they are in.
+// are alive and what state they are in. It also has helpers that ask several nodes at once
+// (parallel.go) and count their votes (tally.go).
 //
 // Each node keeps one request for a Report open to every other member (watch.go). The member sends
 // its report as soon as it changes, and otherwise only its indexes and its time, five times per

@@ -3,9 +3,9 @@
 
 package quarantine
 
-// The code in inflight*.go records in-flight operations in a memory-mapped file, like Prometheus's active
-// query tracker. The kernel preserves the file's contents if the process is killed, so the next
-// process can report which operations were running at the time.
+// The code in inflight*.go records in-flight operations in a memory-mapped file, like Prometheus's
+// active query tracker. The kernel preserves the file's contents if the process is killed, so the
+// next process can report which operations were running at the time.
 
 import (
 	"crypto/rand"
@@ -46,8 +46,8 @@ const (
 // remapInterval is the time between attempts to create the file after a failure.
 const remapInterval = time.Minute
 
-// InflightFile records the in-flight operations of this process. Safe for concurrent use. A nil *File is
-// valid and records nothing.
+// InflightFile records the in-flight operations of this process. Safe for concurrent use. A nil
+// *InflightFile is valid and records nothing.
 type InflightFile struct {
 	name    string
 	run     string
@@ -63,8 +63,8 @@ type InflightFile struct {
 	retryAt time.Time // zero unless the file has to be created again
 }
 
-// OpenInflight replaces the named file with an empty one. If the previous process crashed, OpenInflight also
-// returns a description of the crash; otherwise that result is nil.
+// OpenInflight replaces the named file with an empty one. If the previous process crashed,
+// OpenInflight also returns a description of the crash; otherwise that result is nil.
 //
 // A node must run on a full disk, so failures are only passed to onError. Nothing is recorded after
 // a failed write, until Beat succeeds in creating the file again.
@@ -160,7 +160,7 @@ func (f *InflightFile) update(write func(m []byte)) {
 func put(b []byte, at int, n int64) { binary.LittleEndian.PutUint64(b[at:], uint64(n)) }
 func get(b []byte, at int) int64    { return int64(binary.LittleEndian.Uint64(b[at:])) }
 
-// Run returns the random InflightID that identifies this run of the process.
+// Run returns the random ID that identifies this run of the process.
 func (f *InflightFile) Run() string {
 	if f == nil {
 		return ""

@@ -1,15 +1,15 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package quarantine implements crash-loop protection: it stops a single scrape, rule, query or write
-// (a "query of death") from crashing every node in turn.
+// Package quarantine implements crash-loop protection: it stops a single scrape, rule, query or
+// write (a "query of death") from crashing every node in turn.
 //
-// Each node records its running work in a file that survives a crash, and the nodes exchange the
-// work that was running when one of them crashed. Work is quarantined on all nodes if it was
-// running during the crashes of two different nodes, and did not succeed on any node in between. A
-// crash of all nodes at one moment is a power cut, and does not count. A node that crashes three
-// times in a row during the same work quarantines it only for itself. After the quarantine, only one
-// node tries the work.
+// Each node records its running work in a file that survives a crash (inflight*.go), and the nodes
+// exchange the work that was running when one of them crashed. Work is quarantined on all nodes if
+// it was running during the crashes of two different nodes, and did not succeed on any node in
+// between. A crash of all nodes at one moment is a power cut, and does not count. A node that
+// crashes three times in a row during the same work quarantines it only for itself. After the
+// quarantine, only one node tries the work.
 //
 // A load balancer retries a query on the next node within a millisecond, long before the first node
 // has restarted. A node therefore announces new work, meaning work that has not succeeded there

@@ -19,7 +19,8 @@ const unlistedSuffix = ".unlisted"
 
 // keepUnlisted renames the segments that raft-wal would delete while it opens a log, because its
 // metadata does not list them. In a file copy, the metadata may be missing or from another time, and
-// the segments may be the last copy of their entries. Package snapshotstore deletes them later.
+// the segments may be the last copy of their entries. snapshotstore.DiscardLeftover deletes them
+// later.
 type keepUnlisted struct {
 	types.VFS
 	opened atomic.Bool

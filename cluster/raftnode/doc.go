@@ -10,6 +10,9 @@
 // (Reporter). It knows none of the components above it. They add their tasks, attributes and parts of
 // the report between its constructors and its Start methods.
 //
+// The adapters for hashicorp/raft are here too: its transport (transport*.go) and its FSM
+// (machine.go).
+//
 // Invariants:
 //
 //   - Every background loop of the components is started with Lifecycle.Go, so that a shutdown

@@ -49,8 +49,8 @@ type HoldFacts struct {
 	Now         time.Time
 }
 
-// HoldApplies reports whether a cluster at the given level keeps it although its members support more.
-// Only the way back to the previous release is protected, and a new cluster has no level.
+// HoldApplies reports whether a cluster at the given level keeps it although its members support
+// more. Only the way back to the previous release is protected, and a new cluster has no level.
 func HoldApplies(level uint32, m HoldMembers) bool {
 	return level >= entry.LevelPreviousRelease && m.Level > level
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/failpoint"
 )
 
-// ErrMachineFailed is returned after an invariant violation has stopped the local FSM. The node no longer
-// participates in the cluster.
+// ErrMachineFailed is returned after an invariant violation has stopped the local FSM. The node no
+// longer participates in the cluster.
 var ErrMachineFailed = errors.New("state machine has stopped")
 
 // Replay reads and applies at most this many entries and bytes before releasing the lock to Raft.

@@ -22,7 +22,7 @@ import (
 )
 
 // initialTrailingLogs applies until the mean entry size is known. See updateTrailingLogs in package
-// upkeep.
+// maintenance.
 const initialTrailingLogs = 1024
 
 // RaftConfig is what Raft needs to start. All fields are required.

@@ -3,9 +3,9 @@
 
 package raftnode
 
-// The code in transport*.go implements the hashicorp/raft transport on top of The code in wire*.go. It filters out
-// RPCs that would be unsafe for the local node to process, paces replication to slow and idle
-// followers, and holds workarounds for defects in hashicorp/raft.
+// The code in transport*.go implements the hashicorp/raft transport on top of package transport. It
+// filters out RPCs that would be unsafe for the local node to process, paces replication to slow
+// and idle followers, and holds workarounds for defects in hashicorp/raft.
 
 import (
 	"bytes"
@@ -178,8 +178,8 @@ type TransportConfig struct {
 	Logger       hclog.Logger
 }
 
-// NewTransport returns a Transport that delivers no RPCs until Start is called. Raft closes the Transport
-// when it shuts down.
+// NewTransport returns a Transport that delivers no RPCs until Start is called. Raft closes the
+// Transport when it shuts down.
 func NewTransport(c TransportConfig) Transport {
 	timeout := RPCTimeout(c.Door.ElectionTimeout())
 	t := Transport{NetworkTransport: newNetworkTransport(c.Address, raft.NetworkTransportConfig{

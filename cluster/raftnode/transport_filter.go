@@ -27,7 +27,7 @@ var (
 )
 
 // filter sits between the transport and Raft. It intercepts RPCs from outside the cluster (see
-// View), and RPCs that a recovering node or a node with a full disk must not act on.
+// TransportView), and RPCs that a recovering node or a node with a full disk must not act on.
 type filter struct {
 	recovery    *rejoin.State
 	space       func() disk.Reserve

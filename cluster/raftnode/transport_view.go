@@ -23,7 +23,8 @@ func Voters(servers []raft.Server) (ids []string) {
 	return ids
 }
 
-// TransportView provides the local node's knowledge of its cluster. It is usable before Raft has started.
+// TransportView provides the local node's knowledge of its cluster. It is usable before Raft has
+// started.
 type TransportView struct {
 	Cluster func() string        // Returns the cluster ID, or "" if unknown.
 	Term    func() uint64        // Returns the current term once Raft has started.
@@ -56,7 +57,7 @@ func (v TransportView) check(command any) error {
 	return nil
 }
 
-// View.check rejects any request without a header.
+// TransportView.check rejects any request without a header.
 var (
 	_ raft.WithRPCHeader = (*raft.AppendEntriesRequest)(nil)
 	_ raft.WithRPCHeader = (*raft.InstallSnapshotRequest)(nil)

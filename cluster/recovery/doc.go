@@ -19,7 +19,7 @@
 //
 // An operator starts a forced recovery on a stopped node with "deucalion recover", and it can lose
 // acknowledged writes. While a quorum is intact, nodes repair themselves without loss: see package
-// cluster/rejoin for lost or corrupt Raft state, and package cluster/snapshotstore for a
+// cluster/rejoin for lost or corrupt Raft state, and cluster/snapshotstore/rebuild.go for a
 // disk that is too full to catch up.
 //
 // # What a salvage loses

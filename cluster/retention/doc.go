@@ -53,7 +53,7 @@
 //
 //   - storage/expiry parses the policy file, and defines the replicated state: which
 //     samples are hidden, and which may be removed.
-//   - server estimates what a policy would remove, or has hidden.
+//   - server estimates what a policy would remove, or has hidden (retentionpreview*.go).
 //   - cluster/settings finds the settings of a majority.
 //   - fsm applies the entries on every node (cutoff.go, apply_expiry.go).
 //   - storage hides expired samples from queries (expiry.go), drops the blocks below the cutoff

@@ -15,7 +15,7 @@ import (
 // grants that space. If the disk fills up anyway, downloaded data is deleted first,
 // because otherwise a partial download could keep the disk full and prevent the node from ever
 // catching up. The next offer that fits starts from scratch. If the node's own outdated data is in
-// the way, rebuild*.go removes it.
+// the way, a rebuild removes it (rebuild.go).
 
 // reserve replaces the reservation of the fetch with one for size bytes in dir. Bytes already in dir
 // count as downloaded.

@@ -106,8 +106,8 @@ func eachFile(root string, visit func(name string, inode uint64)) error {
 	})
 }
 
-// LeftoverPosition returns the index that the log must reach to replace the live blocks that were set aside,
-// or 0 if there are none.
+// LeftoverPosition returns the index that the log must reach to replace the live blocks that were
+// set aside, or 0 if there are none.
 func LeftoverPosition(dir string) (index uint64) {
 	for _, file := range glob(dir, LeftoverName+"/*/index") {
 		index = max(index, blocks.ReadPosition(filepath.Dir(file)), 1)

@@ -3,9 +3,9 @@
 
 package snapshotstore
 
-// The code in rebuild*.go lets a node catch up whose disk cannot hold both its outdated state and the
-// leader's snapshot. The node exits, deletes its state at the next start, and then recovers like a
-// node that has lost its log (see package rejoin).
+// The code in rebuild*.go lets a node catch up whose disk cannot hold both its outdated state and
+// the leader's snapshot. The node exits, deletes its state at the next start, and then recovers
+// like a node that has lost its log (see package rejoin).
 //
 // It deletes the whole state and not just the obsolete blocks, because a state that lacks blocks
 // must never be queried, offered to a peer or used to apply an entry.

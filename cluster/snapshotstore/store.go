@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshotstore stores Raft snapshots and implements snapshot catch-up for lagging followers.
+// Package snapshotstore stores Raft snapshots and implements snapshot catch-up for lagging
+// followers.
 //
 // A snapshot is a directory of hard links to the FSM's files, so taking one copies no data. It is
 // published with a rename. Store implements raft.SnapshotStore.
@@ -10,6 +11,9 @@
 // files of the leader's snapshot but contains no data. The follower's Fetcher downloads the files
 // that it lacks and combines them with local ones. The leader's next InstallSnapshot then completes
 // with a rename.
+//
+// The package also keeps the files of an earlier process until they are replaced (leftover.go), and
+// deletes an outdated state that leaves no space for a catch-up (rebuild*.go).
 package snapshotstore
 
 import (

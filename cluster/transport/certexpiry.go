@@ -18,7 +18,8 @@ import (
 // CertPeriod is the time in which a certificate is valid.
 type CertPeriod struct{ NotBefore, NotAfter time.Time }
 
-// CertPeriods maps the purposes of the certificates of one port, such as "server", to their periods.
+// CertPeriods maps the purposes of the certificates of one port, such as "server", to their
+// periods.
 type CertPeriods map[string]CertPeriod
 
 // CertSource is a PEM file or, if File is empty, PEM text.

@@ -5,10 +5,10 @@ package transport
 
 // The code in files*.go transfers files between nodes, for snapshot catch-up and for block imports.
 //
-// A Server serves named sets of files. It holds a lease on a set during a transfer and for some
+// A FileServer serves named sets of files. It holds a lease on a set during a transfer and for some
 // time afterward, so that the files are not deleted. The client downloads one file at a time with
-// Source.Fetch. An interrupted download resumes where it stopped, even after a restart. A file gets
-// its final name only after its checksum has been verified and it has been synced.
+// FileSource.Fetch. An interrupted download resumes where it stopped, even after a restart. A file
+// gets its final name only after its checksum has been verified and it has been synced.
 
 import (
 	"context"
@@ -76,15 +76,15 @@ func blockFile(under string, b blocks.Files, x blocks.File) string {
 
 // FileKind describes one kind of set that a node serves.
 type FileKind struct {
-	// Open looks up a set and keeps its files in place until FileSet.Release is called. The error wraps
-	// os.ErrNotExist if the node does not have the set.
+	// Open looks up a set and keeps its files in place until FileSet.Release is called. The error
+	// wraps os.ErrNotExist if the node does not have the set.
 	Open func(id string) (FileSet, error)
 	// Keep is how long the lease on a set lasts after its last transfer.
 	Keep time.Duration
 }
 
-// FileServer serves files to other nodes. The caller must run Expire, and must call Close after closing
-// the connections. Safe for concurrent use.
+// FileServer serves files to other nodes. The caller must run Expire, and must call Close after
+// closing the connections. Safe for concurrent use.
 type FileServer struct {
 	kinds   map[string]FileKind
 	logger  *slog.Logger
@@ -109,8 +109,8 @@ type lease struct {
 	sent   int64
 }
 
-// NewFileServer returns a FileServer that sends at most maxRate bytes per second and counts them in sent. A
-// maxRate of 0 disables the limit.
+// NewFileServer returns a FileServer that sends at most maxRate bytes per second and counts them in
+// sent. A maxRate of 0 disables the limit.
 func NewFileServer(kinds map[string]FileKind, maxRate int64, sent prometheus.Counter, logger *slog.Logger) *FileServer {
 	s := &FileServer{
 		kinds: kinds, logger: logger, sent: sent, leases: make(map[setKey]*lease),

@@ -1,13 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package transport is the network transport between nodes: it multiplexes Raft, gossip and RPCs over a
-// single TCP port with mutual TLS.
+// Package transport is the network transport between nodes: it multiplexes Raft, gossip and RPCs
+// over a single TCP port with mutual TLS.
 //
 // Every connection uses TLS 1.3, both sides present a certificate, and ALPN selects the Protocol.
 // Because addresses get reused, the dialer then sends the ID of the node it wants to reach, and the
 // listener accepts the connection or replies with an error. No protocol handler ever sees data from
 // an unauthenticated peer.
+//
+// On top of these connections, nodes call each other (rpc*.go, longpoll.go, json.go) and transfer
+// files (files*.go).
 //
 // # Authentication
 //

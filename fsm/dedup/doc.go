@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dedup implements HA deduplication from log format level 11 on. It builds one copy of
-// each series from the samples of several replicas that observe the same targets. pairs*.go has
-// the rules of the levels 8 to 10, and docs/how-to/ha-deduplication.md has the promises.
+// Package dedup implements HA deduplication. It builds one copy of each series from the samples of
+// several replicas that observe the same targets. This comment describes the rules from log format
+// level 11 on. The rules of the levels 8 to 10 are in pairs*.go, and
+// docs/how-to/ha-deduplication.md has the promises.
 //
 // Replicas scrape a target at different moments. If their samples were interleaved, counters could
 // appear to decrease, and the buckets of a histogram would not add up. One replica at a time is
@@ -26,7 +27,7 @@
 // # Terms
 //
 //   - A family is a set of series that must come from the same replica, because they differ only in
-//     le, quantile, alertstate or the suffixes _bucket, _sum and _count; see package seriesutil.
+//     le, quantile, alertstate or the suffixes _bucket, _sum and _count; see seriesutil.FamilyKey.
 //     Its series are its members. Each family has its own election, so a replica that loses one
 //     target is replaced only for the series of that target. The job and instance labels are no
 //     safe key, because different pairs share them.

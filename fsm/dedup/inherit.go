@@ -9,7 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// Inherit adds the state that a series had under the rule of pairs*.go to its new member.
+// Inherit adds the state that a series had under the rule of pairs_pair.go to its new member.
 //
 // The level may change in the middle of a scrape or of a failover, so the members of a family can
 // disagree. The replica of the most advanced member is elected, with an epoch that begins early
@@ -34,8 +34,8 @@ func (t *Tracker) Inherit(m *Member, p *Pair, clock int64) {
 		h := m.describe(p.Spare.Sample, p.Spare.By)
 		f.recordArrival(&h, clock, e)
 		f.replica(h.by).overlaps = true
-		// pairs*.go also uses the standby sample to remember the time of a stored sample, without a
-		// value. A newer one is a copy unless that package would use it to fill a gap.
+		// That rule also uses the standby sample to remember the time of a stored sample, without a
+		// value. A newer one is a copy unless the rule would use it to fill a gap.
 		mayFillGap := h.stale || 2*(h.t-m.lastT) >= int64(p.Every) || p.Spare.By == elected
 		if h.t > m.lastT && mayFillGap {
 			m.hold(h, e)

@@ -5,8 +5,7 @@ package dedup
 
 // The code in pairs*.go tracks the senders that observe the same targets, usually the replicas of a
 // Prometheus HA pair. It also implements HA deduplication for the log format levels 8 to 10, which
-// must not change because old entries are replayed with it. Later levels use package
-// fsm/dedup.
+// must not change because old entries are replayed with it. Later levels use Tracker.
 //
 // Replicas scrape at different offsets, so for each series only the samples of one of them, the
 // elected replica, are stored. The newest sample of another replica is kept aside as the standby

@@ -3,8 +3,9 @@
 
 package entry
 
-// The code in beat*.go lets scrapes, rule groups and periodic writes share the fixed costs of replication: a
-// request, a leadership check and a disk sync on each node cost more than a thousand samples do.
+// The code in beat*.go lets scrapes, rule groups and periodic writes share the fixed costs of
+// replication: a request, a leadership check and a disk sync on each node cost more than a thousand
+// samples do.
 //
 // A beat is a multiple of a second on the wall clock, or of a half, a quarter and so on for short
 // intervals. Scrapes run on their own schedule and are committed on the next beat. Rule groups
@@ -38,7 +39,8 @@ type Schedule struct {
 	Deadline time.Time // When the work has been delayed for as long as it may be.
 }
 
-// ScheduleFor returns the schedule of work that repeats at the given interval and is ready at the given time.
+// ScheduleFor returns the schedule of work that repeats at the given interval and is ready at the
+// given time.
 func ScheduleFor(ready time.Time, interval time.Duration) Schedule {
 	delay := min(interval/delaysPerInterval, maxDelay)
 	period := maxDelay

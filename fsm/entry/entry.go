@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package entry defines the format of Raft log entries. It only encodes and decodes them; package
-// fsm applies them.
+// Package entry defines the format of Raft log entries, and when writers propose them (beat*.go,
+// urgent.go). Package fsm applies them.
 //
 // An entry consists of a version byte, a kind byte, a payload, and a CRC-32C of all preceding bytes
 // (little endian). Each kind has a Go type and an Encode function, and is read with Decode.

@@ -60,8 +60,9 @@ var (
 	// ErasedDeletes is the log index up to which an entry.Erase has forgotten the deletes.
 	ErasedDeletes = newKey("erase/deletes", uvarint)
 
-	// LastErasure is the log index of the latest entry.Erase. history/shipper raises it too, when it drops
-	// the masks of erased deletes. After each change, every node replaces its snapshots and its log.
+	// LastErasure is the log index of the latest entry.Erase. history/shipper raises it too, when
+	// it drops the masks of erased deletes. After each change, every node replaces its snapshots
+	// and its log.
 	LastErasure = newKey("erase/last", uvarint)
 
 	// ErasureBarrier never exists. A node deletes it to add an entry without effect to the log.
@@ -138,7 +139,8 @@ var UpgradeHold = newJSONKey("upgrade/hold")
 // owned by cluster.
 var RemovedNodes = newMap("removed/", uvarint)
 
-// ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by monitor/scrape.
+// ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by
+// monitor/scrape.
 var ScrapeMembers = newJSONKey("scraper/members")
 
 // StoredRuleGroups holds the groups of the rules API (rulestore.Group). The ID is the namespace, a
@@ -154,7 +156,8 @@ var AgreedConfig = newMap("agreed/", ownerEncoded)
 
 // Keys owned by cluster/config.
 var (
-	// ConfigVersions holds the config.Version of each stored version. The ID is the HexID of its number.
+	// ConfigVersions holds the config.Version of each stored version. The ID is the HexID of its
+	// number.
 	ConfigVersions = newJSONMap("config/version/")
 
 	// ConfigBundles holds the files of each stored version, as a gzipped tar archive, under the same ID.
@@ -186,7 +189,7 @@ var (
 	DeletedSnapshots = newJSONMap("snapshot/deleted/")
 )
 
-// Keys owned by api.
+// Keys owned by api.BackupSchedule.
 var (
 	// LastBackup holds the name and the start of the last verified backup.
 	LastBackup = newJSONKey("backup/last")

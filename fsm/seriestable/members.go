@@ -75,7 +75,7 @@ func (t *Table) Leave(s *Series) {
 	}
 }
 
-// ConvertPairs moves the state of package dedup into Elections. clock is the newest timestamp in
+// ConvertPairs moves the state of each dedup.Pair into Elections. clock is the newest timestamp in
 // the state. It takes the lock itself.
 func (t *Table) ConvertPairs(clock int64) {
 	t.Elections.Lock()

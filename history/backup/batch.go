@@ -23,8 +23,8 @@ func (s BatchSize) Within(limit BatchSize) bool {
 	return s.Count <= limit.Count && s.Bytes <= limit.Bytes
 }
 
-// SplitBatches divides items into consecutive batches that are as large as limit allows. An item that
-// exceeds the limit by itself gets a batch of its own.
+// SplitBatches divides items into consecutive batches that are as large as limit allows. An item
+// that exceeds the limit by itself gets a batch of its own.
 func SplitBatches[T any](items []T, limit BatchSize, sizeOf func(T) BatchSize) (batches [][]T) {
 	first := 0
 	var total BatchSize

@@ -15,7 +15,8 @@
 // The ULID of a block is a hash of its index and chunks, so backups share unchanged blocks, and
 // every block can be checked for corruption.
 //
-// Queries never read a backup. The long-term storage that they read is maintained by package shipper.
+// Queries never read a backup. The long-term storage that they read is maintained by package
+// shipper.
 //
 // # Taking a backup
 //

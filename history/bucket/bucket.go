@@ -1,12 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bucket stores TSDB blocks in object storage, in the layout of Thanos
-// (thanos.io/tip/thanos/storage.md). Each block is a directory named by its ULID, and its meta.json
-// has an additional Thanos section. meta.json is uploaded last, so a directory without one is a
-// partial upload and not a block.
+// Package bucket stores TSDB blocks in object storage, and keeps the replicated catalog of a
+// cluster's blocks (catalog*.go). The clients for each kind of object storage are in provider*.go.
 //
-// Packages ship (long-term storage) and backup decide which blocks to store and to delete.
+// The layout is that of Thanos (thanos.io/tip/thanos/storage.md). Each block is a directory named
+// by its ULID, and its meta.json has an additional Thanos section. meta.json is uploaded last, so a
+// directory without one is a partial upload and not a block.
+//
+// Packages shipper (long-term storage) and backup decide which blocks to store and to delete.
 package bucket
 
 import (

@@ -3,10 +3,10 @@
 
 package bucket
 
-// The code in catalog*.go is the replicated record of a cluster's long-term storage: the blocks in the
-// bucket, their owners, the deletes that mask their samples, and the time ranges that still have to
-// be uploaded. Queries use the catalog instead of a bucket listing, so that all nodes return the
-// same results.
+// The code in catalog*.go is the replicated record of a cluster's long-term storage: the blocks in
+// the bucket, their owners, the deletes that mask their samples, and the time ranges that still
+// have to be uploaded. Queries use the catalog instead of a bucket listing, so that all nodes
+// return the same results.
 //
 // The catalog lives in the replicated key-value store, in the namespace kv.History. Only the leader
 // rewrites the block lists (see package shipper). Other nodes write separate keys, which the leader
@@ -28,8 +28,8 @@ import (
 type Catalog struct {
 	// Blocks are the blocks that queries read, sorted by time.
 	Blocks []Block
-	// Retired are the blocks that have a RemovalProof. They are not queried, and stay in the catalog until
-	// they have been deleted from the bucket.
+	// Retired are the blocks that have a RemovalProof. They are not queried, and stay in the
+	// catalog until they have been deleted from the bucket.
 	Retired []Block
 	// Added holds the IDs of the kv.HistoryAdded keys. Their blocks are already included in Blocks
 	// and Retired.
@@ -61,8 +61,8 @@ type Catalog struct {
 // CatalogOf returns the catalog in the state of f.
 func CatalogOf(f *fsm.FSM) (Catalog, error) { return NewCatalogReader(f).Get() }
 
-// CatalogReader reads the current catalog, and caches the decoded form until the catalog changes. It is
-// safe for concurrent use.
+// CatalogReader reads the current catalog, and caches the decoded form until the catalog changes.
+// It is safe for concurrent use.
 type CatalogReader struct {
 	fsm *fsm.FSM
 

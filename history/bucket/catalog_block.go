@@ -51,7 +51,7 @@ type Block struct {
 	// Proof is the reason why a block in Catalog.Retired is no longer needed. It is 0 for a block
 	// that is queried.
 	Proof RemovalProof
-	// Successor is the block that replaces this one, if RemovalProof is Superseded.
+	// Successor is the block that replaces this one, if Proof is Superseded.
 	Successor ulid.ULID
 	Lineage   Lineage
 }
@@ -86,8 +86,8 @@ const (
 // String describes the health, as the API shows it.
 func (h Health) String() string { return enumName(h, "ok", "meta.json lost", "incomplete", "corrupt") }
 
-// RemovalProof is a reason why a block may be deleted. The cluster never deletes a complete block without
-// one. The numeric values are persisted and must not change.
+// RemovalProof is a reason why a block may be deleted. The cluster never deletes a complete block
+// without one. The numeric values are persisted and must not change.
 type RemovalProof byte
 
 // Values of RemovalProof.

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client calls the HTTP API of a Deucalion server. The backup, restore and import commands
-// use it, because they may run on another machine.
+// Package client calls the HTTP API of a Deucalion server, and decodes its responses for all
+// commands (response*.go). The backup, restore and import commands use its calls, because they may
+// run on another machine.
 package client
 
 import (
@@ -314,7 +315,7 @@ func Pack(w io.Writer, dir string) error {
 type LongTerm struct {
 	// Kept is the time from which local storage has all samples of the Mirror blocks.
 	Kept int64 `json:"kept"`
-	// Blocks are the blocks that the cluster queries, in the encoding of package bucket.
+	// Blocks are the blocks that the cluster queries, in the encoding of bucket.EncodeBlocks.
 	Blocks []byte `json:"blocks,omitempty"`
 	// Deletes are the cluster's own. Inherited are those of earlier clusters that it applies.
 	Deletes   []bucket.Mask `json:"deletes,omitempty"`

@@ -3,7 +3,8 @@
 
 package client
 
-// The code in response*.go decodes the responses of a node's HTTP API, for the commands and for backups.
+// The code in response*.go decodes the responses of a node's HTTP API, for the commands and for
+// backups.
 
 import (
 	"encoding/json"
@@ -26,9 +27,9 @@ type Response[T any] struct {
 	Header   http.Header
 }
 
-// ReadResponse decodes and closes a response. It takes both results of the function that sends the request,
-// as in ReadResponse[T](Do(...)). If the response is unsuccessful or has no data, the error is a
-// *StatusError with the server's message.
+// ReadResponse decodes and closes a response. It takes both results of the function that sends the
+// request, as in ReadResponse[T](client.Do(...)). If the response is unsuccessful or has no data,
+// the error is a *StatusError with the server's message.
 func ReadResponse[T any](resp *http.Response, err error) (Response[T], error) {
 	if err != nil {
 		return Response[T]{}, err

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shipper maintains a cluster's long-term storage in an object storage bucket. The leader runs
-// the following tasks and records their results in the catalog (see package bucket). Each task
+// Package shipper maintains a cluster's long-term storage in an object storage bucket. The leader
+// runs the following tasks and records their results in the catalog (see bucket.Catalog). Each task
 // fails and retries independently.
 //
 //   - changes.go turns deletes into masks, and imports into ranges to upload.

@@ -232,7 +232,8 @@ func (c *Cache) Fetch(ctx context.Context, o *Object, pages []int) error {
 }
 
 // await waits for a request and returns its error. In an outage, it does not wait for a request that
-// is older than pageOutageWait. The request continues, so the first one that succeeds ends the outage.
+// is older than pageOutageWait. The request continues, so the first one that succeeds ends the
+// outage.
 func (c *Cache) await(ctx context.Context, r *fetchResult) error {
 	if r.finished() {
 		return r.err

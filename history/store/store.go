@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package store serves queries from the blocks in long-term storage. It runs TSDB's own index reader
-// on top of an on-disk page cache, so a query fetches only the parts of a block that it needs.
+// Package store serves queries from the blocks in long-term storage. It runs TSDB's own index
+// reader on top of an on-disk page cache, so a query fetches only the parts of a block that it
+// needs.
 //
 // The cache directory contains:
 //

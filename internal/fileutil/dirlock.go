@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fileutil keeps two processes from using the same data directory.
 package fileutil
+
+// This file keeps two processes from using the same data directory.
 
 import (
 	"errors"
@@ -17,8 +18,8 @@ import (
 const LockFile = "lock"
 
 // LockDir takes an exclusive lock on a data directory. The operating system releases the lock when
-// the process exits, even after a crash. Lock also fails for the directory of a Prometheus that runs
-// with --storage.tsdb.no-lockfile, if this process may inspect that one.
+// the process exits, even after a crash. LockDir also fails for the directory of a Prometheus that
+// runs with --storage.tsdb.no-lockfile, if this process may inspect that one.
 func LockDir(dir string) (fileutil.Releaser, error) {
 	if err := checkNoWriter(filepath.Join(dir, "wal")); err != nil {
 		return nil, fmt.Errorf("data directory %s is in use by another process: %w", dir, err)

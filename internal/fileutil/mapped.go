@@ -7,8 +7,8 @@ package fileutil
 //
 // If the kernel cannot supply a page of a mapping, it sends SIGBUS, which ends a Go process. That
 // happens on a bad sector, on a wrong checksum of btrfs or ZFS, and after a truncation. Go can turn
-// the signal into a panic, but only on a goroutine that has asked for it. So a MappedFile never hands out
-// its memory. It only copies from it, and any goroutine can use the copy.
+// the signal into a panic, but only on a goroutine that has asked for it. So a MappedFile never
+// hands out its memory. It only copies from it, and any goroutine can use the copy.
 //
 // "make lint" forbids TSDB's readers of mapped files in other packages.
 
@@ -25,8 +25,8 @@ import (
 // ErrFault means that the kernel could not read or write a page of a mapping.
 var ErrFault = errors.New("I/O error in a memory-mapped file")
 
-// CatchFault runs access, and returns ErrFault where SIGBUS would have killed the process. It does not
-// protect the goroutines that access starts.
+// CatchFault runs access, and returns ErrFault where SIGBUS would have killed the process. It does
+// not protect the goroutines that access starts.
 func CatchFault(access func()) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -45,9 +45,9 @@ func CatchFault(access func()) (err error) {
 // ErrWriteFault means that the kernel rejected a write to a memory-mapped file.
 var ErrWriteFault = errors.New("cannot write to a memory-mapped file; the disk is full or failing")
 
-// CatchWriteFault runs write, which writes to a memory-mapped file, and returns ErrWriteFault where SIGBUS
-// would have killed the process. Allocating the file in advance does not prevent that signal, because
-// a copy-on-write file system needs new space for every change.
+// CatchWriteFault runs write, which writes to a memory-mapped file, and returns ErrWriteFault where
+// SIGBUS would have killed the process. Allocating the file in advance does not prevent that
+// signal, because a copy-on-write file system needs new space for every change.
 //
 // pwrite would return an error too, but every query and scrape would then make system calls that
 // wait for a slow disk.
@@ -58,8 +58,8 @@ func CatchWriteFault(write func()) error {
 	return nil
 }
 
-// MappedFile is a file that is mapped for reading. It holds no file descriptor. Safe for concurrent use,
-// except for Close.
+// MappedFile is a file that is mapped for reading. It holds no file descriptor. Safe for concurrent
+// use, except for Close.
 type MappedFile struct {
 	name string
 	data []byte

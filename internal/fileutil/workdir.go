@@ -40,14 +40,16 @@ type WorkDir struct {
 	lock fileutil.Releaser
 }
 
-// NewWorkDir creates a directory in parent, or in the system's temporary directory if parent is empty.
+// NewWorkDir creates a directory in parent, or in the system's temporary directory if parent is
+// empty.
 func NewWorkDir(parent string) (*WorkDir, error) {
 	root, err := os.MkdirTemp(parent, prefix)
 	if err != nil {
 		return nil, err
 	}
 	d := &WorkDir{Path: filepath.Join(root, filesDir)}
-	// On a file system without locks, SweepWorkDirs cannot lock the directory either, and leaves it.
+	// On a file system without locks, SweepWorkDirs cannot lock the directory either, and leaves
+	// it.
 	d.lock, _, _ = fileutil.Flock(filepath.Join(root, lockFile))
 	if err := os.Mkdir(d.Path, 0o777); err != nil {
 		return nil, errors.Join(err, d.Remove())
@@ -65,8 +67,9 @@ func (d *WorkDir) Remove() error {
 	return errors.Join(err, os.RemoveAll(filepath.Dir(d.Path)))
 }
 
-// SweepWorkDirs removes this user's work directories in parent whose processes have died, and the journals
-// that have not been written for a week. An empty parent is the system's temporary directory.
+// SweepWorkDirs removes this user's work directories in parent whose processes have died, and the
+// journals that have not been written for a week. An empty parent is the system's temporary
+// directory.
 func SweepWorkDirs(parent string) error {
 	parent = orDefault(parent)
 	entries, err := os.ReadDir(parent)

@@ -28,8 +28,8 @@ func (g Cgroup) Read(name string) string {
 	return string(text)
 }
 
-// OwnCgroup yields the process's cgroup and its parents, in cgroup v2 and in the v1 hierarchy of the given
-// controller. root is the root of the file system.
+// OwnCgroup yields the process's cgroup and its parents, in cgroup v2 and in the v1 hierarchy of
+// the given controller. root is the root of the file system.
 func OwnCgroup(root fs.FS, controller string) iter.Seq[Cgroup] {
 	return func(yield func(Cgroup) bool) {
 		for line := range strings.Lines(Cgroup{root: root, Dir: "proc/self"}.Read("cgroup")) {

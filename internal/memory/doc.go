@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memory holds the memory policy of a node. Every node holds every series, and work fails
-// over, so a load that runs one node out of memory would crash the others too.
+// Package memory holds the memory policy of a node, and reads the limits of its control groups
+// (cgroups*.go). Every node holds every series, and work fails over, so a load that runs one node
+// out of memory would crash the others too.
 //
 // Each Consumer reports the bytes that it holds to the node's Policy, and asks for its Allowance
 // before it grows. All shares of the memory limit are defined in this package. There are three

@@ -23,12 +23,14 @@ const (
 	maxLineBytes         = 64 << 10
 )
 
-// silenceKey is the context key of the timer that ends a call of DoRequest. A transport that calls Await
-// reads all reports before http.Client.Do returns, so the timer has to reach it through the request.
+// silenceKey is the context key of the timer that ends a call of DoRequest. A transport that calls
+// Await reads all reports before http.Client.Do returns, so the timer has to reach it through the
+// request.
 type silenceKey struct{}
 
-// DoRequest sends req, and asks for reports. The server's progress counts as progress of the request's
-// context. The server decides when the work has stalled, so DoRequest only fails if the server falls silent.
+// DoRequest sends req, and asks for reports. The server's progress counts as progress of the
+// request's context. The server decides when the work has stalled, so DoRequest only fails if the
+// server falls silent.
 func DoRequest(c *http.Client, req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	silence := time.AfterFunc(firstResponseTimeout, func() { cancel(silenceError(firstResponseTimeout)) })
@@ -53,8 +55,8 @@ func DoRequest(c *http.Client, req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// Await reads the reports in resp, if it has any, and returns the real response. Do calls it, but so
-// must a transport that acts on the status of a response.
+// Await reads the reports in resp, if it has any, and returns the real response. DoRequest calls
+// it, but so must a transport that acts on the status of a response.
 func Await(ctx context.Context, resp *http.Response) (*http.Response, error) {
 	if resp.Header.Get("Content-Type") != contentType {
 		return resp, nil

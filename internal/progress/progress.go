@@ -11,6 +11,9 @@
 // operation is. All of these do nothing in a context that nobody watches or tracks.
 //
 // Only finished work may tick. A retry or a poll that ticks would hide a stall.
+//
+// The package also carries progress across an HTTP call (http*.go), and repeats failed operations
+// (retry*.go).
 package progress
 
 import (

@@ -26,8 +26,9 @@ func Doubling(first, limit time.Duration) *backoff.ExponentialBackOff {
 	return &backoff.ExponentialBackOff{InitialInterval: first, Multiplier: 2, MaxInterval: limit}
 }
 
-// RetryLoop calls f until it succeeds or returns a backoff.Permanent error, without a time limit. It calls
-// notify, unless that is nil, before each pause. If ctx ends the loop, RetryLoop returns its cause.
+// RetryLoop calls f until it succeeds or returns a backoff.Permanent error, without a time limit.
+// It calls notify, unless that is nil, before each pause. If ctx ends the loop, RetryLoop returns
+// its cause.
 func RetryLoop(ctx context.Context, pauses backoff.BackOff, f func() error, notify backoff.Notify) error {
 	_, err := backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, f() },
 		backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(0), backoff.WithNotify(notify))

@@ -52,12 +52,12 @@
 //     (make test-conformance).
 //   - query: the engine's rough memory per sample, and the order of its Select
 //     calls (TestChargeFollowsHeap, TestQueriesOfPrometheusTests).
-//   - query: which expressions and annotations depend on other steps (make
+//   - query/cache*.go: which expressions and annotations depend on other steps (make
 //     differential).
-//   - storage/seriesutil: FloatHistogram.Compact (TestCompactMatchesPrometheus).
+//   - storage/seriesutil/compact.go: FloatHistogram.Compact (TestCompactMatchesPrometheus).
 //   - storage/blocks, storage/blockfile: index and chunk formats (TestWritersMatchTSDB,
 //     TestReadsMatchTSDB).
-//   - storage/blockfile: a panic in tombstone intervals; where a head cuts its chunks
+//   - storage/blockfile/blockread*.go: a panic in tombstone intervals; where a head cuts its chunks
 //     (TestTSDBStillPanics, TestHeadCompaction).
 //   - history/migrate: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).
 //   - storage/memtable, storage/querier: XOR and histogram chunk encodings; series selection
@@ -65,7 +65,7 @@
 //   - history/store: the layout of index and chunk files (TestResultsMatchTSDB).
 //   - api/remotewrite: the wire formats; OTLP translator settings (FuzzDecodeV1, FuzzDecodeV2,
 //     TestOTLPSideBySide).
-//   - api, api: federation, console and lifecycle handlers (TestFederationSideBySide,
+//   - api: federation, console and lifecycle handlers (TestFederationSideBySide,
 //     TestRoutesSideBySide).
 //   - monitor/scrape, monitor/rules: requests to targets and Alertmanagers
 //     (TestTargetsLeaveFaultyNodes, TestNotificationsSideBySide).
@@ -86,5 +86,5 @@
 //   - storage/errors.go, internal/durable: "checksum" (TestScrubOnDemand).
 //   - history/migrate/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
 //   - monitor/rules/rulestore: rule validation errors (TestInvalidGroups).
-//   - internal/prompatch: globally registered metrics (TestSideBySide).
+//   - libmetrics*.go in this package: globally registered metrics (TestSideBySide).
 package prompatch

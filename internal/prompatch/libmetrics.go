@@ -3,8 +3,8 @@
 
 package prompatch
 
-// The code in libmetrics*.go exposes metrics that Prometheus's packages register with registries other than
-// the main registry of this process.
+// The code in libmetrics*.go exposes metrics that Prometheus's packages register with registries
+// other than the main registry of this process.
 
 import (
 	"regexp"
@@ -29,8 +29,8 @@ type Collector struct {
 // appender that Deucalion does not use.
 var globalNames = regexp.MustCompile(`^(net_conntrack|prometheus_(remote_read_client|remote_storage_string_interner|template|treecache))_`)
 
-// GlobalMetrics returns a Collector for the metrics that Prometheus's packages register with the default
-// registry.
+// GlobalMetrics returns a Collector for the metrics that Prometheus's packages register with the
+// default registry.
 func GlobalMetrics() *Collector {
 	return &Collector{Filter: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
 }

@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package textfile turns the files that users write into text, and names the characters in them that
-// are hard to see in an editor. Its messages never quote a file, which may hold secrets.
+// Package textfile turns the files that users write into text, parses them as YAML (yamlfile*.go),
+// and names the characters in them that are hard to see in an editor. Its messages never quote a
+// file, which may hold secrets.
 package textfile
 
 import (

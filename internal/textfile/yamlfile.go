@@ -3,8 +3,9 @@
 
 package textfile
 
-// The code in yamlfile*.go reads the YAML files that users write. Every reader of such a file passes its
-// errors through ParseYAML or ExplainYAML, so that they name the line and the cause, and quote no secret.
+// The code in yamlfile*.go reads the YAML files that users write. Every reader of such a file
+// passes its errors through ParseYAML or ExplainYAML, so that they name the line and the cause, and
+// quote no secret.
 
 import (
 	"bytes"
@@ -24,7 +25,8 @@ import (
 // ErrDocuments means that a file has several documents that are not empty.
 var ErrDocuments = errors.New(`only one YAML document is allowed; remove the "---"`)
 
-// ParseYAML converts a file to UTF-8 and passes it to parse. It passes an error through ExplainYAML.
+// ParseYAML converts a file to UTF-8 and passes it to parse. It passes an error through
+// ExplainYAML.
 func ParseYAML[T any](file []byte, parse func(text []byte) (T, error)) (result T, err error) {
 	text, err := decodeText(file)
 	if err != nil {
@@ -60,7 +62,8 @@ func YAMLRoot(text []byte) (root *yaml.Node, _ error) {
 	}
 }
 
-// DecodeYAML is like YAMLRoot, but decodes the document strictly and as YAML 1.1, like Prometheus and Thanos.
+// DecodeYAML is like YAMLRoot, but decodes the document strictly and as YAML 1.1, like Prometheus
+// and Thanos.
 func DecodeYAML[T any](text []byte) (*T, error) {
 	value, err := decodeStrictly[T](text)
 	if err == nil {

@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package timeutil aligns periodic checks to multiples of their interval. Waking an idle process costs
-// more CPU than most checks do, and aligned checks share one wakeup.
 package timeutil
+
+// This file aligns periodic checks to multiples of their interval. Waking an idle process costs
+// more CPU than most checks do, and aligned checks share one wakeup.
 
 import (
 	"context"

@@ -7,5 +7,6 @@ package timeutil
 
 import "time"
 
-// FormatMillis formats a Unix timestamp in milliseconds as RFC 3339 in UTC, without fractions of a second.
+// FormatMillis formats a Unix timestamp in milliseconds as RFC 3339 in UTC, without fractions of a
+// second.
 func FormatMillis(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -11,8 +11,8 @@ import "sync"
 // maxIdle limits the goroutines that wait for work. The garbage collector shrinks their stacks.
 const maxIdle = 256
 
-// WorkerPool runs functions without a limit on their number. The zero value is ready to use. Safe for
-// concurrent use.
+// WorkerPool runs functions without a limit on their number. The zero value is ready to use. Safe
+// for concurrent use.
 type WorkerPool struct {
 	running sync.WaitGroup
 

@@ -3,8 +3,8 @@
 
 package appender
 
-// The code in writers*.go records which target or rule group has written each series of an island, and uses
-// that record to select the samples that the cluster lacks.
+// The code in writers*.go records which target or rule group has written each series of an island,
+// and uses that record to select the samples that the cluster lacks.
 //
 // Several nodes can scrape a target in the same interval, a few milliseconds or most of an interval
 // apart. Timestamps alone do not show whether two samples are duplicates, but the writer's schedule
@@ -111,8 +111,8 @@ type WriterLog struct {
 	saved    int64  // The length of the intact and synced frames in the file.
 }
 
-// Record notes that w has written the samples at the given time, and returns its WriterID. It must be
-// called before the samples become visible.
+// Record notes that w has written the samples at the given time, and returns its WriterID. It must
+// be called before the samples become visible.
 func (l *WriterLog) Record(w Writer, at int64, samples []WriterSample) WriterID {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,9 +19,9 @@ var localNames = map[string]bool{
 	"host.docker.internal": true, "gateway.docker.internal": true, "host.containers.internal": true,
 }
 
-// ClassifyHost reports whether host refers to something different on each machine, and whether it is
-// one of the usual names or addresses of the machine itself. shared holds the addresses that several
-// machines have.
+// ClassifyHost reports whether host refers to something different on each machine, and whether it
+// is one of the usual names or addresses of the machine itself. shared holds the addresses that
+// several machines have.
 func ClassifyHost(host string, shared []netip.Addr) (local, usual bool) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	if localNames[host] || strings.HasSuffix(host, ".localhost") {

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package discovery runs Prometheus's service discovery so that it cannot starve Raft, scrapes or rules.
+// Package discovery runs Prometheus's service discovery so that it cannot starve Raft, scrapes or
+// rules.
 //
 // Each discovery configuration has a goroutine. If a hundred of them decode at once, every step of
 // Raft waits for a hundred time slices, and elections time out. They therefore take turns (gate.go).

@@ -3,8 +3,8 @@
 
 package island
 
-// The code in copies*.go passes scrapes between nodes whose disks are too low for the Raft log. The nodes
-// then keep sharing the targets, although each needs all samples for its rules and queries.
+// The code in copies*.go passes scrapes between nodes whose disks are too low for the Raft log. The
+// nodes then keep sharing the targets, although each needs all samples for its rules and queries.
 //
 // Each node fetches the scrapes of the others, so it knows when it is missing some.
 
@@ -27,7 +27,8 @@ import (
 )
 
 const (
-	// CopiesPath is the peer endpoint of an Outbox. Its parameter "after" is the last headerPosition.
+	// CopiesPath is the peer endpoint of an Outbox. Its parameter "after" is the last
+	// headerPosition.
 	CopiesPath = "/island/copies"
 	// headerPosition identifies the last scrape of a response, and headerMissed is set if earlier ones
 	// were dropped.
@@ -90,8 +91,8 @@ func (s *CopiedScrape) Samples(yield func(labels.Labels, own.Sample) bool) {
 	}
 }
 
-// Encoded is a scrape as it is sent: Scrape.report and the length of the rest as uvarints, and then the
-// compressed log entry. It takes a fraction of the memory of a CopiedScrape.
+// Encoded is a scrape as it is sent: CopiedScrape.report and the length of the rest as uvarints,
+// and then the compressed log entry. It takes a fraction of the memory of a CopiedScrape.
 type Encoded []byte
 
 // Encoded returns the form in which s has arrived.

@@ -14,16 +14,16 @@
 //
 // Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the
-// disk is low (localdb*.go). These nodes stay ready and connected, so they share the targets and copy
-// each other's scrapes (sharing.go).
+// disk is low (localdb_db.go). These nodes stay ready and connected, so they share the targets and
+// copy each other's scrapes (sharing.go, copies*.go).
 //
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
 // merges their rule states and resumes the rules (recovery.go). All readers fetch the gap from the
 // former islands (gap.go). Each of these commits its last writes (handover.go), and then imports the
-// samples that the cluster lacks, one window at a time (the "island merge", merge.go). Package appender
-// selects those samples. If the rest of the cluster kept its quorum while the node was cut off, there
-// is no gap, and only successful scrapes are merged. A heartbeat in the replicated state distinguishes
-// the two cases (outages.go).
+// samples that the cluster lacks, one window at a time (the "island merge", merge.go). An
+// appender.Filter selects those samples. If the rest of the cluster kept its quorum while the node
+// was cut off, there is no gap, and only successful scrapes are merged. A heartbeat in the
+// replicated state distinguishes the two cases (outages.go).
 //
 // # Corner cases
 //

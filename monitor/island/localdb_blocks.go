@@ -28,7 +28,7 @@ import (
 type block struct {
 	*blockfile.Block
 	deleted    atomic.Pointer[blocks.Tombstones] // Unlike those of Block, they follow the file.
-	isCorrupt  atomic.Bool                       // Set once a read has failed. See salvage.go.
+	isCorrupt  atomic.Bool                       // Set once a read has failed. See localdb_salvage.go.
 	lastDelete uint64                            // The log index of the last delete that was applied. Protected by DB.upkeep.
 }
 

@@ -5,21 +5,21 @@ package island
 
 // The code in localdb*.go stores the samples of island mode until the island merge.
 //
-// New samples go to a memtable that shares its labels with the replicated state (table.go), and to a
-// write-ahead log (wal.go). At the end of a window, or when the memtable is full, it is flushed to one
-// block per window (flush.go).
+// New samples go to a memtable that shares its labels with the replicated state (localdb_table.go),
+// and to a write-ahead log (localdb_wal.go). At the end of a window, or when the memtable is full,
+// it is flushed to one block per window (localdb_flush.go).
 //
 // Its files in DBOptions.Dir are:
 //
 //	samples/       the blocks and the write-ahead log, in the layout of a tsdb.DB
-//	writers        the target or rule group that has written each series (see package appender)
-//	last-delete-N  the log index of the last delete that the samples reflect (see deletes.go)
+//	writers        the target or rule group that has written each series (appender.WriterLog)
+//	last-delete-N  the log index of the last delete that the samples reflect (localdb_deletes.go)
 //
 // While the disk is low or fails, nothing is logged, and the memtable drops its oldest samples instead
-// of being flushed (trim.go). A crash then loses it. A graceful shutdown flushes it, newest samples
-// first, as far as that leaves half of --storage.min-free.
+// of being flushed (localdb_trim.go). A crash then loses it. A graceful shutdown flushes it, newest
+// samples first, as far as that leaves half of --storage.min-free.
 //
-// A corrupt block loses only its unreadable samples (salvage.go).
+// A corrupt block loses only its unreadable samples (localdb_salvage.go).
 
 import (
 	"errors"
@@ -87,7 +87,7 @@ type DB struct {
 
 	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
 	lastDelete      atomic.Uint64
-	lacksLastDelete atomic.Bool // See migrate.go.
+	lacksLastDelete atomic.Bool // See localdb_migrate.go.
 
 	upkeep       sync.Mutex // Serializes the changes of the parts, and protects the next four fields.
 	diskFailedAt time.Time
@@ -114,7 +114,8 @@ type parts struct {
 func (p *parts) active() *table   { return p.tables[len(p.tables)-1] }
 func (p *parts) frozen() []*table { return p.tables[:len(p.tables)-1] }
 
-// OpenDB opens or creates a DB. Files that it cannot read do not stop it, because alerting comes first.
+// OpenDB opens or creates a DB. Files that it cannot read do not stop it, because alerting comes
+// first.
 func OpenDB(o DBOptions) *DB {
 	db := &DB{opts: o}
 	db.mergedFrom.Store(NothingMerged)

@@ -58,7 +58,8 @@ func (f closerFunc) Close() error {
 }
 
 func (p *parts) querier(mint, maxt int64) (storage.Querier, error) {
-	// Exact also keeps a query from reading only the newest sample, which package appender may hide.
+	// Exact also keeps a query from reading only the newest sample, which an appender.Filter may
+	// hide.
 	q := &dbQuerier{Querier: querier.Querier{MinTime: mint, MaxTime: maxt, Exact: true, Note: func(err error) error { return err }}}
 	for _, b := range p.blocks {
 		if !b.OverlapsClosedInterval(mint, maxt) {

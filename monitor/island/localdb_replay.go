@@ -23,7 +23,7 @@ import (
 type replayer struct {
 	db      *DB
 	table   *table
-	floor   int64 // Older samples are skipped. See migrate.go.
+	floor   int64 // Older samples are skipped. See localdb_migrate.go.
 	decoder record.Decoder
 	series  map[chunks.HeadSeriesRef]loggedSeries
 	lastRef chunks.HeadSeriesRef

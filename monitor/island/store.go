@@ -23,9 +23,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
-// store is the local storage of island mode. Safe for concurrent use. Besides the files of package
-// localdb, its directory has values.json, the rule state that would have gone to the replicated
-// key-value store.
+// store is the local storage of island mode. Safe for concurrent use. Besides the files of its DB,
+// its directory has values.json, the rule state that would have gone to the replicated key-value
+// store.
 type store struct {
 	dir   string
 	db    *DB

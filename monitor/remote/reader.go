@@ -37,7 +37,7 @@ type Reader struct {
 
 // NewReader returns a Reader that merges remote data with local, which must include the data of f.
 // It has no endpoints until ApplyConfig is called. The metrics of its clients are collected by
-// Global in package prompatch.
+// prompatch.GlobalMetrics.
 func NewReader(f *fsm.FSM, local storage.SampleAndChunkQueryable, _ *slog.Logger) *Reader {
 	r := &Reader{fsm: f}
 	r.endpoints.Store(&[]storage.SampleAndChunkQueryable{})

@@ -34,7 +34,8 @@
 // the start of the recording forward. Backups omit the uses, because their released format has no
 // place for them. After a crash, the last use can be an hour early, which --unused-for allows for.
 //
-// Package querier reports the size of each metric, and querystats the cost of each query.
+// querier.CountSeries reports the size of each metric, and package querystats the cost of each
+// query.
 package usage
 
 import (

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package admission keeps queries and other read requests within the memory limit of the process.
+// Package admission keeps queries and other read requests within the memory limit of the process,
+// and shares the CPUs among them (scheduler*.go).
 //
 // Each read reserves its estimated memory from a shared Budget before allocating it. A read that
 // does not fit waits for others to finish, and a read that would not fit even alone is rejected.

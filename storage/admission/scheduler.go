@@ -60,7 +60,8 @@ type Scheduler struct {
 	unleased []*Task
 }
 
-// NewScheduler returns a scheduler with as many slots as the function returns, which must be at least 1.
+// NewScheduler returns a scheduler with as many slots as the function returns, which must be at
+// least 1.
 func NewScheduler(countSlots func() int) *Scheduler {
 	return &Scheduler{countSlots: countSlots, epoch: time.Now(), slots: countSlots(), counted: time.Now()}
 }

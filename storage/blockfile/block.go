@@ -12,6 +12,9 @@
 // chunks and postings lists have checksums on the disk. Tables and long lists are too large to verify
 // for each read, so they are divided into spans with checksums in memory (spans.go). All results are
 // on the heap, and stay valid after the block is closed.
+//
+// On top of these readers, the package queries a time range despite tombstones (blockread*.go), and
+// counts samples (samplecount*.go).
 package blockfile
 
 import (

@@ -3,8 +3,8 @@
 
 package blockfile
 
-// The code in samplecount*.go counts the samples of a TSDB block, and checks that a storage contains them.
-// Deleted samples do not count. Time ranges are closed, in milliseconds.
+// The code in samplecount*.go counts the samples of a TSDB block, and checks that a storage
+// contains them. Deleted samples do not count. Time ranges are closed, in milliseconds.
 
 import (
 	"context"
@@ -42,8 +42,8 @@ func CountSamples(ctx context.Context, dir string, mint, maxt int64) (SampleStat
 	return s, err
 }
 
-// SamplesBefore returns the number of samples of the block in dir that are older than the cutoff of their
-// series.
+// SamplesBefore returns the number of samples of the block in dir that are older than the cutoff of
+// their series.
 func SamplesBefore(ctx context.Context, dir string, cutoff func(labels.Labels) int64) (n uint64, err error) {
 	err = eachSeries(ctx, dir, math.MinInt64, math.MaxInt64, func(ls labels.Labels, it chunks.Iterator) error {
 		for end := cutoff(ls); it.Next() && it.At().MinTime < end; {
@@ -62,9 +62,9 @@ func SamplesBefore(ctx context.Context, dir string, cutoff func(labels.Labels) i
 	return n, err
 }
 
-// MissingSamples returns the number of samples between mint and maxt of the block in dir for which q has
-// no sample with the same labels and timestamp. Values are not compared, because the first write
-// wins. Samples that are older than the cutoff of their series do not count.
+// MissingSamples returns the number of samples between mint and maxt of the block in dir for which
+// q has no sample with the same labels and timestamp. Values are not compared, because the first
+// write wins. Samples that are older than the cutoff of their series do not count.
 func MissingSamples(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQuerier, cutoff func(labels.Labels) int64) (missing uint64, err error) {
 	stored := q.Select(ctx, true, nil, allSeries)
 	more := stored.Next()

@@ -24,7 +24,7 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	return &indexReader{IndexReader: r, list: &b.seriesList, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
 }
 
-// indexReader adds the shortcuts of package seriesutil to the index of a live block.
+// indexReader adds the shortcuts of seriesutil/readers.go to the index of a live block.
 type indexReader struct {
 	blockfile.IndexReader
 	list  *atomic.Pointer[seriesList]

@@ -17,8 +17,8 @@ import (
 
 const prefix = "position-"
 
-// WritePosition records pos in the name of an empty file, which needs no disk space and cannot be torn. A
-// failure only leaves the position unknown, as in the blocks of 0.5.0 and earlier.
+// WritePosition records pos in the name of an empty file, which needs no disk space and cannot be
+// torn. A failure only leaves the position unknown, as in the blocks of 0.5.0 and earlier.
 func WritePosition(dir string, pos uint64) {
 	if pos > 0 {
 		createPosition(dir, pos)

@@ -20,7 +20,7 @@ func MarkOwn(dir string) {
 	}
 }
 
-// IsPositionRecord reports whether the named file is one that this package has written.
+// IsPositionRecord reports whether the named file is one that WritePosition has written.
 func IsPositionRecord(name string) bool { return strings.HasPrefix(name, prefix) }
 
 // Foreign returns the blocks that someone else has put among the live blocks of the data directory

@@ -3,10 +3,10 @@
 
 package compaction
 
-// The code in cost*.go decides whether a rewrite of blocks is worth its cost, and how large its output
-// may be. Local blocks and the blocks in object storage follow the same rules.
+// The code in cost*.go decides whether a rewrite of blocks is worth its cost, and how large its
+// output may be. Local blocks and the blocks in object storage follow the same rules.
 //
-// Package storage/compaction applies the rules to local blocks, and package history/shipper to the bucket.
+// The code in plan.go applies the rules to local blocks, and package history/shipper to the bucket.
 
 import (
 	"cmp"

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compaction selects the blocks of a storage.Store to compact next. It does no I/O, so it can be
+// Package compaction selects the blocks of a storage.Store to compact next, and decides whether a
+// rewrite of local or uploaded blocks is worth its cost (cost*.go). It does no I/O, so it can be
 // tested without real blocks.
 package compaction
 

@@ -17,9 +17,8 @@
 // A file is rejected if earlier rules provably match all series of a rule. That check must not
 // become stricter, because nodes would then fail to start with files that are valid today.
 //
-// This package deletes nothing. It also has the result of a preview (preview.go), which package
-// server computes. The comment of package cluster/retention lists all
-// parts of retention.
+// This package deletes nothing. It also has the result of a preview (preview.go), which
+// server.Estimator computes. The comment of package cluster/retention lists all parts of retention.
 package expiry
 
 import (

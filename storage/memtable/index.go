@@ -100,7 +100,7 @@ const rankedShare = 32
 // comparing the labels of many series would otherwise dominate each query.
 //
 // In Prometheus 3.17.0-rc.0, SortedPostings and ShardedPostings take a context, which the callers
-// here and in the packages storage and view must then pass.
+// here and in the packages storage and querier must then pass.
 func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 	all, _ := x.Counts()
 	var refs []storage.SeriesRef

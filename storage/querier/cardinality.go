@@ -3,8 +3,8 @@
 
 package querier
 
-// The code in cardinality*.go counts the series of a time range by metric and label, and estimates their
-// churn and their size on disk. It reads each matching series once. Its memory grows with the
+// The code in cardinality*.go counts the series of a time range by metric and label, and estimates
+// their churn and their size on disk. It reads each matching series once. Its memory grows with the
 // distinct label pairs, and is reserved from the budget of queries.
 //
 // A series can also count as new if it has no sample in the 15 minutes before the range. The
@@ -60,7 +60,8 @@ const (
 	reserveStep = 64 << 10
 )
 
-// CountSeries returns the statistics of the selected series. The queriers of source must be Scanners.
+// CountSeries returns the statistics of the selected series. The queriers of source must implement
+// CardinalityScanner.
 func CountSeries(ctx context.Context, source storage.Queryable, r CardinalityRequest) (*CardinalityStatus, error) {
 	q, err := source.Querier(r.Start-lookback, r.End)
 	if err != nil {

@@ -3,7 +3,8 @@
 
 // Package querier implements queries over a set of memtables and blocks. It makes the results
 // independent of the physical layout, so that nodes with the same samples return the same results,
-// however they have flushed and compacted them.
+// however they have flushed and compacted them. It also counts series by metric and label
+// (cardinality*.go).
 package querier
 
 import (
@@ -34,7 +35,7 @@ type Querier struct {
 var resetFunctions = []string{"rate", "increase", "irate", "resets"}
 
 // selectMode is what the caller of Select needs. It arrives in context values and hints, because
-// Prometheus fixes the signature. See package seriesutil.
+// Prometheus fixes the signature. See seriesutil/selectopts.go.
 type selectMode struct {
 	labelsOnly bool // No sample is read.
 	newestOnly bool // Only the newest sample of each series is read.

@@ -22,8 +22,9 @@ type Stopwatch struct {
 // precision is the time below which Stop returns the elapsed time, to save a system call.
 const precision = time.Millisecond
 
-// StartStopwatch begins to measure the calling goroutine, which must call Stop exactly once. Go has no clock
-// per goroutine, so it occupies a thread until then, which makes every wait more expensive.
+// StartStopwatch begins to measure the calling goroutine, which must call Stop exactly once. Go has
+// no clock per goroutine, so it occupies a thread until then, which makes every wait more
+// expensive.
 func StartStopwatch() Stopwatch {
 	runtime.LockOSThread()
 	return Stopwatch{threadTime(), time.Now()}

@@ -1,10 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package seriesutil holds what storage and the query engine share for fast evaluation: the optional
-// methods of series and iterators, and histogram helpers. A wrapper that hides those methods makes
-// queries several times slower.
 package seriesutil
+
+// This file, readers.go and compact.go hold what storage and the query engine share for fast
+// evaluation: the optional methods of series and iterators, and histogram helpers. A wrapper that
+// hides those methods makes queries several times slower.
 
 import (
 	"github.com/prometheus/prometheus/model/histogram"

@@ -41,8 +41,8 @@ func IsMemberLabel(name string) bool {
 	return name == model.BucketLabel || name == model.QuantileLabel || name == AlertStateLabel
 }
 
-// FamilyKey returns a hash that is equal for all series of a family. grouped is false if the series has
-// neither a suffix nor a member label, and so is a family of its own.
+// FamilyKey returns a hash that is equal for all series of a family. grouped is false if the series
+// has neither a suffix nor a member label, and so is a family of its own.
 func FamilyKey(ls labels.Labels) (key uint64, grouped bool) {
 	var d xxhash.Digest
 	d.Reset()
@@ -63,9 +63,9 @@ func FamilyKey(ls labels.Labels) (key uint64, grouped bool) {
 	return d.Sum64(), grouped
 }
 
-// FamilyRole returns a hash of the part that a series plays in its family. Two series with the same role
-// exclude each other: the two states of an alert, or two spellings of one bound, such as le="1"
-// from Prometheus 2 and le="1.0" from Prometheus 3.
+// FamilyRole returns a hash of the part that a series plays in its family. Two series with the same
+// role exclude each other: the two states of an alert, or two spellings of one bound, such as
+// le="1" from Prometheus 2 and le="1.0" from Prometheus 3.
 func FamilyRole(ls labels.Labels) uint64 {
 	role := ls.Get(model.MetricNameLabel)
 	for _, name := range [...]string{model.BucketLabel, model.QuantileLabel} {

@@ -20,9 +20,9 @@ import (
 // CombineRanked merges two versions of a series, of which the first takes precedence.
 type CombineRanked func(first, second storage.Series) storage.Series
 
-// MergeQueriers returns a querier that merges the given queriers, and closes them when it is closed.
-// The versions of a series that several of them have are passed to combine in the order of the
-// queriers.
+// MergeQueriers returns a querier that merges the given queriers, and closes them when it is
+// closed. The versions of a series that several of them have are passed to combine in the order of
+// the queriers.
 func MergeQueriers(combine CombineRanked, queriers ...storage.Querier) storage.Querier {
 	return mappedQuerier{storage.NewMergeQuerier(rankQueriers(queriers), nil, combine.merge), unranked}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // These are the optional methods of index readers, postings and chunks, which the packages storage
-// and storage/querier find by type assertion. Each implementation has a compile-time check, because a
-// changed method would otherwise disable its shortcut silently.
+// and storage/querier find by type assertion. Each implementation has a compile-time check, because
+// a changed method would otherwise disable its shortcut silently.
 
 // SeriesFinder is implemented by the index readers of memtables and blocks.
 type SeriesFinder interface {
@@ -73,7 +73,7 @@ type MetaReader interface {
 // MatchSeries is the function that a BlockSizer uses to compare a series with known labels.
 type MatchSeries = func(storage.SeriesRef, labels.Labels, []uint32, *[]chunks.Meta) []uint32
 
-// BlockSizer is the index reader of a block, with shortcuts for view.ScanSizes.
+// BlockSizer is the index reader of a block, with shortcuts for querier.Querier.ScanSizes.
 type BlockSizer interface {
 	SeriesMatcher() MatchSeries
 	ChunkLengths() func(chunks.ChunkRef) int

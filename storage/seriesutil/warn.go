@@ -14,7 +14,8 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// WarnQuerier returns q with the given warnings on every result. It returns q itself if there are none.
+// WarnQuerier returns q with the given warnings on every result. It returns q itself if there are
+// none.
 func WarnQuerier(q storage.Querier, texts []string) storage.Querier {
 	if len(texts) == 0 {
 		return q

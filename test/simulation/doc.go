@@ -146,11 +146,11 @@
 //
 // # Real and simulated parts
 //
-// Each node is built with the constructors of server, in the same order as in package
-// server, and shuts down in the same order and with the same timeouts. That covers the data
-// directory lock, the state machine, Raft, imports, consistency checks, retention, series limits,
-// crash-loop protection, the appender, island mode (the degraded mode without quorum), migration,
-// long-term storage, scraping, rules and remote write.
+// Each node is built with the constructors in server/node*.go, in the same order as in
+// server/start.go, and shuts down in the same order and with the same timeouts. That covers the
+// data directory lock, the state machine, Raft, imports, consistency checks, retention, series
+// limits, crash-loop protection, the appender, island mode (the degraded mode without quorum),
+// migration, long-term storage, scraping, rules and remote write.
 //
 // The network, the files of the Raft log, the free disk space, the wall clock, service discovery
 // and the object storage are replaced, so that faults can be injected into them. A node without

@@ -53,8 +53,8 @@ func Texts(args []Arg) []string {
 	return texts
 }
 
-// ExpandArgFiles returns args with the contents of their files. The flags of app determine which words are
-// values. A flag and a value on the same line become one argument, --name=value.
+// ExpandArgFiles returns args with the contents of their files. The flags of app determine which
+// words are values. A flag and a value on the same line become one argument, --name=value.
 func ExpandArgFiles(args []string, app *kingpin.Application) ([]Arg, error) {
 	e := &expansion{app: app}
 	for i, text := range args {

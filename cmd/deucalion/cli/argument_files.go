@@ -30,7 +30,7 @@ type argFileError struct {
 	args []Arg
 }
 
-// ParseArgs is like app.Parse, but reads each @FILE with argfile*.go.
+// ParseArgs is like app.Parse, but reads each @FILE with ExpandArgFiles.
 func ParseArgs(app *kingpin.Application, args []string) error {
 	expanded, err := ExpandArgFiles(args, app)
 	if err != nil {

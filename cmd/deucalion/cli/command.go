@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli is what all subcommands share: their tree, the parsing of a command line, usage errors
-// that hide passwords, the exit codes, and the output formats.
+// Package cli is what all subcommands share: their tree, the parsing of a command line and its
+// @FILE arguments, usage errors that hide passwords, the exit codes, and the output formats.
 package cli
 
 import (

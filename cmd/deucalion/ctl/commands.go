@@ -4,6 +4,9 @@
 // Package ctl has the subcommands that call the HTTP API of a running cluster, and those that
 // manage its backups. The subcommands that need the server's flags or a data directory are in
 // package main.
+//
+// Most files hold one subcommand. The subcommands share the HTTP client in connect*.go, and the
+// rolling restart in rolling*.go.
 package ctl
 
 import "github.com/deucaliondb/deucalion/cmd/deucalion/cli"

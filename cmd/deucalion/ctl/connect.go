@@ -3,8 +3,8 @@
 
 package ctl
 
-// The code in connect*.go builds the HTTP client of the commands from --url and --http.config.file, fails
-// over between nodes, and explains failures to connect. Its errors never contain a password.
+// The code in connect*.go builds the HTTP client of the commands from --url and --http.config.file,
+// fails over between nodes, and explains failures to connect. Its errors never contain a password.
 
 import (
 	"context"

@@ -3,7 +3,8 @@
 
 package ctl
 
-// The code in lowdisk*.go finds the retention that frees enough space on the nodes whose disks are low.
+// The code in lowdisk*.go finds the retention that frees enough space on the nodes whose disks are
+// low.
 //
 // It measures nothing. A node that is short of space publishes how far its blocks must shrink, and
 // the leader removes hidden samples by the same figures. They are in /api/v1/cluster, which a node

@@ -6,7 +6,7 @@ package ctl
 // The code in rolling*.go restarts the nodes of a cluster one at a time.
 //
 // It only chooses the order, and waits. Whether a restart is safe is decided by the node that
-// restarts; see package maintenance.
+// restarts; see maintenance.RestartGate.
 
 import (
 	"cmp"
@@ -84,8 +84,9 @@ type Maintenance struct {
 	Nodes []string
 	// Check is called for each node before any of them goes down.
 	Check, Run func(ctx context.Context, id string) error
-	// Verify is for work that RestartAll only begins. It returns nil once that work is complete. A new run of
-	// the node does not prove that, because its supervisor or an operator may have started it earlier.
+	// Verify is for work that RestartAll only begins. It returns nil once that work is complete. A
+	// new run of the node does not prove that, because its supervisor or an operator may have
+	// started it earlier.
 	Verify func(ctx context.Context, id string) error
 	// Advice replaces the usual advice for a node that has not come back.
 	Advice string

@@ -5,8 +5,8 @@ package ctl
 
 // The code in ruledir*.go reads a directory of rule files for "deucalion rules".
 //
-// A sync deletes the groups that the directory lacks, so ReadRuleDir fails on anything that it cannot read
-// instead of skipping it.
+// A sync deletes the groups that the directory lacks, so ReadRuleDir fails on anything that it
+// cannot read instead of skipping it.
 
 import (
 	"errors"
@@ -86,9 +86,9 @@ func (c *RuleDir) Misnamed(namespace string) string {
 	return ""
 }
 
-// ReadRuleDir reads and validates the rule files in dir and its subdirectories. The namespace of a file is
-// its path within dir without the extension, unless the file names another. Read follows symbolic
-// links and skips names that start with a dot. The error lists all invalid files.
+// ReadRuleDir reads and validates the rule files in dir and its subdirectories. The namespace of a
+// file is its path within dir without the extension, unless the file names another. ReadRuleDir
+// follows symbolic links and skips names that start with a dot. The error lists all invalid files.
 func ReadRuleDir(dir string) (*RuleDir, error) {
 	info, err := os.Stat(dir)
 	if err != nil {

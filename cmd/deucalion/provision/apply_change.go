@@ -83,7 +83,7 @@ func (c change) foreign() []string {
 	return slices.DeleteFunc(c.changed(), func(name string) bool {
 		isOurs := c.ownsAllFiles || c.have.manifest.Files[name] != ""
 		losesNothing := slices.Contains([]string{"", c.have.next.Files[name], c.want.Manifest.Files[name]}, c.have.checksums[name])
-		// The package island this file at its first installation, with only comments.
+		// The package copies this file at its first installation, with only comments.
 		isTemplate := name == config.ArgsFile && len(c.have.flags) == 0
 		return isOurs || losesNothing || isTemplate || slices.Contains(c.have.packaged, name)
 	})

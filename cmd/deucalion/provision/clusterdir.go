@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package provision writes the directory of "deucalion init": the operator's files in operator/,
-// and one directory for each machine, which is derived from them.
+// Package provision writes the cluster directory of "deucalion init", and brings its files to the
+// machines for "deucalion apply" (apply*.go), through ssh (remote.go). The directory has the
+// operator's files in operator/, and one directory for each machine, which is derived from them.
 //
 // Update first plans all files in memory, so an error in its input changes nothing. It then creates
 // the missing originals (secrets, and files for the operator to edit), records the machines, and

@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rulestore defines the rule groups that the rules API stores in the replicated state:
-// their encodings, their validation and their limits.
+// Package rulestore keeps the rule groups of the rules API in the replicated state. It defines
+// their encodings, their validation and their limits, and changes them through any node (store.go).
 //
 // Besides the limits that the Max constants set, a group needs at least one rule, a mapping has at
 // most 1,000 labels or annotations, and names are UTF-8 without control characters. The regular
@@ -13,7 +13,7 @@
 // Each node checks the totals before it commits, so simultaneous changes on different nodes can
 // exceed them by one change each.
 //
-// *.go changes the stored groups, and monitor/rules evaluates them.
+// Package monitor/rules evaluates the stored groups.
 package rulestore
 
 import (

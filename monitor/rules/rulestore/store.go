@@ -3,14 +3,12 @@
 
 package rulestore
 
-// The code in *.go changes the rule groups in the replicated state, through any node.
+// This file changes the rule groups in the replicated state, through any node.
 //
 // Each group has a key of its own, so concurrent changes to different groups do not interfere, and
 // the last change to the same group wins. A node checks the limits against a linearizable read and
 // makes one change at a time. Changes that pass through different nodes at the same moment can
 // therefore exceed a limit, by one change for each further node.
-//
-// Package rulegroups defines and validates the groups.
 
 import (
 	"context"
