@@ -117,7 +117,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	ctx := seriesutil.WithWarningsIgnored(httputil.ContextFromRequest(r.Context(), r))
+	ctx := seriesutil.WithFlags(httputil.ContextFromRequest(r.Context(), r), seriesutil.WarningsIgnored)
 	page := template.NewTemplateExpander(
 		ctx, consolePreamble+string(text), "__console_/"+name, data, model.Now(),
 		a.consoleQuery, a.cfg.Site.ExternalURL, nil,

@@ -65,7 +65,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		ctx := seriesutil.WithStoredChunks(r.Context())
+		ctx := seriesutil.WithFlags(r.Context(), seriesutil.StoredChunks)
 		r = r.WithContext(context.WithValue(ctx, xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
 		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(showQueued(handler)))(w, r)
 	}

@@ -158,7 +158,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	hints := &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}
 	if r.GetSkipChunks() {
-		ctx, hints.Func = seriesutil.WithLabelsOnly(ctx), "series"
+		ctx, hints.Func = seriesutil.WithFlags(ctx, seriesutil.LabelsOnly), "series"
 	}
 	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {

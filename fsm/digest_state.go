@@ -159,7 +159,7 @@ func (h *hasher) metadata(ctx context.Context, source snapshot.MetadataSource, p
 func DigestSamples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *Pacer) (out DigestRange, err error) {
 	out.TimeRange = x
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	set := q.Select(seriesutil.WithSinglePass(ctx), true, &promstorage.SelectHints{Start: x.Mint, End: x.Maxt}, all)
+	set := q.Select(seriesutil.WithFlags(ctx, seriesutil.SinglePass), true, &promstorage.SelectHints{Start: x.Mint, End: x.Maxt}, all)
 	h, whole := newHasher(), newHasher()
 	step := progress.Begin(ctx, "Hashing samples", p.ExpectedSamples, progress.Percent)
 	defer step.End()

@@ -56,7 +56,7 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 
 func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]dedup.Tail, error) {
 	t := f.table.Load()
-	if seriesutil.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
+	if seriesutil.FlagsOf(ctx).Has(seriesutil.NoHeldSamples) || t.Elections.IsEmpty() {
 		return nil, nil
 	}
 	return t.Elections.Preview(ctx, dedup.Selector{

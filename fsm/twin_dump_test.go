@@ -34,7 +34,7 @@ var dumps = []struct {
 	}},
 	{"by chunks", func(w *twin, f *FSM, mint, maxt int64) string { return dumpChunks(w, w.Context(), f, mint, maxt) }},
 	{"by stored chunks", func(w *twin, f *FSM, mint, maxt int64) string {
-		return dumpChunks(w, seriesutil.WithStoredChunks(w.Context()), f, mint, maxt)
+		return dumpChunks(w, seriesutil.WithFlags(w.Context(), seriesutil.StoredChunks), f, mint, maxt)
 	}},
 }
 

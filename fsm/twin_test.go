@@ -507,7 +507,7 @@ func (w *twin) compare() {
 			require.Equal(w, names, gotNames, "%s: label names in %v", r.name, rg)
 			require.Equal(w, values, gotValues, "%s: label values in %v", r.name, rg)
 			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]),
-				newestOf(w, seriesutil.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
+				newestOf(w, seriesutil.WithFlags(w.Context(), seriesutil.LatestOnly), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), seriesOf(w, r.f, rg[0], rg[1], group), "%s: series in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group),
 				"%s: label values of %s in %v", r.name, group, rg)

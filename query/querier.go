@@ -66,12 +66,12 @@ func (p *plan) selectFor(s *selection) {
 	ctx, h := admission.WithFootprint(p.ctx, admission.Footprint{}), s.hints // selection.load charges the series.
 	switch v := s.selector; {
 	case v.SkipHistogramBuckets: // The engine compares each histogram with the previous one.
-		ctx = seriesutil.WithResetHints(ctx)
+		ctx = seriesutil.WithFlags(ctx, seriesutil.ResetHints)
 	case h.Step == 0 && h.Range == 0 && !v.Smoothed && !v.Anchored && !p.engine.opts.NoFastPaths:
-		ctx = seriesutil.WithLatestOnly(ctx)
+		ctx = seriesutil.WithFlags(ctx, seriesutil.LatestOnly)
 	}
 	if p.cached != nil && !p.cached.untracked { // A part of the range must not show any either.
-		ctx = seriesutil.WithoutHeldSamples(ctx)
+		ctx = seriesutil.WithFlags(ctx, seriesutil.NoHeldSamples)
 	}
 	s.set = p.selectSeries(ctx, false, &h, s.selector.LabelMatchers)
 }

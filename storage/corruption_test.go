@@ -87,7 +87,7 @@ var blockReads = []blockRead{
 	})},
 	{"stored chunks", withQuerier(base, math.MaxInt64, func(x *tester, q *storeQuerier) (string, error) {
 		var out []byte
-		set := chunkQuerier{q}.Select(seriesutil.WithStoredChunks(x.t.Context()), true, nil, testJob)
+		set := chunkQuerier{q}.Select(seriesutil.WithFlags(x.t.Context(), seriesutil.StoredChunks), true, nil, testJob)
 		for set.Next() {
 			metas, err := promstorage.ExpandChunks(set.At().Iterator(nil))
 			if err != nil {

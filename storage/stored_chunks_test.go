@@ -46,7 +46,7 @@ func TestStoredChunksPassThrough(t *testing.T) {
 				s.Chunks = cachingReader{s.Chunks, cache}
 			}
 		}
-		set := q.Select(seriesutil.WithStoredChunks(t.Context()), true, nil, named("a")...)
+		set := q.Select(seriesutil.WithFlags(t.Context(), seriesutil.StoredChunks), true, nil, named("a")...)
 		require.True(t, set.Next())
 		metas, err := promstorage.ExpandChunks(set.At().Iterator(nil))
 		require.NoError(t, err)

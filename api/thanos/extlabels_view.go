@@ -117,7 +117,7 @@ func (q querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms 
 		return storage.EmptySeriesSet()
 	}
 	if len(q.view.replica) > 0 { // The election of a replica needs more than its latest sample.
-		ctx = seriesutil.WithoutLatestOnly(ctx)
+		ctx = seriesutil.WithoutFlags(ctx, seriesutil.LatestOnly)
 	}
 	return &seriesSet{stored: q.Querier.Select(ctx, true, h, stored...), view: q.view, ctx: ctx, mint: h.Start, maxt: h.End}
 }

@@ -30,7 +30,7 @@ func (q omittingQuerier) fail(ctx context.Context) error {
 }
 
 func (q omittingQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	if q.exact || q.beyondLocal && seriesutil.WarningsIgnored(ctx) {
+	if q.exact || q.beyondLocal && seriesutil.FlagsOf(ctx).Has(seriesutil.WarningsIgnored) {
 		return storage.ErrSeriesSet(q.fail(ctx))
 	}
 	return q.Querier.Select(ctx, sorted, hints, ms...)

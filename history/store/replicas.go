@@ -130,7 +130,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 			return &accountedSet{SeriesSet: one.Select(ctx, true, nil, ms...), ctx: ctx, blocks: int64(len(one.Sources))}
 		})
 	}
-	set := merge.Select(seriesutil.WithoutLatestOnly(ctx), ms...)
+	set := merge.Select(seriesutil.WithoutFlags(ctx, seriesutil.LatestOnly), ms...)
 	if q.exact { // The check reads all samples, and PromQL would read them again much later.
 		set = querier.NonEmpty(set, 0)
 	}

@@ -94,7 +94,7 @@ func (a *Appendable) AppenderWithFallback(
 		appendable: a, ctx: ctx, abort: abort, fallback: fallback,
 		oldest: math.MinInt64, newest: math.MaxInt64, returned: map[fsm.Reason]int{},
 	}
-	claim := ClaimOf(ctx)
+	claim := ParamsOf(ctx).Claim
 	b.fromRule, b.fromScrape = claim.Owner != "", claim.Slot.Target != 0
 	if a.opts.Clock != nil {
 		oldest, newest := a.opts.Clock.OwnTimes()

@@ -52,7 +52,7 @@ func (b *appender) open() error {
 	}
 	if b.batch == nil {
 		b.batch = b.appendable.opts.FSM.NewBatch()
-		b.batch.SetWriteOptions(ClaimOf(b.ctx))
+		b.batch.SetWriteOptions(ParamsOf(b.ctx).Claim)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	if IsReportMetric(o.MetricFamilyName) {
 		b.batch.UseSeriesReserve()
 		// The report ends a scrape, and its timestamp has just been found valid for the markers.
-		if b.fromScrape && !IsPartialScrape(b.ctx) {
+		if b.fromScrape && !ParamsOf(b.ctx).IsPartial() {
 			b.batch.MarkMissingSeries()
 		}
 	}
@@ -236,7 +236,8 @@ func (b *appender) Commit() error {
 	if !b.fromRule && !b.fromScrape && Panicking() { // The ruler and the scraper need no second check.
 		return nil
 	}
-	if series, ok := b.ctx.Value(untrackedKey{}).(*[]labels.Labels); ok {
+	series := ParamsOf(b.ctx).Untracked
+	if series != nil {
 		b.batch.Untrack(*series)
 	}
 	out, err := b.commitToLog()

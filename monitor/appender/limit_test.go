@@ -51,7 +51,7 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	require.Contains(t, lines.String(), "metric m is growing because of label id")
 	require.Equal(t, map[string]float64{"too_many_series": 2}, RejectedSamples(t, registry))
 
-	rule := WithClaim(t.Context(), entry.WriteOptions{Owner: "group"})
+	rule := WithParams(t.Context(), Params{Claim: entry.WriteOptions{Owner: "group"}})
 	_, errs = write(rule, promstorage.AppendV2Options{RejectOutOfOrder: true}, "1", "3", "4")
 	require.NoError(t, errs[0])
 	require.ErrorIs(t, errs[1], fsm.ErrTooManySeries)

@@ -12,9 +12,7 @@ package appender
 
 import (
 	"cmp"
-	"context"
 	"sync"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 )
@@ -255,18 +253,4 @@ func (l *WriterLog) Bytes() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return int64(len(l.writers)*perWriter + (len(l.current)+len(l.trackers))*perSeries + len(l.unsaved))
-}
-
-type groupKey struct{}
-
-// WithGroup returns a context for the appenders of a rule group.
-func WithGroup(ctx context.Context, interval, queryOffset time.Duration) context.Context {
-	return context.WithValue(ctx, groupKey{}, Writer{Interval: interval.Milliseconds(), Offset: queryOffset.Milliseconds()})
-}
-
-// GroupOf returns the writer for a context from WithGroup. Otherwise its Interval is 0.
-func GroupOf(ctx context.Context, owner string) Writer {
-	w, _ := ctx.Value(groupKey{}).(Writer)
-	w.Owner = owner
-	return w
 }

@@ -39,7 +39,7 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
 	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
 		app := r.newLocalAppender(ctx, s)
-		app.fromRule, app.group = true, appender.GroupOf(ctx, app.claim.Owner)
+		app.fromRule, app.group = true, appender.ParamsOf(ctx).Group()
 		return app
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
@@ -52,7 +52,7 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	if local != nil {
 		return local
 	}
-	claim := appender.ClaimOf(ctx)
+	claim := appender.ParamsOf(ctx).Claim
 	redirected, redirect := context.WithCancel(context.Background())
 	app := &logAppender{ctx: ctx, island: i, redirect: redirect}
 	app.AppenderV2 = i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
@@ -74,12 +74,12 @@ type report struct {
 	up        labels.Labels // Empty if there is none.
 	at        int64
 	v         float64
-	isPartial bool // See appender.IsPartialScrape.
+	isPartial bool // See appender.Params.
 }
 
 func (r *report) observe(ctx context.Context, ls labels.Labels, t int64, v float64, o storage.AppendV2Options) {
 	if o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
-		*r = report{ls, t, v, appender.IsPartialScrape(ctx)}
+		*r = report{ls, t, v, appender.ParamsOf(ctx).IsPartial()}
 	}
 }
 
@@ -142,7 +142,7 @@ func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples it
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
 		cluster.Sleep(i.ctx, checkInterval)
 	}
-	app := i.localScrape(appender.WithClaim(i.ctx, claim))
+	app := i.localScrape(appender.WithParams(i.ctx, appender.Params{Claim: claim}))
 	if app == nil {
 		return false
 	}
@@ -230,7 +230,7 @@ var idleTrackedSamples = sync.Pool{New: func() any { return &trackedSamples{} }}
 
 func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
 	return &localAppender{
-		Appender: s.db.Appender(ctx), ctx: ctx, island: i, store: s, claim: appender.ClaimOf(ctx), isOverfull: s.db.IsOverfull(),
+		Appender: s.db.Appender(ctx), ctx: ctx, island: i, store: s, claim: appender.ParamsOf(ctx).Claim, isOverfull: s.db.IsOverfull(),
 		trackedSamples: &trackedSamples{},
 	}
 }

@@ -29,7 +29,7 @@ func TestRulePutFollowsIslandMode(t *testing.T) {
 		kv.RuleAlerts.Set(&changes, id, []byte{1})
 		values, err := changes.Encoded()
 		require.NoError(t, err)
-		require.NoError(t, i.ForRules().AppenderV2(appender.WithClaim(ctx, entry.WriteOptions{Values: values})).Commit())
+		require.NoError(t, i.ForRules().AppenderV2(appender.WithParams(ctx, appender.Params{Claim: entry.WriteOptions{Values: values}})).Commit())
 	}
 	put(t.Context(), "replicated")
 	require.Zero(t, local.newest())

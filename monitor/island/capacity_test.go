@@ -34,7 +34,7 @@ const (
 func scrapePod(t *testing.T, to storage.AppendableV2, pod int) {
 	at, name := time.Now().UnixMilli(), "pod-"+strconv.Itoa(pod)
 	slot := entry.ScrapeSlot{Target: uint64(pod + 1), Job: "job", By: 1, Every: time.Minute.Milliseconds()}
-	app := to.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	app := to.AppenderV2(appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: slot}}))
 	n := at / 1000
 	for id := range seriesPerPod - 1 {
 		var h *histogram.Histogram

@@ -23,7 +23,7 @@ import (
 // scrapeLikeLoop appends n series and the report. Like a scrape loop, it replaces a scrape whose append
 // fails with up at 0, and returns that error as the target's. beforeCommit runs after all appends.
 func scrapeLikeLoop(ctx context.Context, t *testing.T, i *Island, at int64, n int, beforeCommit func()) (err error) {
-	ctx = appender.WithClaim(ctx, entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: 15_000}})
+	ctx = appender.WithParams(ctx, appender.Params{Claim: entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: 15_000}}})
 	app, up := i.AppenderV2(ctx), 1.0
 	for id := 0; id < n && err == nil; id++ {
 		_, err = app.Append(0, labels.FromStrings("__name__", "x", "id", strconv.Itoa(id)), 0, at, 1, nil, nil, storage.AOptions{})

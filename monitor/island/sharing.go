@@ -42,7 +42,7 @@ func (i *Island) sharingPeers() (ids []string) {
 }
 
 func (i *Island) storeCopy(s *CopiedScrape) {
-	if app := i.localScrape(appender.WithClaim(i.ctx, entry.WriteOptions{Slot: s.Slot()})); app != nil {
+	if app := i.localScrape(appender.WithParams(i.ctx, appender.Params{Claim: entry.WriteOptions{Slot: s.Slot()}})); app != nil {
 		up, x := s.Up()
 		app.copy, app.received = nil, s.Encoded()
 		app.storeAll(report{up, x.T, x.V, s.IsPartial()}, s.Samples)

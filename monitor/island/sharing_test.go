@@ -43,7 +43,7 @@ func TestMovedTargetEndsCopiedSeries(t *testing.T) {
 		scrapeTargetAs(t.Context(), t, 2, after, 16_000, "stays", "begins")
 
 		// The target moves back, to a node that has missed that scrape. Only a complete copy ends series.
-		scrapeTargetAs(appender.WithPartialScrape(t.Context(), func() bool { return true }), t, 1, before, 31_000)
+		scrapeTargetAs(appender.WithParams(t.Context(), appender.Params{Partial: func() bool { return true }}), t, 1, before, 31_000)
 		scrapeTarget(t, before, 46_000)
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

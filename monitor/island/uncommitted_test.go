@@ -50,7 +50,7 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	i.untilIsland.Store(newProgress())
 	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Proposer: silentLog{log, enter}})
 	healthy := appender.New(appender.Options{FSM: log.FSM, Proposer: log})
-	ctx := appender.WithClaim(t.Context(), entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1, By: 1, Every: 1}})
+	ctx := appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1, By: 1, Every: 1}}})
 	scrape := func(to storage.AppendableV2, at int64, names ...string) storage.AppenderV2 {
 		app := to.AppenderV2(ctx)
 		for _, name := range names {
@@ -131,7 +131,7 @@ func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
 	i := activeIsland(t, 1<<30)
 	markScraped(i)
 	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: 15_000, TrackTimestamps: true}
-	app := i.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	app := i.AppenderV2(appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: slot}}))
 	for name, at := range map[string]int64{"exposed": 10_000, "up": 30_000} {
 		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, at, 1, nil, nil, storage.AOptions{MetricFamilyName: name + "\xff"})
 		require.NoError(t, err)
@@ -150,7 +150,7 @@ func TestScrapeWithRejectedReportHasAWriter(t *testing.T) {
 	markScraped(i)
 	scrapeTarget(t, i, 16_000, "x")
 	slot := entry.ScrapeSlot{Target: 1, Job: "slow", By: 1, Every: 60_000}
-	app := i.localScrape(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	app := i.localScrape(appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: slot}}))
 	y := labels.FromStrings("__name__", "y")
 	_, err := app.Append(0, y, 0, 15_000, 1, nil, nil, storage.AOptions{})
 	require.NoError(t, err)
@@ -177,7 +177,9 @@ func scrapeTargetAs(ctx context.Context, t *testing.T, process uint64, to storag
 	t.Helper()
 	const every = 15_000
 	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: process, Every: every, Late: (at - 1000) % every}
-	app := to.AppenderV2(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}))
+	params := appender.ParamsOf(ctx)
+	params.Claim.Slot = slot
+	app := to.AppenderV2(appender.WithParams(ctx, params))
 	for _, name := range append(names, "up") {
 		var o storage.AOptions
 		if name == "up" {

@@ -28,7 +28,7 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		// They are rejected if it had another state key, and cleanUp writes them instead.
 		origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 		group, _ := origin["ruleGroup"].(map[string]string)
-		app := t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})
+		app := t.fencedAppender(ctx, appender.Params{Claim: entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))}})
 		if !t.hasMajorityRules() {
 			return discardingAppender{app} // cleanUp writes the markers when it is safe.
 		}
@@ -62,9 +62,9 @@ func (e *evaluation) lockResults() {
 }
 
 // fencedAppender returns an appender whose commit is rejected once this term is over.
-func (t *term) fencedAppender(ctx context.Context, c entry.WriteOptions) storage.AppenderV2 {
-	c.Term = cluster.TermOf(t.ctx)
-	return t.ruler.opts.Appendable.AppenderV2(appender.WithClaim(ctx, c))
+func (t *term) fencedAppender(ctx context.Context, p appender.Params) storage.AppenderV2 {
+	p.Claim.Term = cluster.TermOf(t.ctx)
+	return t.ruler.opts.Appendable.AppenderV2(appender.WithParams(ctx, p))
 }
 
 // markStale appends a stale marker. It is rejected if the series has another writer by now.

@@ -77,8 +77,10 @@ func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
 	values := map[string][]byte{}
 	maps.Copy(values, encoded)
 	ctx := entry.WithWriter(c.term.ctx, entry.Writer{Among: &c.state.turn.round.writers, Deadline: c.state.turn.deadline})
-	ctx = appender.WithGroup(ctx, c.state.group.Interval(), c.state.group.QueryOffset())
-	return c.term.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), values
+	return c.term.fencedAppender(ctx, appender.Params{
+		Claim:    entry.WriteOptions{Owner: ownerName(key), Values: values},
+		Interval: c.state.group.Interval(), QueryOffset: c.state.group.QueryOffset(),
+	}), values
 }
 
 // batchLocked returns the current batch, and starts one if there is none.

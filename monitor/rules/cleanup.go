@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 // removal records when the cleanup first noticed that a group is gone, and the group's last slot.
@@ -104,7 +105,7 @@ func (t *term) stateIDs() (groups, alerts map[string]bool) {
 
 // markGroupStale writes stale markers for all series that the named group owns.
 func (t *term) markGroupStale(ctx context.Context, name string, at time.Time) error {
-	app := t.fencedAppender(ctx, entry.WriteOptions{Owner: name})
+	app := t.fencedAppender(ctx, appender.Params{Claim: entry.WriteOptions{Owner: name}})
 	for _, ls := range t.ruler.opts.State.Owned(name, math.MaxInt64) {
 		markStale(app, ls, timestamp.FromTime(at))
 	}

@@ -83,7 +83,7 @@ func (t *term) runQuery(ctx context.Context, source storage.Queryable, text stri
 	var err error
 	done := make(chan struct{})
 	query := rules.EngineQueryFunc(t.ruler.opts.Engine, source)
-	t.ruler.queries.Go(func() { result, err = query(seriesutil.WithWarningsIgnored(ctx), text, at) }, done)
+	t.ruler.queries.Go(func() { result, err = query(seriesutil.WithFlags(ctx, seriesutil.WarningsIgnored), text, at) }, done)
 	select {
 	case <-done:
 	case <-ctx.Done():

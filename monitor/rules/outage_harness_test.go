@@ -135,7 +135,7 @@ func (h *outageHarness) run(d time.Duration) {
 		now := time.Now()
 		slot := entry.ScrapeSlot{Target: 1, By: 1, At: now.UnixMilli(), Every: pushStep.Milliseconds(), Job: "job"}
 		// As with exposed timestamps, the target's record does not list these series.
-		h.store(appender.WithClaim(h.t.Context(), entry.WriteOptions{Slot: slot}), h.scraped, now.Add(-time.Millisecond))
+		h.store(appender.WithParams(h.t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: slot}}), h.scraped, now.Add(-time.Millisecond))
 		pushed := maps.Clone(h.pushed)
 		h.backlog = append(h.backlog, func() { h.store(h.t.Context(), pushed, now) })
 		if !h.outage {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 // rejoinHarness adds an island with its own samples and rule state. Both sides notify the same
@@ -42,7 +43,7 @@ func inRejoinHarness(t *testing.T, interval time.Duration, rules string, test fu
 // copyRuleState gives one side the alerts and the positions of the other.
 func copyRuleState(from, to *outageHarness) {
 	o := entry.WriteOptions{Values: kv.Rules.Snapshot(from.fsm)}
-	require.NoError(to.t, (&term{ruler: to.ruler, ctx: to.t.Context()}).fencedAppender(to.t.Context(), o).Commit())
+	require.NoError(to.t, (&term{ruler: to.ruler, ctx: to.t.Context()}).fencedAppender(to.t.Context(), appender.Params{Claim: o}).Commit())
 }
 
 // startIsland starts island mode from the replicated rule state.

@@ -47,7 +47,7 @@ type Options struct {
 	// Peers relays alerts and compares rules. Optional: without it, the leader acts on its own.
 	Peers Peers
 	// Appendable receives the samples that rules record, together with the rule state. It must
-	// honor appender.WithClaim, as *appender.Appendable does. State reads that state back. Engine
+	// honor appender.WithParams, as *appender.Appendable does. State reads that state back. Engine
 	// runs queries against Source, which must include the recorded samples.
 	Appendable storage.AppendableV2
 	State      State

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 // The ruler's keys in the replicated key-value store.
@@ -76,5 +77,5 @@ func (t *term) put(ctx context.Context, changes kv.Changes) error {
 	if err != nil {
 		return err
 	}
-	return t.fencedAppender(ctx, entry.WriteOptions{Values: values}).Commit()
+	return t.fencedAppender(ctx, appender.Params{Claim: entry.WriteOptions{Values: values}}).Commit()
 }

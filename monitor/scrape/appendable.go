@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -42,30 +41,31 @@ func (a *scrapeAppendable) AppenderV2(loopCtx context.Context) storage.AppenderV
 		if !a.keepsMarkers(l) {
 			return discardingAppender{}
 		}
-		return withTrustedTime(a.queued(a.ctx, l, 0), a.clock)
+		return withTrustedTime(a.queued(appender.Params{}, l, 0), a.clock)
 	}
 	finder := &untrackedFinder{cache: l.Cache, at: l.running.at.UnixMilli()}
-	ctx := appender.WithUntracked(a.ctx, &finder.untracked)
+	params := appender.Params{Untracked: &finder.untracked}
 	// To synthesize start timestamps, a loop withholds the first sample of each counter. Its cache
 	// has no metadata before that scrape, and without metadata it recognizes no counters.
 	if a.synthesizesST && l.Cache.Len().Metadata == 0 {
-		ctx = appender.WithPartialScrape(ctx, func() bool { return l.Cache.Len().Metadata > 0 })
+		params.Partial = func() bool { return l.Cache.Len().Metadata > 0 }
 	}
-	finder.AppenderV2 = a.forAttempt(ctx, l.running, l.metered)
+	finder.AppenderV2 = a.forAttempt(params, l.running, l.metered)
 	return finder
 }
 
 // forAttempt returns an appender for a scrape. metered may be nil.
-func (a *scrapeAppendable) forAttempt(ctx context.Context, scrape *attempt, metered *meteredLoop) storage.AppenderV2 {
-	app := a.queued(ctx, scrape.loop, scrape.at.UnixMilli()-scrape.due.UnixMilli())
+func (a *scrapeAppendable) forAttempt(params appender.Params, scrape *attempt, metered *meteredLoop) storage.AppenderV2 {
+	app := a.queued(params, scrape.loop, scrape.at.UnixMilli()-scrape.due.UnixMilli())
 	app.attempt, app.loop = scrape, metered
 	return withTrustedTime(app, a.clock)
 }
 
-func (a *scrapeAppendable) queued(ctx context.Context, l *loop, lateMillis int64) *queuedAppender {
+func (a *scrapeAppendable) queued(params appender.Params, l *loop, lateMillis int64) *queuedAppender {
 	slot := l.slot(time.Now()) // The report metrics determine the time.
 	slot.By, slot.Late, slot.TrackTimestamps = a.runID, lateMillis, l.trackTimestamps.Load()
-	return a.queue.appender(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, l.id.key(), l.Interval)
+	params.Claim.Slot = slot
+	return a.queue.appender(appender.WithParams(a.ctx, params), a.AppendableV2, l.id.key(), l.Interval)
 }
 
 type discardingAppender struct{}

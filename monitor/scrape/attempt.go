@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
@@ -210,8 +211,8 @@ func (s *Scraper) awaitContact(ctx context.Context) {
 }
 
 // writeReport commits report metrics in place of the scrape loop.
-func (a *attempt) writeReport(ctx context.Context, values map[string]float64) error {
-	app := a.scraper.appendable.forAttempt(ctx, a, nil)
+func (a *attempt) writeReport(params appender.Params, values map[string]float64) error {
+	app := a.scraper.appendable.forAttempt(params, a, nil)
 	for name, v := range values {
 		// The suffix identifies a report metric. See appender.IsReportMetric.
 		options := storage.AOptions{RejectOutOfOrder: true, MetricFamilyName: name + "\xff"}

@@ -270,7 +270,7 @@ func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 }
 
 func (n *fakeNode) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	return &upAppender{node: n, slot: appender.ClaimOf(ctx).Slot}
+	return &upAppender{node: n, slot: appender.ParamsOf(ctx).Claim.Slot}
 }
 
 // upAppender stores only the up samples.

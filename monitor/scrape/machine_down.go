@@ -53,8 +53,8 @@ func (s *Scraper) reportMachine(a *attempt) {
 		return
 	}
 	a.loop.Target.Report(a.at, 0, fmt.Errorf("no node on machine %s is running", a.assigned.machine))
-	ctx := appender.WithPartialScrape(s.appendable.ctx, func() bool { return true })
-	if err := a.writeReport(ctx, map[string]float64{"up": 0}); err != nil && s.ctx.Err() == nil {
+	partial := appender.Params{Partial: func() bool { return true }}
+	if err := a.writeReport(partial, map[string]float64{"up": 0}); err != nil && s.ctx.Err() == nil {
 		s.logger.Error("Scrape commit failed", "target", a.loop.Target, "err", err)
 	}
 }

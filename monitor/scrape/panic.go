@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -62,5 +63,5 @@ func (s *Scraper) writeFailedScrape(a *attempt, took time.Duration) error {
 		"up": 0, "scrape_duration_seconds": took.Seconds(), "scrape_samples_scraped": 0,
 		"scrape_samples_post_metric_relabeling": 0, "scrape_series_added": 0,
 	}
-	return a.writeReport(s.appendable.ctx, report)
+	return a.writeReport(appender.Params{}, report)
 }

@@ -17,9 +17,9 @@ import (
 )
 
 // ToChunks returns the samples of set as chunks. It encodes them again, so that all nodes return the
-// same chunks, unless ctx is derived from seriesutil.WithStoredChunks.
+// same chunks, unless ctx has the flag seriesutil.StoredChunks.
 func ToChunks(ctx context.Context, set storage.SeriesSet) storage.ChunkSeriesSet {
-	if seriesutil.StoredChunks(ctx) {
+	if seriesutil.FlagsOf(ctx).Has(seriesutil.StoredChunks) {
 		return storedChunkSet{set}
 	}
 	return storage.NewSeriesSetToChunkSet(set)

@@ -85,7 +85,7 @@ func TestRankAndOrderDecideBetweenSources(t *testing.T) {
 			sources[i].Rank = uint64(rank)
 		}
 		q := querierFrom(mint, sources...)
-		all, latest := q.Select(t.Context(), true, nil, anySeries), q.Select(seriesutil.WithLatestOnly(t.Context()), true, nil, anySeries)
+		all, latest := q.Select(t.Context(), true, nil, anySeries), q.Select(seriesutil.WithFlags(t.Context(), seriesutil.LatestOnly), true, nil, anySeries)
 		for _, name := range slices.Sorted(maps.Keys(want)) {
 			require.True(t, all.Next() && latest.Next(), "seed %d", seed)
 			require.Equal(t, name, all.At().Labels().Get("s"), "seed %d", seed)

@@ -47,13 +47,14 @@ type selectMode struct {
 func (q *Querier) selectModeOf(ctx context.Context, h *storage.SelectHints) selectMode {
 	listsSeries := h != nil && h.Func == "series"
 	findsResets := h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func)
-	singlePass := seriesutil.SinglePass(ctx)
+	flags := seriesutil.FlagsOf(ctx)
+	singlePass := flags.Has(seriesutil.SinglePass)
 	return selectMode{
-		labelsOnly: listsSeries && (!q.Exact || seriesutil.LabelsOnly(ctx)),
-		newestOnly: !q.Exact && seriesutil.LatestOnly(ctx),
+		labelsOnly: listsSeries && (!q.Exact || flags.Has(seriesutil.LabelsOnly)),
+		newestOnly: !q.Exact && flags.Has(seriesutil.LatestOnly),
 		singlePass: singlePass,
 		exact:      q.Exact && !singlePass,
-		keepsHints: !q.Exact && (findsResets || seriesutil.ResetHints(ctx)),
+		keepsHints: !q.Exact && (findsResets || flags.Has(seriesutil.ResetHints)),
 	}
 }
 

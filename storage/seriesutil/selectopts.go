@@ -6,89 +6,54 @@ package seriesutil
 // This file passes options to a Select call in its context, because Prometheus's
 // storage.SelectHints has no fields for them.
 
-import (
-	"context"
+import "context"
+
+// SelectFlags is a set of options for a Select call.
+type SelectFlags uint8
+
+const (
+	// LatestOnly means that the caller needs only the latest sample of each series.
+	LatestOnly SelectFlags = 1 << iota
+	// LabelsOnly makes even an exact querier omit the samples if the hints name the function
+	// "series". Remote read does not use it, because it cannot stream such series.
+	LabelsOnly
+	// ResetHints means that the caller detects the counter resets of histograms, and does not show
+	// their hints.
+	ResetHints
+	// NoHeldSamples hides the samples that HA deduplication has not stored yet.
+	NoHeldSamples
+	// StoredChunks means that the caller of a chunk querier accepts chunks that differ between nodes,
+	// and is done with them before it closes the querier.
+	StoredChunks
+	// SinglePass means that the caller is done with each series and its labels before it calls Next
+	// again, so their memory can be reused. The caller must also accept series without samples, and
+	// stale markers of any type.
+	SinglePass
+	// WarningsIgnored means that the caller discards warnings, as a rule does.
+	WarningsIgnored
 )
 
-type latestOnlyKey struct{}
+// Has reports whether f includes flag.
+func (f SelectFlags) Has(flag SelectFlags) bool { return f&flag != 0 }
 
-// WithLatestOnly returns a context for a Select call that needs only the latest sample of each
-// series.
-func WithLatestOnly(ctx context.Context) context.Context {
-	return context.WithValue(ctx, latestOnlyKey{}, true)
+type flagsKey struct{}
+
+// FlagsOf returns the flags for the Select calls with ctx.
+func FlagsOf(ctx context.Context) SelectFlags {
+	f, _ := ctx.Value(flagsKey{}).(SelectFlags)
+	return f
 }
 
-// WithoutLatestOnly undoes WithLatestOnly.
-func WithoutLatestOnly(ctx context.Context) context.Context {
-	return context.WithValue(ctx, latestOnlyKey{}, nil)
+// WithFlags returns a context with f in addition to the flags of ctx.
+func WithFlags(ctx context.Context, f SelectFlags) context.Context {
+	return replaceFlags(ctx, FlagsOf(ctx)|f)
 }
 
-// LatestOnly reports whether ctx is derived from WithLatestOnly.
-func LatestOnly(ctx context.Context) bool { return ctx.Value(latestOnlyKey{}) != nil }
-
-type labelsOnlyKey struct{}
-
-// WithLabelsOnly returns a context in which even an exact querier omits the samples if the hints
-// name the function "series". Remote read does not use it, because it cannot stream such series.
-func WithLabelsOnly(ctx context.Context) context.Context {
-	return context.WithValue(ctx, labelsOnlyKey{}, true)
+// WithoutFlags returns a context with the flags of ctx except for f.
+func WithoutFlags(ctx context.Context, f SelectFlags) context.Context {
+	return replaceFlags(ctx, FlagsOf(ctx)&^f)
 }
 
-// LabelsOnly reports whether ctx is derived from WithLabelsOnly.
-func LabelsOnly(ctx context.Context) bool { return ctx.Value(labelsOnlyKey{}) != nil }
-
-type resetHintsKey struct{}
-
-// WithResetHints returns a context for a Select call whose caller detects the counter resets of
-// histograms, and does not show their hints.
-func WithResetHints(ctx context.Context) context.Context {
-	return context.WithValue(ctx, resetHintsKey{}, true)
+func replaceFlags(ctx context.Context, f SelectFlags) context.Context {
+	return context.WithValue(ctx, flagsKey{}, f)
 }
-
-// ResetHints reports whether ctx is derived from WithResetHints.
-func ResetHints(ctx context.Context) bool { return ctx.Value(resetHintsKey{}) != nil }
-
-type noHeldSamplesKey struct{}
-
-// WithoutHeldSamples returns a context for a Select call that must not see the samples which HA
-// deduplication has not stored yet.
-func WithoutHeldSamples(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noHeldSamplesKey{}, true)
-}
-
-// NoHeldSamples reports whether ctx is derived from WithoutHeldSamples.
-func NoHeldSamples(ctx context.Context) bool { return ctx.Value(noHeldSamplesKey{}) != nil }
-
-type storedChunksKey struct{}
-
-// WithStoredChunks returns a context for a Select call of a chunk querier whose caller accepts chunks
-// that differ between nodes, and is done with them before it closes the querier.
-func WithStoredChunks(ctx context.Context) context.Context {
-	return context.WithValue(ctx, storedChunksKey{}, true)
-}
-
-// StoredChunks reports whether ctx is derived from WithStoredChunks.
-func StoredChunks(ctx context.Context) bool { return ctx.Value(storedChunksKey{}) != nil }
-
-type singlePassKey struct{}
-
-// WithSinglePass returns a context for a Select call whose caller is done with each series and its
-// labels before it calls Next again, so their memory can be reused. The caller must also accept
-// series without samples, and stale markers of any type.
-func WithSinglePass(ctx context.Context) context.Context {
-	return context.WithValue(ctx, singlePassKey{}, true)
-}
-
-// SinglePass reports whether ctx is derived from WithSinglePass.
-func SinglePass(ctx context.Context) bool { return ctx.Value(singlePassKey{}) != nil }
-
-type warningsIgnoredKey struct{}
-
-// WithWarningsIgnored returns a context for a Select call whose caller discards warnings, such as a
-// rule.
-func WithWarningsIgnored(ctx context.Context) context.Context {
-	return context.WithValue(ctx, warningsIgnoredKey{}, true)
-}
-
-// WarningsIgnored reports whether ctx is derived from WithWarningsIgnored.
-func WarningsIgnored(ctx context.Context) bool { return ctx.Value(warningsIgnoredKey{}) != nil }

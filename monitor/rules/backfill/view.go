@@ -55,7 +55,7 @@ type viewQuerier struct {
 }
 
 func (q viewQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	set := q.Querier.Select(seriesutil.WithoutLatestOnly(ctx), true, h, ms...) // The latest may be hidden.
+	set := q.Querier.Select(seriesutil.WithoutFlags(ctx, seriesutil.LatestOnly), true, h, ms...) // The latest may be hidden.
 	added := q.view.slice.selectNew(ms, func(x *series) points { return x.points.since(h.Start).until(h.End) })
 	if len(added) > 0 {
 		set = storage.NewMergeSeriesSet([]storage.SeriesSet{set, seriesutil.NewList(added, storage.EmptySeriesSet())}, 0, storage.ChainedSeriesMerge)
