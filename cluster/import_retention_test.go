@@ -73,7 +73,7 @@ func TestImportReportsTheSizeLimit(t *testing.T) {
 func TestImportWaitsForTheBucket(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startSingleNode(t)
-		n.SetBackfillUploader(func(context.Context, string, int64, func() error) error { return nil })
+		n.SetBackfillUploader(func(context.Context, imports.Upload) error { return nil })
 		var add, remove kv.Changes
 		for i := range uint64(8193) {
 			key := kv.HistoryChanges.Key(kv.HexID(i))
@@ -121,7 +121,8 @@ func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
 		_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 		require.NoError(t, err)
 		uploads, uploadErr := 0, io.ErrClosedPipe
-		n.SetBackfillUploader(func(_ context.Context, dir string, _ int64, _ func() error) error {
+		n.SetBackfillUploader(func(_ context.Context, u imports.Upload) error {
+			dir := u.Dir
 			require.FileExists(t, filepath.Join(dir, "index"))
 			uploads++
 			return uploadErr

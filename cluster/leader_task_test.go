@@ -49,10 +49,10 @@ func TestFencedWriteFailsAfterItsTerm(t *testing.T) {
 		}
 		terms := make(chan uint64, 64)
 		for _, n := range nodes {
-			n.WhileLeading(func(ctx context.Context) {
+			n.WhileLeading(func(_ context.Context, term uint64) {
 				// It can fail if a busy machine has already caused another election.
-				if put(n, cluster.TermOf(ctx)) == nil {
-					terms <- cluster.TermOf(ctx)
+				if put(n, term) == nil {
+					terms <- term
 				}
 			})
 		}
@@ -66,6 +66,5 @@ func TestFencedWriteFailsAfterItsTerm(t *testing.T) {
 		for _, n := range nodes {
 			require.ErrorIs(t, put(n, first), fsm.ErrTermOver)
 		}
-		require.Zero(t, cluster.TermOf(t.Context()))
 	})
 }

@@ -50,10 +50,11 @@ func (n *Node) BeforeTerm(fn func()) { n.leadership.BeforeTerm(fn) }
 // WhileLeading runs fn once for every term in which this node is the leader, until Shutdown. It
 // starts fn when the local state includes every write that earlier leaders acknowledged.
 //
-// The context is canceled when the leadership is lost, and fn must then return. TermOf(ctx) is the
-// term. fn never runs concurrently on one node. It can run on two nodes at once only until the
-// former leader notices that it was deposed.
-func (n *Node) WhileLeading(fn func(ctx context.Context)) { n.leadership.WhileLeading(fn) }
+// The context is canceled when the leadership is lost, and fn must then return. Writes pass term as
+// their fencing term, which keeps them from taking effect under a successor. fn never runs
+// concurrently on one node. It can run on two nodes at once only until the former leader notices
+// that it was deposed.
+func (n *Node) WhileLeading(fn func(ctx context.Context, term uint64)) { n.leadership.WhileLeading(fn) }
 
 // TransferLeadership moves the leadership to the voter id, or to the fittest voter if id is empty.
 // It can be called on any node, and returns when this node knows the new leader. It succeeds if id

@@ -40,9 +40,9 @@ var _ kv.Writer = (*Node)(nil)
 // Put atomically commits changes to the replicated key-value store. It implements kv.Writer.
 //
 // Put works on any node: like Propose, it forwards the entry to the leader and retries across
-// elections, for at most 10 seconds. Code that runs under WhileLeading passes TermOf(ctx) as the
-// fencing term, so that the write fails with fsm.ErrTermOver under a later leader. The context of a
-// LeaderTask carries no term, so those use PutAsLeader. All other callers pass kv.Unfenced.
+// elections, for at most 10 seconds. Code that runs under WhileLeading passes its term as the
+// fencing term, so that the write fails with fsm.ErrTermOver under a later leader. A LeaderTask
+// gets no term, so it uses PutAsLeader. All other callers pass kv.Unfenced.
 func (n *Node) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 	return n.requests.Put(ctx, term, changes)
 }

@@ -77,7 +77,7 @@ func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrat
 // warnLocalAddresses warns about addresses in the configuration file, such as localhost, that refer
 // to a different machine on each node. It runs when this node becomes the leader, because the
 // nodes and their machines are known by then.
-func (m *monitoring) warnLocalAddresses(context.Context) {
+func (m *monitoring) warnLocalAddresses(context.Context, uint64) {
 	if _, many := m.repl.Cluster.Machines(); !many {
 		return
 	}

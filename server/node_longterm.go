@@ -5,7 +5,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -161,7 +160,7 @@ func (l *LongTerm) externalLabels() labels.Labels {
 
 // pendingSamples returns an error while old samples may still arrive, either from an island merge
 // or from the migration of a Prometheus data directory. Uploads wait for them.
-func (l *LongTerm) pendingSamples(term context.Context) error {
+func (l *LongTerm) pendingSamples(term uint64) error {
 	if !l.repl.Island.Recovered(term) {
 		return errors.New("samples written during a quorum loss are still being merged")
 	}

@@ -50,7 +50,7 @@ func StartRuler(env Env, r *Replication, quarantine *quarantine.Quarantine, migr
 		defer cancel()
 		migration.AwaitNewest(ctx)
 	})
-	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
+	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Appender, quarantine
 	o.LocalSource = r.Island.Source()
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
 	o.Scraper = r.scraper

@@ -159,7 +159,7 @@ func (m *fitnessMonitor) remeasure(ctx context.Context) {
 }
 
 // remeasureWhileLeading calls remeasure periodically until the term is over.
-func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
+func (m *fitnessMonitor) remeasureWhileLeading(term context.Context, _ uint64) {
 	for ; term.Err() == nil; timeutil.Sleep(term, timeutil.Until(remeasureInterval)) {
 		m.remeasure(term)
 	}

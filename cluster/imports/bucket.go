@@ -17,16 +17,23 @@ const cutoffMargin = 6 * time.Hour
 
 var errChangesFull = errors.New("too many deletes and imports are waiting to be applied to object storage; check the bucket and retry")
 
-// Uploader stores the samples of the block in dir that are older than before in long-term storage.
-// It calls checkDeletes each time it has noted which deletes a new block will claim to reflect.
-type Uploader func(ctx context.Context, dir string, before int64, checkDeletes func() error) error
+// Upload asks long-term storage to store the samples of the block in Dir that are older than Before.
+type Upload struct {
+	Dir    string
+	Before int64
+	Term   uint64 // The fencing term for changes to the catalog.
+	// CheckDeletes must be called each time the uploader has noted which deletes a new block will
+	// claim to reflect. Its error ends the upload.
+	CheckDeletes func() error
+}
 
 // SetBackfillUploader registers put for the samples that are too old for the local retention. It
 // must be called before the first import.
-func (m *Importer) SetBackfillUploader(put Uploader) { m.uploadOld = put }
+func (m *Importer) SetBackfillUploader(put func(context.Context, Upload) error) { m.uploadOld = put }
 
 func (j *preparation) upload(ctx context.Context, dir string, before int64) error {
-	return j.uploadOld(ctx, dir, before, func() error { return j.checkDeletes(ctx, dir) })
+	check := func() error { return j.checkDeletes(ctx, dir) }
+	return j.uploadOld(ctx, Upload{Dir: dir, Before: before, Term: j.opts.Term, CheckDeletes: check})
 }
 
 // uploadBoundary returns the timestamp before which imported samples must be uploaded, because

@@ -73,6 +73,8 @@ type Options struct {
 	// the deletes up to this log index to them. The import fails instead of undoing a later delete,
 	// and the caller may then apply that one too and try again.
 	DeletesApplied *uint64
+	// Term is the fencing term. Unless it is 0, the import has no effect after that term.
+	Term uint64
 }
 
 // Report describes the result of an import.
@@ -116,10 +118,10 @@ type Importer struct {
 	*store
 	cluster   *cluster.Node
 	fsm       *fsm.FSM
-	uploadOld Uploader              // See SetBackfillUploader.
-	stored    promstorage.Queryable // See SetStored.
-	preceding promstorage.Queryable // See SetPreceding.
-	claimed   atomic.Bool           // See acquireTurn.
+	uploadOld func(context.Context, Upload) error // See SetBackfillUploader.
+	stored    promstorage.Queryable               // See SetStored.
+	preceding promstorage.Queryable               // See SetPreceding.
+	claimed   atomic.Bool                         // See acquireTurn.
 	// Held while this node runs an import.
 	runMu     sync.Mutex
 	runningID atomic.Value // ID of that import, or "".
@@ -176,8 +178,7 @@ func (m *Importer) touch(id string) {
 
 // Import reads blocks from a tar archive, distributes them to all live members, and adds their
 // samples at a single log index. Existing samples win over imported ones. It can be called on any
-// node and returns once all live members serve the samples. If ctx carries a fencing term (see
-// cluster.TermOf), the import has no effect after that term.
+// node and returns once all live members serve the samples.
 //
 // An import may take any time, but fails if it makes no progress for progress.StallTimeout.
 //
@@ -206,7 +207,7 @@ func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, er
 	defer m.runMu.Unlock()
 	ctx, stop := progress.Watch(ctx, progress.StallTimeout)
 	defer stop()
-	x := entry.Import{ID: gossip.RandomID(8), Term: cluster.TermOf(ctx)}
+	x := entry.Import{ID: gossip.RandomID(8), Term: o.Term}
 	m.runningID.Store(x.ID)
 	defer m.runningID.Store("")
 	defer m.claimed.Store(false)

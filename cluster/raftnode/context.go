@@ -15,16 +15,3 @@ func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context
 	}
 	return context.WithTimeout(ctx, d)
 }
-
-type termKey struct{}
-
-// WithTerm implements cluster.WithTerm.
-func WithTerm(ctx context.Context, term uint64) context.Context {
-	return context.WithValue(ctx, termKey{}, term)
-}
-
-// TermOf implements cluster.TermOf.
-func TermOf(ctx context.Context) uint64 {
-	term, _ := ctx.Value(termKey{}).(uint64)
-	return term
-}

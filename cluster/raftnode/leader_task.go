@@ -35,7 +35,7 @@ type LeaderTask struct {
 	Every time.Duration
 	// Do runs the task once. It must return promptly when ctx is canceled, which means that the
 	// leadership was lost. An error is logged and counted, and the task runs again on schedule.
-	// Unlike the context of WhileLeading, ctx carries no fencing term: TermOf(ctx) is 0.
+	// Unlike a function passed to WhileLeading, Do gets no fencing term.
 	Do func(ctx context.Context) error
 	// OnReload makes the task also run right after a configuration reload. See
 	// cluster.Node.ApplySettings.

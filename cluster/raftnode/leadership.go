@@ -34,6 +34,7 @@ type Leadership struct {
 
 	mu          sync.Mutex      // Protects the fields below.
 	termCtx     context.Context // The context of the latest term that this node led, or nil.
+	term        uint64          // The number of that term.
 	termChanged chan struct{}   // Closed and replaced when termCtx changes.
 }
 
@@ -70,14 +71,14 @@ func (l *Leadership) Start(initCluster func(context.Context) bool) {
 func (l *Leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
 
 // WhileLeading implements cluster.Node.WhileLeading.
-func (l *Leadership) WhileLeading(fn func(ctx context.Context)) {
+func (l *Leadership) WhileLeading(fn func(ctx context.Context, term uint64)) {
 	l.life.Go(func(ctx context.Context) {
 		for {
-			termCtx := l.awaitTerm(ctx)
+			termCtx, term := l.awaitTerm(ctx)
 			if termCtx == nil {
 				return
 			}
-			fn(termCtx)
+			fn(termCtx, term)
 			<-termCtx.Done()
 		}
 	})
@@ -114,7 +115,7 @@ func (l *Leadership) leadTerm(ctx context.Context, initCluster func(context.Cont
 		for _, fn := range l.beforeTerm {
 			fn()
 		}
-		l.publishTerm(WithTerm(ctx, term))
+		l.publishTerm(ctx, term)
 		for _, task := range l.tasks {
 			wg.Go(func() { l.runTask(ctx, task) })
 		}
@@ -147,29 +148,29 @@ func (l *Leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
 	return 0, false
 }
 
-// awaitTerm waits until this node leads a term and returns the context of that term. It returns nil
-// if ctx is done first.
-func (l *Leadership) awaitTerm(ctx context.Context) context.Context {
+// awaitTerm waits until this node leads a term and returns its context and its number. The context
+// is nil if ctx is done first.
+func (l *Leadership) awaitTerm(ctx context.Context) (context.Context, uint64) {
 	for {
 		l.mu.Lock()
-		termCtx, changed := l.termCtx, l.termChanged
+		termCtx, term, changed := l.termCtx, l.term, l.termChanged
 		l.mu.Unlock()
 		if termCtx != nil && termCtx.Err() == nil {
-			return termCtx
+			return termCtx, term
 		}
 		select {
 		case <-ctx.Done():
-			return nil
+			return nil, 0
 		case <-changed:
 		}
 	}
 }
 
-// publishTerm hands the context of a new term to the callers of awaitTerm.
-func (l *Leadership) publishTerm(termCtx context.Context) {
+// publishTerm hands a new term to the callers of awaitTerm.
+func (l *Leadership) publishTerm(termCtx context.Context, term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.termCtx = termCtx
+	l.termCtx, l.term = termCtx, term
 	close(l.termChanged)
 	l.termChanged = make(chan struct{})
 }

@@ -119,7 +119,7 @@ func Register(
 	n.BeforeTerm(rc.beginTerm)
 	n.AddLeaderTask(cluster.LeaderTask{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
 	n.AddLeaderTask(cluster.LeaderTask{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
-	n.WhileLeading(func(term context.Context) { watchVotes(term, n, f) })
+	n.WhileLeading(func(term context.Context, _ uint64) { watchVotes(term, n, f) })
 }
 
 // beginTerm continues the previous leader's stall timer.

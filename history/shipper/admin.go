@@ -74,7 +74,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*VerifyResult, error)
 		return nil, fmt.Errorf("block %s: %w", id, err)
 	}
 	if b, listed := c.Find(id); listed && (b.Health == bucket.Healthy) != (v.Fault == "") {
-		err = put(ctx, a.opts.Cluster, requestVerification(id))
+		err = put(ctx, a.opts.Cluster, kv.Unfenced, requestVerification(id))
 	}
 	return &v, err
 }
@@ -104,7 +104,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	info := s.describe(id)
 	// The leader must notice the loss first, because it then repairs the block if it can.
-	if err := put(ctx, a.opts.Cluster, requestVerification(id)); err != nil {
+	if err := put(ctx, a.opts.Cluster, kv.Unfenced, requestVerification(id)); err != nil {
 		return nil, err
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c bucket.Catalog) bool {
@@ -119,7 +119,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	b.Owner = bucket.Foreign // The leader drops a foreign block that is gone.
 	changes := requestVerification(id)
 	bucket.AddBlocks(&changes, ulid.Make(), b)
-	if err := put(ctx, a.opts.Cluster, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
 		return nil, err
 	}
 	return &info, a.await(ctx, "the leader has not removed the block yet", func(c bucket.Catalog) bool {
@@ -144,7 +144,7 @@ func (a *Admin) forgetGroup(ctx context.Context, s *survey, id ulid.ULID) (*Bloc
 	info.Labels = s.identity.writerLabels(m.Thanos.Labels).String()
 	var changes kv.Changes
 	bucket.SetForgotten(&changes, append(slices.Clone(s.catalog.Forgotten), gaps[0].Group))
-	if err := put(ctx, a.opts.Cluster, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
 		return nil, err
 	}
 	a.opts.Logger.Info("Queries no longer warn of excluded blocks in object storage", "labels", info.Labels, "downsampled", gaps[0].Downsampled)

@@ -12,6 +12,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
@@ -54,7 +55,7 @@ func TestCloneLeavesBucketToOriginal(t *testing.T) {
 	dir, _ := h.block(generate("old", 1, window, hour, 0), window)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
 	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir}
-	require.ErrorIs(t, bf.Put(t.Context(), dir, window.To, func() error { return nil }), errSharedWithOriginal)
+	require.ErrorIs(t, bf.Put(t.Context(), imports.Upload{Dir: dir, Before: window.To, CheckDeletes: func() error { return nil }}), errSharedWithOriginal)
 	require.Equal(t, before, h.objects.Objects())
 	require.False(t, sharesWithOriginal(c.State, c.Blocks, h.scope+1), "with other labels")
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/storage/compaction"
@@ -92,7 +91,7 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if l.uncertain {
 		var barrier kv.Changes
 		kv.UploadBarrier.Delete(&barrier)
-		if err := put(term, l.writer, barrier); err != nil {
+		if err := put(term, l.writer, l.term, barrier); err != nil {
 			return err
 		}
 		l.uncertain = false
@@ -117,15 +116,15 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if e.changes.Empty() {
 		return nil
 	}
-	err = put(term, l.writer, e.changes)
+	err = put(term, l.writer, l.term, e.changes)
 	l.uncertain = err != nil
 	return err
 }
 
-// put commits changes. If ctx is the context of a leadership term, the write is fenced, and fails
-// once another leader has taken over. Otherwise it is unfenced.
-func put(ctx context.Context, w kv.Writer, changes kv.Changes) error {
-	if err := w.Put(ctx, cluster.TermOf(ctx), changes); err != nil {
+// put commits changes. Unless term is kv.Unfenced, the write fails once another leader has taken
+// over.
+func put(ctx context.Context, w kv.Writer, term uint64, changes kv.Changes) error {
+	if err := w.Put(ctx, term, changes); err != nil {
 		return fmt.Errorf("update the bucket catalog: %w", err)
 	}
 	return nil

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -117,7 +118,7 @@ func newHarness(t testing.TB) *harness {
 
 // elect starts a new leadership term.
 func (h *harness) elect(s *shipper) {
-	h.leader = newLeader(s)
+	h.leader = newLeader(s, kv.Unfenced)
 	h.store, h.labels, h.scope = h.objects, s.opts.Labels(), bucket.ScopeOf(s.opts.Labels())
 	h.listing.seen = map[ulid.ULID]*observation{}
 }
@@ -201,7 +202,7 @@ func (h *harness) uploadOld(s samples, r bucket.Range) int64 {
 	dir, _ := h.block(s, r)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
 	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir, Store: h.opts.Samples.Store}
-	require.NoError(h, bf.Put(h.Context(), dir, r.To, func() error { return nil }))
+	require.NoError(h, bf.Put(h.Context(), imports.Upload{Dir: dir, Before: r.To, CheckDeletes: func() error { return nil }}))
 	return durable.Size(dir)
 }
 

@@ -23,6 +23,7 @@ const diskFullLogInterval = 5 * time.Minute
 // leader holds the state of one leadership term. Only the goroutine of that term may use it.
 type leader struct {
 	*shipper
+	term   uint64 // Fences all writes to the catalog.
 	store  objstore.Bucket
 	labels labels.Labels // The external labels. Like scope, they do not change while a task runs.
 	scope  bucket.Scope
@@ -45,8 +46,8 @@ type leader struct {
 	listing listingState
 }
 
-func newLeader(s *shipper) *leader {
-	return &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}, resting: map[string]version{}}
+func newLeader(s *shipper, term uint64) *leader {
+	return &leader{shipper: s, term: term, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}, resting: map[string]version{}}
 }
 
 // task is a recurring leader task. Each call of run does one unit of work, and returns more if it
@@ -57,8 +58,8 @@ type task struct {
 }
 
 // lead runs the tasks in turn until the leadership term is over.
-func (s *shipper) lead(term context.Context) {
-	l := newLeader(s)
+func (s *shipper) lead(term context.Context, number uint64) {
+	l := newLeader(s, number)
 	defer s.clearErrors()
 	tasks := []task{
 		{"record changes", l.foldChanges},

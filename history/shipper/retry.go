@@ -81,7 +81,7 @@ func (l *leader) blockFailed(term context.Context, key blockTask, err error, blo
 	for _, b := range blocks {
 		ids = append(ids, b.ULID)
 	}
-	return errors.Join(err, put(term, l.writer, requestVerification(ids...)))
+	return errors.Join(err, put(term, l.writer, l.term, requestVerification(ids...)))
 }
 
 // retryDelay returns how long a task leaves a block alone after an error.

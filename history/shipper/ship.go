@@ -4,7 +4,6 @@
 package shipper
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -47,7 +46,7 @@ type Options struct {
 	FileLabels func() labels.Labels
 	// Incomplete returns an error while old samples are still arriving, for example from a
 	// migration. Uploads wait until it returns nil.
-	Incomplete func(term context.Context) error
+	Incomplete func(term uint64) error
 	// Samples supplies the Store through which blocks are read.
 	Samples    *store.Samples
 	Logger     *slog.Logger

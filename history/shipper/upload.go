@@ -42,7 +42,7 @@ func (l *leader) uploadNext(term context.Context, c bucket.Catalog) (more bool, 
 	if r.From >= r.To {
 		return false, nil
 	}
-	if ok, err := l.mayUpload(term, c); !ok {
+	if ok, err := l.mayUpload(c); !ok {
 		return false, err
 	}
 	r.To = l.stepEnd(r, compaction.Partition)
@@ -65,7 +65,7 @@ func (l *leader) uploadDirty(term context.Context, c bucket.Catalog) (more bool,
 	if r.To <= c.Cutoff { // Retention has already dropped the range and counted the loss.
 		return true, l.update(term, func(e *edit) error { done(e, r.To); return nil })
 	}
-	if ok, err := l.mayUpload(term, c); !ok {
+	if ok, err := l.mayUpload(c); !ok {
 		return false, err
 	}
 	if r.From < c.Cutoff {
@@ -92,8 +92,8 @@ func (l *leader) stepEnd(r bucket.Range, step int64) int64 {
 }
 
 // mayUpload reports whether local samples may be uploaded now.
-func (l *leader) mayUpload(term context.Context, c bucket.Catalog) (bool, error) {
-	if err := l.opts.Incomplete(term); err != nil {
+func (l *leader) mayUpload(c bucket.Catalog) (bool, error) {
+	if err := l.opts.Incomplete(l.term); err != nil {
 		l.opts.Logger.Debug("Upload is waiting", "reason", err)
 		return false, nil
 	}

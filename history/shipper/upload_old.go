@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -37,15 +38,15 @@ type Backfiller struct {
 	Store *store.Store
 }
 
-// Put uploads the samples of the block in dir that are older than before. It rounds before up to a
-// two-hour boundary, so it may also upload some later samples. It is an imports.Uploader.
-func (bf *Backfiller) Put(ctx context.Context, dir string, before int64, checkDeletes func() error) error {
-	b, err := blockfile.Open(dir)
+// Put uploads the samples of the block in x.Dir that are older than x.Before. It rounds that time
+// up to a two-hour boundary, so it may also upload some later samples.
+func (bf *Backfiller) Put(ctx context.Context, x imports.Upload) error {
+	b, err := blockfile.Open(x.Dir)
 	if err != nil {
 		return err
 	}
 	defer b.Close()
-	end := min(before, b.MaxTime())
+	end := min(x.Before, b.MaxTime())
 	end = (compaction.Window(end-1, compaction.Partition) + 1) * compaction.Partition
 	samples := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return blockfile.NewQuerier(b, mint, maxt) })
 	source := uploadBuilder(bf.Dir, bf.FSM.Storage().DiskBudget(), samples)
@@ -59,12 +60,12 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64, checkDe
 		origin := originOf(bf.FSM)
 		origin.Imported = true
 		// The block will claim to reflect the deletes up to its origin. Masks cover the later ones.
-		if err := checkDeletes(); err != nil {
+		if err := x.CheckDeletes(); err != nil {
 			return err
 		}
 		out, err := bf.buildMissing(ctx, reader, source, window)
 		if err == nil && !out.empty() {
-			err = bf.put(ctx, reader, out, origin)
+			err = bf.put(ctx, x.Term, reader, out, origin)
 		}
 		if err = errors.Join(err, os.RemoveAll(out.dir)); err != nil {
 			return fmt.Errorf("upload old samples: %w", err)
@@ -98,7 +99,7 @@ func (bf *Backfiller) buildMissing(ctx context.Context, reader *bucket.CatalogRe
 }
 
 // put uploads a block and adds it to the catalog.
-func (bf *Backfiller) put(ctx context.Context, reader *bucket.CatalogReader, out builtBlock, origin bucket.Origin) error {
+func (bf *Backfiller) put(ctx context.Context, term uint64, reader *bucket.CatalogReader, out builtBlock, origin bucket.Origin) error {
 	in, err := bf.Open()
 	if err != nil {
 		return err
@@ -111,7 +112,7 @@ func (bf *Backfiller) put(ctx context.Context, reader *bucket.CatalogReader, out
 	if hasCatalogOfOriginal(c, bf.FSM.Settings().ClusterID) || sharesWithOriginal(c.State, c.Blocks, scope) {
 		return errSharedWithOriginal
 	}
-	u := uploader{bucket.TimeoutBucket{Bucket: in}, bf.Appendable, scope}
+	u := uploader{bucket.TimeoutBucket{Bucket: in}, bf.Appendable, term, scope}
 	if err := requireRecord(ctx, u.store, c); err != nil {
 		return err
 	}
@@ -122,5 +123,5 @@ func (bf *Backfiller) put(ctx context.Context, reader *bucket.CatalogReader, out
 	var changes kv.Changes
 	bucket.AddBlocks(&changes, block.ULID, *block)
 	kv.HistoryUploading.Delete(&changes, block.ULID.String())
-	return put(ctx, bf.Appendable, changes)
+	return put(ctx, bf.Appendable, term, changes)
 }

@@ -34,10 +34,11 @@ func newMeta(m tsdb.BlockMeta, external labels.Labels, origin bucket.Origin) *bu
 type uploader struct {
 	store  objstore.Bucket
 	writer kv.Writer
+	term   uint64 // The fencing term for writer.
 	scope  bucket.Scope
 }
 
-func (l *leader) uploader() uploader { return uploader{l.store, l.writer, l.scope} }
+func (l *leader) uploader() uploader { return uploader{l.store, l.writer, l.term, l.scope} }
 
 // upload assigns a ULID to the block in dir, uploads and verifies the block, and returns its
 // catalog entry. It first commits the intent to upload, because a partial upload may only be
@@ -60,7 +61,7 @@ func (u uploader) upload(ctx context.Context, c bucket.Catalog, dir string, m *b
 	if !slices.Contains(c.Uploading, id) {
 		var intent kv.Changes
 		kv.HistoryUploading.Set(&intent, id.String(), int64(u.scope))
-		if err := put(ctx, u.writer, intent); err != nil {
+		if err := put(ctx, u.writer, u.term, intent); err != nil {
 			return nil, err
 		}
 	}

@@ -25,20 +25,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
-// storeKey is the context key for the local store. It is set for rules that run in island mode.
-type storeKey struct{}
-
-// ForRules returns the appendable for the ruler. An evaluation that started in island mode writes
-// to the local store, even if the node leaves island mode before it commits.
-func (i *Island) ForRules() storage.AppendableV2 { return ruleAppendable{i} }
-
-// ruleAppendable routes the ruler's writes to the local store or to the Raft log.
-type ruleAppendable struct{ *Island }
+// ruleAppendable takes the ruler's writes during one period of island mode. An evaluation that
+// started then writes to the local store, even if the node leaves island mode before it commits.
+type ruleAppendable struct {
+	*Island
+	local *store
+}
 
 func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
-	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
-		app := r.newLocalAppender(ctx, s)
+	if r.local.acquire() {
+		app := r.newLocalAppender(ctx, r.local)
 		app.fromRule, app.group = true, appender.ParamsOf(ctx).Group()
 		return app
 	}

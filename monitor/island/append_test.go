@@ -24,16 +24,16 @@ import (
 func TestRulePutFollowsIslandMode(t *testing.T) {
 	log, local := testnode.NewSolo(t), openTestStore(t)
 	i := &Island{opts: Options{Appendable: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}}
-	put := func(ctx context.Context, id string) {
+	put := func(to storage.AppendableV2, id string) {
 		var changes kv.Changes
 		kv.RuleAlerts.Set(&changes, id, []byte{1})
 		values, err := changes.Encoded()
 		require.NoError(t, err)
-		require.NoError(t, i.ForRules().AppenderV2(appender.WithParams(ctx, appender.Params{Claim: entry.WriteOptions{Values: values}})).Commit())
+		require.NoError(t, to.AppenderV2(appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Values: values}})).Commit())
 	}
-	put(t.Context(), "replicated")
+	put(i.opts.Appendable, "replicated")
 	require.Zero(t, local.newest())
-	put(context.WithValue(t.Context(), storeKey{}, local), "local")
+	put(ruleAppendable{i, local}, "local")
 	require.NotZero(t, local.newest(), "the leader must fetch the state of held rules, although they have no samples")
 	require.Equal(t, []string{"replicated"}, kv.RuleAlerts.IDs(log.FSM))
 	require.Equal(t, []string{"local"}, kv.RuleAlerts.IDs(kv.Snapshot(local.values)))

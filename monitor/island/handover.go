@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -97,8 +96,8 @@ func (a *localAppender) recordWriter() {
 // handOverScrapes commits the last scrape of each target as an ordinary entry, unless the cluster has
 // one of that interval or later. Unlike an import, that updates the target's record, so the series
 // that began on the island get their stale markers. It also keeps a scrape in flight out of that slot.
-func (i *Island) handOverScrapes(term context.Context, s *store) error {
-	ctx, cancel := context.WithTimeout(term, recoveryTimeout)
+func (i *Island) handOverScrapes(ctx context.Context, term uint64, s *store) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	s.mu.Lock()
 	all := maps.Clone(s.lastScrapes)
@@ -114,7 +113,7 @@ func (i *Island) handOverScrapes(term context.Context, s *store) error {
 	var commits errgroup.Group
 	commits.SetLimit(maxParallelHandOvers)
 	for id, scrape := range samples {
-		commits.Go(func() error { return i.commitScrape(ctx, slots[id], scrape) })
+		commits.Go(func() error { return i.commitScrape(ctx, term, slots[id], scrape) })
 	}
 	return errors.Join(err, commits.Wait())
 }
@@ -125,14 +124,14 @@ func (i *Island) lacksScrape(slot entry.ScrapeSlot) bool {
 	return isPast && !i.opts.FSM.ScrapedSince(slot)
 }
 
-func (i *Island) commitScrape(term context.Context, slot entry.ScrapeSlot, samples []labeledSample) error {
+func (i *Island) commitScrape(ctx context.Context, term uint64, slot entry.ScrapeSlot, samples []labeledSample) error {
 	if !i.lacksScrape(slot) { // A live scrape may have come first by now.
 		return nil
 	}
 	b := i.opts.FSM.NewBatch()
 	defer b.Release()
 	b.IgnoreDenyRules() // The island has applied them.
-	b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Slot: slot})
+	b.SetWriteOptions(entry.WriteOptions{Term: term, Slot: slot})
 	for _, x := range samples {
 		b.Series(x.labels)
 		if x.labels.Get(model.MetricNameLabel) == "up" {
@@ -140,7 +139,7 @@ func (i *Island) commitScrape(term context.Context, slot entry.ScrapeSlot, sampl
 		}
 		b.Add(x.Sample)
 	}
-	_, err := b.Commit(term, i.opts.Cluster)
+	_, err := b.Commit(ctx, i.opts.Cluster)
 	return err
 }
 
@@ -193,15 +192,15 @@ func (s *store) readScrapes(ctx context.Context, slots map[appender.WriterID]ent
 // leader has continued the series. Unlike an import, that makes the rule group own the series, so the
 // group's next evaluation either continues it or marks it stale.
 // With skipPending, it leaves the pending alerts for another call.
-func (i *Island) handOverRuleSeries(term context.Context, s *store, skipPending bool) error {
-	ctx, cancel := context.WithTimeout(term, recoveryTimeout)
+func (i *Island) handOverRuleSeries(ctx context.Context, term uint64, s *store, skipPending bool) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	r, err := i.readRecord()
 	outage := r.latestOutages().timestamps()
 	for owner, series := range s.newestOwned() {
 		b := i.opts.FSM.NewBatch()
 		b.IgnoreDenyRules()
-		b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Owner: owner})
+		b.SetWriteOptions(entry.WriteOptions{Term: term, Owner: owner})
 		for _, x := range series {
 			evaluatedAt := x.T + s.db.Writers.Offset(x.labels)
 			if evaluatedAt < outage.From || evaluatedAt >= outage.To || skipPending && appender.IsPendingAlert(x.labels) {

@@ -64,9 +64,9 @@ type Island struct {
 	running       sync.WaitGroup
 	ctx           context.Context // Canceled by Stop.
 	stop          context.CancelFunc
-	tasks         []func(context.Context) // Run during island mode. Constant after Start.
+	tasks         []func(context.Context, rules.TermOptions) // Run during island mode. Constant after Start.
 	// Run while this node leads a cluster that commits. Constant after Start.
-	leaderTasks []func(context.Context)
+	leaderTasks []func(ctx context.Context, term uint64)
 	offer       atomic.Pointer[func(string, uint64)] // See OnMerged. May be nil.
 	clientReads *gate.Gate
 	outbox      Outbox // See sharing.go.
@@ -250,10 +250,11 @@ func (i *Island) enter(t *trigger) {
 	}
 	i.reportFailure(i.ctx, "Cannot read the local store of island mode; series that have ended may stay visible", e.live.load(i.ctx, e.db))
 	inherited := i.inheritRuleState(e.store)
-	ctx, cancel := context.WithCancel(context.WithValue(rules.WithoutQuorum(i.ctx), storeKey{}, e.store))
+	ctx, cancel := context.WithCancel(i.ctx)
 	e.cancel = cancel
+	ruling := rules.TermOptions{IslandMode: true, Appendable: ruleAppendable{i, e.store}}
 	if rulesCanContinue(t, inherited, min(time.Since(r.Alive), time.Since(e.newest()))) {
-		ctx = rules.WithCurrentSamples(ctx, e.since)
+		ruling.HasCurrentSamples, ruling.StalledAt = true, e.since
 	}
 	e.recordArrivals(ctx, newest)
 	e.lowDisks.Store(i.onlyLacksSpace())
@@ -264,7 +265,7 @@ func (i *Island) enter(t *trigger) {
 	for _, task := range i.tasks {
 		e.running.Go(func() {
 			e.awaitQueuedScrapes(ctx)
-			task(ctx)
+			task(ctx, ruling)
 		})
 	}
 	e.running.Go(func() { i.saveLoop(ctx, e.store) })

@@ -4,7 +4,6 @@
 package island
 
 import (
-	"context"
 	"runtime"
 	"strconv"
 	"testing"
@@ -59,9 +58,9 @@ func TestLocalStoreStaysWithinMemory(t *testing.T) {
 	}
 	require.Greater(t, i.memoryBytes(), i.opts.FSM.Memory().Allowance(memory.Series))
 	require.NoError(t, scrape("old", 3000, 2))
-	ctx := context.WithValue(t.Context(), storeKey{}, i.store.Load())
-	require.NoError(t, appendSeries(i.ForRules().AppenderV2(ctx), "rule", 100, 2))
-	require.ErrorIs(t, appendSeries(i.ForRules().AppenderV2(ctx), "large rule", 5000, 2), fsm.ErrTooManySeries)
+	forRules := ruleAppendable{i, i.store.Load()}
+	require.NoError(t, appendSeries(forRules.AppenderV2(t.Context()), "rule", 100, 2))
+	require.ErrorIs(t, appendSeries(forRules.AppenderV2(t.Context()), "large rule", 5000, 2), fsm.ErrTooManySeries)
 }
 
 func TestLocalStoreSize(t *testing.T) {

@@ -27,6 +27,8 @@ import (
 
 // mergeRequest is what the leader asks of a former island.
 type mergeRequest struct {
+	// term fences the writes.
+	term uint64
 	from int64 // The start of the oldest window to merge.
 	// skipFailed leaves out the failed scrapes, and keeps the windows for another request.
 	skipFailed bool
@@ -34,7 +36,7 @@ type mergeRequest struct {
 
 // mergeSamples imports the samples that the cluster lacks, one window at a time and the newest
 // first. It deletes the local store after its last window. It is idempotent, because it skips existing
-// samples. The imports take effect only in the term of ctx, because the next leader may let another
+// samples. The imports take effect only in req.term, because the next leader may let another
 // node merge the same window.
 func (i *Island) mergeSamples(ctx context.Context, req mergeRequest) error {
 	select {
@@ -87,9 +89,9 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 		return err
 	}
 	const failure = "Cannot pass the last writes of island mode to the leader; some series may get no stale markers"
-	i.reportFailure(ctx, failure, errors.Join(i.handOverRuleSeries(ctx, s, req.skipFailed), i.handOverScrapes(ctx, s)))
+	i.reportFailure(ctx, failure, errors.Join(i.handOverRuleSeries(ctx, req.term, s, req.skipFailed), i.handOverScrapes(ctx, req.term, s)))
 	s.awaitScrapes(ctx) // Their samples would otherwise be deleted with the store.
-	i.reportFailure(ctx, failure, i.handOverScrapes(ctx, s))
+	i.reportFailure(ctx, failure, i.handOverScrapes(ctx, req.term, s))
 	return errors.Join(i.catchUp(ctx), s.db.Complete())
 }
 
@@ -142,7 +144,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 	switch err = errors.Join(err, filter.Close()); {
 	case err != nil, block == "":
 	case deletesKnown:
-		err = i.importMissing(ctx, block, lastDelete)
+		err = i.importMissing(ctx, req.term, block, lastDelete)
 	case !req.skipFailed:
 		err = i.setAside(s, block)
 	}
@@ -173,9 +175,9 @@ func writeMissing(ctx context.Context, f *appender.Filter, dir string) (block st
 	return block, blocks.WriteMeta(block, meta)
 }
 
-func (i *Island) importMissing(ctx context.Context, block string, lastDelete uint64) error {
+func (i *Island) importMissing(ctx context.Context, term uint64, block string, lastDelete uint64) error {
 	// As a batch, a window that the retention has expired counts as merged.
-	report, err := i.opts.Imports.ImportBlocks(ctx, imports.Options{Batch: &imports.Batch{}, DeletesApplied: &lastDelete}, block)
+	report, err := i.opts.Imports.ImportBlocks(ctx, imports.Options{Batch: &imports.Batch{}, DeletesApplied: &lastDelete, Term: term}, block)
 	// After an error that follows the commit, the next attempt finds no missing samples to offer.
 	isCommitted := report != nil && report.Index > 0
 	if !isCommitted {

@@ -34,7 +34,7 @@ func (s nodeStatus) nextWindow(now time.Time) int64 {
 
 // requestMerges has the former islands merge the newest window that is left. It returns errNotYet if
 // there may be more to do.
-func (i *Island) requestMerges(term context.Context, r outageRecord, members []cluster.Member) error {
+func (i *Island) requestMerges(ctx context.Context, term uint64, r outageRecord, members []cluster.Member) error {
 	byWindow, now := map[int64][]peer{}, time.Now()
 	failedScrapes := false
 	for _, p := range peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() }) {
@@ -50,10 +50,10 @@ func (i *Island) requestMerges(term context.Context, r outageRecord, members []c
 	var errs []error
 	// An island that keeps failing must not hold up the older windows of the others.
 	for _, from := range slices.Backward(slices.Sorted(maps.Keys(byWindow))) {
-		merged, err := i.requestWindow(term, from, byWindow[from], r.latest().recent())
+		merged, err := i.requestWindow(ctx, term, from, byWindow[from], r.latest().recent())
 		errs = append(errs, err)
 		if merged {
-			i.reportFailure(term, "Cannot merge the samples of a former island, will retry", errors.Join(errs...))
+			i.reportFailure(ctx, "Cannot merge the samples of a former island, will retry", errors.Join(errs...))
 			return errNotYet
 		}
 	}
@@ -63,11 +63,11 @@ func (i *Island) requestMerges(term context.Context, r outageRecord, members []c
 // requestWindow has the islands merge one window, and reports whether any of them has finished it.
 // They take turns, so that each can skip the samples of the previous ones. The first write wins, so
 // the successful scrapes of all islands go before any failed scrape.
-func (i *Island) requestWindow(term context.Context, from int64, islands []peer, mayWait bool) (merged bool, err error) {
+func (i *Island) requestWindow(ctx context.Context, term uint64, from int64, islands []peer, mayWait bool) (merged bool, err error) {
 	// Without paced, a node of 0.8.0 would merge at full speed.
-	uri := fmt.Sprintf("%s?paced=1&term=%d&from=%d", peerPath, cluster.TermOf(term), from)
+	uri := fmt.Sprintf("%s?paced=1&term=%d&from=%d", peerPath, term, from)
 	ask := func(p peer, uri string) bool {
-		failure := i.request(term, p.id, http.MethodPost, uri, nil, func(http.Header, io.Reader) error { return nil })
+		failure := i.request(ctx, p.id, http.MethodPost, uri, nil, func(http.Header, io.Reader) error { return nil })
 		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("node %s: %w", p.id, failure))
 		}
@@ -92,6 +92,6 @@ func (i *Island) serveMerge(r *http.Request) error {
 	if err := errors.Join(termErr, fromErr); err != nil {
 		return err
 	}
-	req := mergeRequest{from: from, skipFailed: r.FormValue("samples") == successfulSamples}
-	return i.mergeSamples(cluster.WithTerm(r.Context(), term), req)
+	req := mergeRequest{term: term, from: from, skipFailed: r.FormValue("samples") == successfulSamples}
+	return i.mergeSamples(r.Context(), req)
 }

@@ -132,12 +132,12 @@ func (i *Island) currentRecord() (outageRecord, error) {
 }
 
 // heartbeat records that the cluster commits samples.
-func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
+func (i *Island) heartbeat(ctx context.Context, term uint64) (outageRecord, error) {
 	if i.observeShortage() {
 		return outageRecord{}, errNotYet
 	}
 	_, minOutage := i.opts.heartbeatTiming()
-	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) {
+	return i.updateRecord(ctx, term, kv.Changes{}, func(r *outageRecord) {
 		if i.lastShortage.Load() > r.Alive.UnixMilli() {
 			minOutage = 0 // Even the shortest disk shortage has islands.
 		} else if i.wasFailover(r.Alive) {
@@ -158,23 +158,23 @@ func (i *Island) wasFailover(alive time.Time) bool {
 }
 
 // runHeartbeats writes heartbeats until the term is over.
-func (i *Island) runHeartbeats(term context.Context) {
+func (i *Island) runHeartbeats(ctx context.Context, term uint64) {
 	every, _ := i.opts.heartbeatTiming()
-	for cluster.Sleep(term, timeutil.Until(every)); term.Err() == nil; cluster.Sleep(term, timeutil.Until(every)) {
+	for cluster.Sleep(ctx, timeutil.Until(every)); ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(every)) {
 		// It shares a disk sync with the scrapes of this beat.
-		_, err := i.heartbeat(entry.WithSchedule(term, entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}))
-		i.reportFailure(term, "Cannot commit a heartbeat to the outage record, will retry", err)
+		_, err := i.heartbeat(entry.WithSchedule(ctx, entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}), term)
+		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
 	}
 }
 
 // updateRecord applies update to the record, and commits the result together with changes. It fails
 // if the term is over.
-func (i *Island) updateRecord(term context.Context, changes kv.Changes, update func(*outageRecord)) (outageRecord, error) {
+func (i *Island) updateRecord(ctx context.Context, term uint64, changes kv.Changes, update func(*outageRecord)) (outageRecord, error) {
 	select {
 	case i.updating <- struct{}{}:
 		defer func() { <-i.updating }()
-	case <-term.Done():
-		return outageRecord{}, term.Err()
+	case <-ctx.Done():
+		return outageRecord{}, ctx.Err()
 	}
 	r, err := i.readRecord()
 	if err != nil {
@@ -189,5 +189,5 @@ func (i *Island) updateRecord(term context.Context, changes kv.Changes, update f
 	}
 	r.forgetMerged(i.opts.Cluster.Members(), servers)
 	recordKey.Set(&changes, r)
-	return r, i.opts.Appendable.Put(term, cluster.TermOf(term), changes)
+	return r, i.opts.Appendable.Put(ctx, term, changes)
 }

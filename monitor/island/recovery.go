@@ -40,16 +40,16 @@ var errNotYet = errors.New("not yet")
 
 // lead runs while this node is the leader. A leader may stay in office although nothing commits. It
 // then leaves the rules to an island, and recovers afterwards like a new leader.
-func (i *Island) lead(term context.Context) {
+func (i *Island) lead(ctx context.Context, term uint64) {
 	var background sync.WaitGroup
 	defer background.Wait()
-	background.Go(func() { i.runHeartbeats(term) })
-	background.Go(func() { i.handOverIfBacklogged(term) })
-	for ; term.Err() == nil; cluster.Sleep(term, timeutil.Until(checkInterval)) {
+	background.Go(func() { i.runHeartbeats(ctx, term) })
+	background.Go(func() { i.handOverIfBacklogged(ctx) })
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(checkInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
-			ctx, cancel := context.WithCancel(term)
+			committing, cancel := context.WithCancel(ctx)
 			stop := context.AfterFunc(p.ctx, cancel)
-			i.leadCommitting(ctx)
+			i.leadCommitting(committing, term)
 			stop()
 			cancel()
 		}
@@ -58,13 +58,13 @@ func (i *Island) lead(term context.Context) {
 
 // leadCommitting restores the rule state, and then runs the leader's tasks and the merges until
 // ctx is done. It returns early after another outage with islands, so that it can be called again.
-func (i *Island) leadCommitting(ctx context.Context) {
+func (i *Island) leadCommitting(ctx context.Context, term uint64) {
 	var tasks sync.WaitGroup
 	defer i.settled.Store(0)
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	asked := i.awaitRuleState(ctx)
+	asked := i.awaitRuleState(ctx, term)
 	every, _ := i.opts.heartbeatTiming()
 	for started := false; ctx.Err() == nil; started = true {
 		r, err := i.readRecord()
@@ -74,16 +74,16 @@ func (i *Island) leadCommitting(ctx context.Context) {
 		}
 		if !started {
 			for _, task := range i.leaderTasks {
-				tasks.Go(func() { task(ctx) })
+				tasks.Go(func() { task(ctx, term) })
 			}
 		}
 		if err == nil && r.RulesDue { // The rules are running, so their state is the latest.
-			err = i.replaceRuleState(ctx, kv.Changes{})
+			err = i.replaceRuleState(ctx, term, kv.Changes{})
 		}
 		if err == nil {
-			err = i.requestMerges(ctx, r, members)
+			err = i.requestMerges(ctx, term, r, members)
 			if err == nil || !r.latest().recent() && !errors.Is(err, errNotYet) {
-				i.settled.Store(cluster.TermOf(ctx))
+				i.settled.Store(term)
 			}
 		}
 		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot merge the samples of island mode, will retry", err)
@@ -107,20 +107,20 @@ func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
 }
 
 // Recovered reports whether the leader has finished recovering from earlier outages, as far as it
-// knows, in the term to which the context belongs. It is also true during a disk shortage, because
-// the merge then waits for the uploads that free space, and not the other way around.
-func (i *Island) Recovered(term context.Context) bool {
-	return i.shortage() || i.settled.Load() == cluster.TermOf(term)
+// knows, in the given term. It is also true during a disk shortage, because the merge then waits
+// for the uploads that free space, and not the other way around.
+func (i *Island) Recovered(term uint64) bool {
+	return i.shortage() || i.settled.Load() == term
 }
 
 // awaitRuleState returns when the replicated rule state is the latest one, or when it is no longer
 // worth waiting for. The wait counts from the end of the outage, so an election does not restart it.
 // The result holds the IDs of the nodes that were asked for their state.
-func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
+func (i *Island) awaitRuleState(ctx context.Context, term uint64) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout+readTimeout) // In case nothing commits.
 	defer cancel()
-	r, err := i.heartbeat(ctx)
-	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx) {
+	r, err := i.heartbeat(ctx, term)
+	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx, term) {
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
 		cluster.Sleep(ctx, checkInterval)
 	}
@@ -135,7 +135,7 @@ func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
 		for _, p := range islands {
 			asked[p.id] = true
 		}
-		err := i.restoreRuleState(ctx, islands)
+		err := i.restoreRuleState(ctx, term, islands)
 		i.reportFailure(ctx, "Cannot restore the rule state from island mode; pending alerts may start over", err)
 		if err == nil || !mayWait {
 			return asked
@@ -172,11 +172,11 @@ func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 func awaitsReport(m cluster.Member) bool { return m.Stale && m.Relay == "" }
 
 // restoreRuleState commits the merged rule state of the islands that respond.
-func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
+func (i *Island) restoreRuleState(ctx context.Context, term uint64, islands []peer) error {
 	if len(islands) == 0 {
 		return nil
 	}
-	values, err := i.fetchRuleState(term, islands)
+	values, err := i.fetchRuleState(ctx, islands)
 	if len(values) == 0 {
 		return err
 	}
@@ -187,7 +187,7 @@ func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
 	}
 	var changes kv.Changes
 	kv.Rules.SetEncoded(&changes, values)
-	return errors.Join(err, i.replaceRuleState(term, changes))
+	return errors.Join(err, i.replaceRuleState(ctx, term, changes))
 }
 
 // fetchRuleState merges the rule states of the islands. On error, the result is partial.
@@ -215,8 +215,8 @@ func (i *Island) ruleState() kv.Snapshot {
 }
 
 // replaceRuleState commits changes to the rule state, and records that it is the latest one.
-func (i *Island) replaceRuleState(term context.Context, changes kv.Changes) error {
-	_, err := i.updateRecord(term, changes, func(r *outageRecord) { r.RulesDue, r.FirstDue = false, outage{} })
+func (i *Island) replaceRuleState(ctx context.Context, term uint64, changes kv.Changes) error {
+	_, err := i.updateRecord(ctx, term, changes, func(r *outageRecord) { r.RulesDue, r.FirstDue = false, outage{} })
 	return err
 }
 

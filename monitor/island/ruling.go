@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
 const (
@@ -68,13 +69,14 @@ type RulerView struct {
 // evaluate rules until await has returned.
 func (i *Island) RulerView(await func(term context.Context)) RulerView { return RulerView{i, await} }
 
-// WhileLeading runs fn while this node is in island mode, or leads a cluster that commits. After an
+// WhileRuling runs fn while this node is in island mode, or leads a cluster that commits. After an
 // outage, the leader first restores the rule state. Otherwise the island's alerts would start over.
-func (r RulerView) WhileLeading(fn func(context.Context)) {
+func (r RulerView) WhileRuling(fn func(context.Context, rules.TermOptions)) {
 	i := r.island
-	i.leaderTasks = append(i.leaderTasks, func(term context.Context) {
-		if r.await(term); term.Err() == nil {
-			fn(term)
+	i.leaderTasks = append(i.leaderTasks, func(ctx context.Context, term uint64) {
+		r.await(ctx)
+		if ctx.Err() == nil {
+			fn(ctx, rules.TermOptions{Number: term})
 		}
 	})
 	i.tasks = append(i.tasks, fn)

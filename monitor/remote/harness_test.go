@@ -237,7 +237,7 @@ func (s *solo) lead() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.log.Lead(ctx)
+		s.log.Lead(ctx, 0)
 	}()
 	s.resign = func() {
 		cancel()

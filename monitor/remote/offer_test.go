@@ -288,7 +288,7 @@ func TestOfferSurvivesShutdown(t *testing.T) {
 // requireResumed starts a Shipper in dir, with the log of s.
 func (s *solo) requireResumed(config, dir string, sent, unsent int) {
 	restarted, to := newSimulatedSolo(s.t, config, func(o *ShipperOptions) {
-		o.Log.WhileLeading(func(context.Context) {})
+		o.Log.WhileLeading(func(context.Context, uint64) {})
 		o.Dir, o.FSM, o.Log = dir, s.log.FSM, followerLog{s.log}
 	})
 	time.Sleep(time.Minute)
@@ -299,7 +299,7 @@ func (s *solo) requireResumed(config, dir string, sent, unsent int) {
 
 type followerLog struct{ ShipLog }
 
-func (followerLog) WhileLeading(func(context.Context)) {}
+func (followerLog) WhileLeading(func(context.Context, uint64)) {}
 
 func TestOfferLeavesTheRateLimitToLiveSamples(t *testing.T) {
 	for retry, want := range map[bool]struct{ sent, unsent int }{false: {0, 60}, true: {60, 0}} {

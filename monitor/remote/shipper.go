@@ -37,7 +37,7 @@ import (
 
 // ShipLog is the part of *cluster.Node that a Shipper uses. The methods are documented there.
 type ShipLog interface {
-	WhileLeading(fn func(ctx context.Context))
+	WhileLeading(fn func(ctx context.Context, term uint64))
 	Propose(ctx context.Context, entry []byte) (fsm.Result, error)
 	AppliedEntry(index uint64) ([]byte, error)
 	FirstLogIndex() uint64

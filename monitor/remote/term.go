@@ -41,7 +41,7 @@ type shipTerm struct {
 }
 
 // lead runs the feeds and records their positions until ctx is done or Stop is called.
-func (s *Shipper) lead(ctx context.Context) {
+func (s *Shipper) lead(ctx context.Context, _ uint64) {
 	s.mu.Lock()
 	if s.stopped != nil {
 		s.mu.Unlock()

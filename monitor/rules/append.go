@@ -4,6 +4,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -15,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
@@ -63,8 +63,8 @@ func (e *evaluation) lockResults() {
 
 // fencedAppender returns an appender whose commit is rejected once this term is over.
 func (t *term) fencedAppender(ctx context.Context, p appender.Params) storage.AppenderV2 {
-	p.Claim.Term = cluster.TermOf(t.ctx)
-	return t.ruler.opts.Appendable.AppenderV2(appender.WithParams(ctx, p))
+	p.Claim.Term = t.Number
+	return cmp.Or(t.Appendable, t.ruler.opts.Appendable).AppenderV2(appender.WithParams(ctx, p))
 }
 
 // markStale appends a stale marker. It is rejected if the series has another writer by now.

@@ -104,7 +104,7 @@ func (c *committer) storeAlertsLocked(rule alertingRule) {
 	old := c.term.ruler.opts.State.Value(key)
 	value := encodeAlerts(rule.ForEachActiveAlert, old)
 	// An island keeps its own copy, because a leader may change the replicated one before the merge.
-	if bytes.Equal(old, value) && !c.term.islandMode {
+	if bytes.Equal(old, value) && !c.term.IslandMode {
 		return
 	}
 	if c.batch != nil && c.batch.stateBytes+len(value) > maxSharedStateBytes {

@@ -153,7 +153,7 @@ func TestLargeAlertsDoNotShareAnEntry(t *testing.T) {
 func TestAlertDoesNotWaitForLaterRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFailoverHarness(t, "  - {alert: Quick, expr: vector(1)}\n  - {record: r, expr: slow}\n")
-		am := startRelay(t.Context(), t, alerting("am"))
+		am := startRelay(t, alerting("am"))
 		sent := func() int {
 			synctest.Wait()
 			am.mu.Lock()

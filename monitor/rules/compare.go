@@ -176,7 +176,7 @@ func (t *term) compareRule(ctx context.Context, e *evaluation, same []rules.Rule
 func (t *term) doubtOlderAlerts(ctx context.Context, rule *rules.AlertingRule, c comparison, outcomes []outcome) error {
 	isAtRisk := func(o outcome) bool { return o.isInBoth() && o.isUncertain }
 	isOlder := func(a *rules.Alert) bool { return a.State == rules.StateFiring && a.FiredAt.Before(t.began) }
-	if !t.islandMode || !slices.ContainsFunc(outcomes, isAtRisk) || !t.ruler.cluster.MayHaveLeader() {
+	if !t.IslandMode || !slices.ContainsFunc(outcomes, isAtRisk) || !t.ruler.cluster.MayHaveLeader() {
 		return nil
 	}
 	older := map[uint64]bool{}

@@ -21,7 +21,7 @@ func (h *outageHarness) restartIsland() {
 	h.leader.stop()
 	h.run(2 * pushStep)
 	var err error
-	h.leader, err = h.ruler.newTerm(WithoutQuorum(h.t.Context()), h.config)
+	h.leader, err = h.ruler.newTerm(h.t.Context(), TermOptions{IslandMode: true}, h.config)
 	require.NoError(h.t, err)
 }
 
@@ -254,7 +254,7 @@ func TestOnlyMixedRulesAreEvaluatedTwice(t *testing.T) {
 		engine := &countingEngine{QueryEngine: h.ruler.opts.Engine, counts: map[string]int{}}
 		h.ruler.opts.Engine = engine
 		var err error
-		h.leader, err = h.ruler.newTerm(WithCurrentSamples(WithoutQuorum(t.Context()), time.Now()), h.config)
+		h.leader, err = h.ruler.newTerm(t.Context(), TermOptions{IslandMode: true, HasCurrentSamples: true, StalledAt: time.Now()}, h.config)
 		require.NoError(t, err)
 		h.run(time.Minute)
 		engine.mu.Lock()

@@ -175,7 +175,7 @@ func (t *term) evaluateOnce(ctx context.Context, g *rules.Group, s *groupState, 
 
 // evaluateUpTo evaluates the missed slots of g, unless they are skipped, and then the slot ts.
 func (t *term) evaluateUpTo(ctx context.Context, g *rules.Group, s *groupState, ts time.Time) {
-	duringMerge := !t.islandMode && t.mergePending()
+	duringMerge := !t.IslandMode && t.mergePending()
 	onlyFetched := s.mayHaveFetched && !s.staysSlow && !s.behind
 	slot := ts
 	if s.behind || onlyFetched {

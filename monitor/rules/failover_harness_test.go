@@ -53,7 +53,7 @@ type failoverHarness struct {
 // failCommits sets the function that decides whether the n-th commit fails. It may be nil.
 func (s *failoverHarness) failCommits(fails func(commit int64) bool) { s.commitHook.Store(&fails) }
 
-func (*failoverHarness) WhileLeading(func(ctx context.Context)) {}
+func (*failoverHarness) WhileRuling(func(context.Context, TermOptions)) {}
 
 func (*failoverHarness) ConfirmLeader(context.Context) error { return nil }
 func (*failoverHarness) MergePending() bool                  { return false }
@@ -147,7 +147,7 @@ func (s *failoverHarness) load(content string) error {
 func (s *failoverHarness) startLeader() {
 	s.failCommits(nil)
 	var err error
-	s.leader, err = s.ruler.newTerm(s.t.Context(), s.config)
+	s.leader, err = s.ruler.newTerm(s.t.Context(), TermOptions{}, s.config)
 	require.NoError(s.t, err)
 	s.leader.catchUps.Wait()
 }

@@ -53,6 +53,10 @@ func (n *ruleNode) ConfirmLeader(ctx context.Context) error {
 	return n.Node.ConfirmLeader(ctx)
 }
 
+func (n *ruleNode) WhileRuling(fn func(context.Context, rules.TermOptions)) {
+	n.WhileLeading(func(ctx context.Context, term uint64) { fn(ctx, rules.TermOptions{Number: term}) })
+}
+
 func (*ruleNode) MergePending() bool  { return false }
 func (*ruleNode) MayHaveLeader() bool { return true }
 

@@ -46,7 +46,7 @@ func TestSlowRuleDelaysNoChange(t *testing.T) {
 					}
 					s.stallSelects("slow", func() { time.Sleep(50 * time.Second) })
 					var err error
-					s.leader, err = s.ruler.newTerm(t.Context(), s.config)
+					s.leader, err = s.ruler.newTerm(t.Context(), TermOptions{}, s.config)
 					require.NoError(t, err)
 					time.Sleep(5 * time.Second)
 

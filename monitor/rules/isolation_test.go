@@ -14,7 +14,7 @@ import (
 
 // startAlone returns a harness in which n1 has just lost its peer, and has a network if status is 0.
 func startAlone(t *testing.T, status int) *relayHarness {
-	h := startRelay(t.Context(), t, alerting("localhost", "a"), alerting())
+	h := startRelay(t, alerting("localhost", "a"), alerting())
 	h.notifier.stop(t.Context())
 	h.respond(status, "n1>a")
 	h.cluster.network.Cut("n1", "n2")
@@ -26,7 +26,7 @@ func startAlone(t *testing.T, status int) *relayHarness {
 func (h *relayHarness) startIsland() {
 	r := h.rulers[0]
 	var err error
-	h.notifier, err = r.startNotifier(WithoutQuorum(h.t.Context()), r.config.Load(), prometheus.NewRegistry())
+	h.notifier, err = r.startNotifier(h.t.Context(), TermOptions{IslandMode: true}, r.config.Load(), prometheus.NewRegistry())
 	require.NoError(h.t, err)
 }
 

@@ -85,7 +85,7 @@ func (r *Ruler) activate(loaded *loadedConfig) error {
 // applyToTerm applies cfg to the running term, or asks for a new term. r.applyMu must be held.
 func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	running := t.config.Load().ruleSet
-	mayInherit := running.hash != cfg.hash && r.opts.Peers != nil && !t.islandMode && t.hasForeignAlerts()
+	mayInherit := running.hash != cfg.hash && r.opts.Peers != nil && !t.IslandMode && t.hasForeignAlerts()
 	if !mayInherit && !movesGroup(running, cfg.ruleSet) {
 		return t.apply(cfg)
 	}
@@ -131,11 +131,11 @@ func (r *Ruler) lackedSection() rollout.Section {
 // awaitAgreed delays the start of a term while another node is better suited, up to transferWait. It
 // reports whether that limit was reached. The slots that are missed meanwhile are evaluated late, by
 // this leader or the next.
-func (r *Ruler) awaitAgreed(ctx context.Context) (timedOut bool) {
+func (r *Ruler) awaitAgreed(ctx context.Context, o TermOptions) (timedOut bool) {
 	timeout := time.After(transferWait)
 	for logged := false; ; logged = true {
 		changed, section := r.agreement.Changed(), r.lackedSection()
-		if section == "" || withoutQuorum(ctx) {
+		if section == "" || o.IslandMode {
 			return false
 		}
 		if !logged {

@@ -72,9 +72,9 @@ func withRules(hashes string) (configs []*loadedConfig) {
 }
 
 // waitOf returns how long r delays a term.
-func waitOf(ctx context.Context, r *Ruler) time.Duration {
+func waitOf(ctx context.Context, o TermOptions, r *Ruler) time.Duration {
 	start := time.Now()
-	r.awaitAgreed(ctx)
+	r.awaitAgreed(ctx, o)
 	return time.Since(start)
 }
 
@@ -86,8 +86,8 @@ func TestRulesDifferOnlyFromAMajority(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rulers, _ := rulersOf(withRules(hashes)...)
 			require.Equal(t, want, rulers[0].checkRules().State, hashes)
-			require.Zero(t, waitOf(WithoutQuorum(t.Context()), rulers[0]), "island mode")
-			require.Equal(t, map[health.State]time.Duration{health.Degraded: transferWait}[want], waitOf(t.Context(), rulers[0]), hashes)
+			require.Zero(t, waitOf(t.Context(), TermOptions{IslandMode: true}, rulers[0]), "island mode")
+			require.Equal(t, map[health.State]time.Duration{health.Degraded: transferWait}[want], waitOf(t.Context(), TermOptions{}, rulers[0]), hashes)
 		})
 	}
 }
@@ -120,7 +120,7 @@ func TestAlertRelabelingDiffers(t *testing.T) {
 			rulers, _ := rulersOf(withAlerting(t, sections[0]), withAlerting(t, sections[1]), withAlerting(t, sections[2]))
 			require.Equal(t, differs, strings.Contains(rulers[0].checkRules().Detail, "alert_relabel_configs"), sections)
 			require.Equal(t, health.Healthy, rulers[1].checkRules().State, sections)
-			require.Equal(t, differs, waitOf(t.Context(), rulers[0]) == transferWait, sections)
+			require.Equal(t, differs, waitOf(t.Context(), TermOptions{}, rulers[0]) == transferWait, sections)
 		})
 	}
 }
@@ -138,9 +138,9 @@ func TestVoteOfAFailedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rulers, c := rulersOf(withRules("abb")...)
 		c.agreement.Sync(map[string]bool{"2": true})
-		require.Equal(t, transferWait, waitOf(t.Context(), rulers[0]))
+		require.Equal(t, transferWait, waitOf(t.Context(), TermOptions{}, rulers[0]))
 		c.agreement.Sync(map[string]bool{"2": true, "3": true})
-		require.Zero(t, waitOf(t.Context(), rulers[0]))
+		require.Zero(t, waitOf(t.Context(), TermOptions{}, rulers[0]))
 	})
 }
 

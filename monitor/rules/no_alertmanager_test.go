@@ -32,7 +32,7 @@ func TestReportsAlertingRulesWithoutAlertmanager(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := startRelay(t.Context(), t, c.own, c.peer)
+				h := startRelay(t, c.own, c.peer)
 				require.Equal(t, c.want, h.rulers[0].lacksAlertmanager())
 			})
 		})

@@ -58,17 +58,17 @@ type termNotifier struct {
 }
 
 // startNotifier starts a notifier that knows the Alertmanagers discovered so far.
-func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prometheus.Registry) (*termNotifier, error) {
+func (r *Ruler) startNotifier(ctx context.Context, o TermOptions, cfg *loadedConfig, reg *prometheus.Registry) (*termNotifier, error) {
 	logger := r.logger.With("component", "notifier")
 	n := &termNotifier{
 		discovery: r.discovery, transport: r.opts.Transport, metrics: reg,
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(channelMutex, 1),
 		relay: &alertRelay{
-			peers: r.peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
+			peers: r.peers, term: o.Number, confirmLeader: r.confirmLeader,
 			requests: r.metrics.relayed, logger: logger, routes: map[string]route{}, startedAt: r.createdAt,
 		},
 	}
-	if withoutQuorum(ctx) {
+	if o.IslandMode {
 		n.relay.term = math.MaxUint64 // No election deposes an island.
 		n.isolation = r.isolation
 	}

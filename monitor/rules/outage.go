@@ -76,7 +76,7 @@ func (t *term) recentOutage() (_ outage, found bool) {
 	switch {
 	case err != nil, r.Alive.IsZero(): // monitor/island reports the error.
 		return outage{}, false
-	case t.islandMode, time.Since(r.Alive) > maxHeartbeatAge:
+	case t.IslandMode, time.Since(r.Alive) > maxHeartbeatAge:
 		return outage{From: r.Alive}, true
 	case len(r.Outages) == 0:
 		return outage{}, false
@@ -127,7 +127,7 @@ func (t *term) findDowntime(positions map[string]position, now time.Time) downti
 	switch {
 	case firstStart.After(o.From) && !firstStart.After(o.To) && !islandContinued:
 		return downtime{o, firstStart}
-	case !t.islandMode && o.To.Sub(later(o.From, firstMissedSlot)) > maxIslandDelay:
+	case !t.IslandMode && o.To.Sub(later(o.From, firstMissedSlot)) > maxIslandDelay:
 		return downtime{o, o.To}
 	}
 	return downtime{}
@@ -144,7 +144,7 @@ func (d downtime) after(slot time.Time) time.Duration {
 // unresolvedBefore returns the time before which an alert must have fired to stay unresolved now, or
 // the zero time. The alerts of an island do not, because they may be about targets that it cannot reach.
 func (t *term) unresolvedBefore() time.Time {
-	if t.islandMode {
+	if t.IslandMode {
 		return t.began
 	}
 	o, found := t.recentOutage()

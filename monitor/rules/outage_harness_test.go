@@ -177,7 +177,7 @@ func (h *outageHarness) loseQuorum() {
 	stalledAt := time.Now()
 	h.run(15 * time.Second)
 	var err error
-	h.leader, err = h.ruler.newTerm(WithCurrentSamples(WithoutQuorum(h.t.Context()), stalledAt), h.config)
+	h.leader, err = h.ruler.newTerm(h.t.Context(), TermOptions{IslandMode: true, HasCurrentSamples: true, StalledAt: stalledAt}, h.config)
 	require.NoError(h.t, err)
 }
 

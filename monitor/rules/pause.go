@@ -64,7 +64,7 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	mayAwaitInputs := pushed != nil && e.slot.Before(until) && e.slot.Add(g.Interval()).Sub(until) <= pauseTime/2
 	e.skipped, e.compared = map[rules.Rule]bool{}, map[comparedRule][]rules.Rule{}
 	for _, rule := range g.Rules() {
-		if t.islandMode && pushed != nil {
+		if t.IslandMode && pushed != nil {
 			pushed.resumeIfScraped(ctx, rule)
 		}
 		switch {

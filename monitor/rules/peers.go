@@ -62,7 +62,7 @@ func (r *Ruler) joinPeers(p Peers) {
 	}
 	startedAttr.Publish(p, func() time.Time { return r.createdAt })
 	alertmanagersAttr.Publish(p, func() []string {
-		if t := r.current.Load(); t != nil && t.islandMode {
+		if t := r.current.Load(); t != nil && t.IslandMode {
 			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.
 		}
 		return r.discovery.relayURLs()

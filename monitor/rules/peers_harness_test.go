@@ -46,11 +46,11 @@ func (c *fakeCluster) update(change func()) {
 	c.changed = make(chan struct{})
 }
 
-func (*fakePeer) WhileLeading(func(context.Context))         {}
-func (*fakePeer) ConfirmLeader(context.Context) error        { return nil }
-func (*fakePeer) MergePending() bool                         { return false }
-func (*fakePeer) MayHaveLeader() bool                        { return true }
-func (*fakePeer) AddHealthCheck(health.Reason, health.Check) {}
+func (*fakePeer) WhileRuling(func(context.Context, TermOptions)) {}
+func (*fakePeer) ConfirmLeader(context.Context) error            { return nil }
+func (*fakePeer) MergePending() bool                             { return false }
+func (*fakePeer) MayHaveLeader() bool                            { return true }
+func (*fakePeer) AddHealthCheck(health.Reason, health.Check)     {}
 
 func (p *fakePeer) PublishAttribute(name string, value func() any) {
 	p.cluster.update(func() { p.Peer.PublishAttribute(name, value) })

@@ -51,7 +51,7 @@ func (h rejoinHarness) startIsland() {
 	h.island.leader.stop()
 	copyRuleState(h.outageHarness, h.island)
 	var err error
-	h.island.leader, err = h.island.ruler.newTerm(WithCurrentSamples(WithoutQuorum(h.t.Context()), time.Now()), h.island.config)
+	h.island.leader, err = h.island.ruler.newTerm(h.t.Context(), TermOptions{IslandMode: true, HasCurrentSamples: true, StalledAt: time.Now()}, h.island.config)
 	require.NoError(h.t, err)
 }
 

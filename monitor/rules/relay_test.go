@@ -78,8 +78,13 @@ type emptyState struct{ State }
 
 func (emptyState) Values(string) map[string][]byte { return nil }
 
-// startRelay starts a node for each configuration. ctx is the context of the leader's term.
-func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarness {
+// startRelay starts a node for each configuration. The first one is the leader.
+func startRelay(t *testing.T, configs ...string) *relayHarness {
+	return startRelayIn(t, TermOptions{Number: 1}, configs...)
+}
+
+func startRelayIn(t *testing.T, o TermOptions, configs ...string) *relayHarness {
+	ctx := t.Context()
 	h := &relayHarness{
 		t: t, cluster: newFakeCluster([]string{"n1", "n2", "n3"}[:len(configs)]...), metrics: prometheus.NewRegistry(),
 		statuses: map[string]int{}, received: map[string][]string{},
@@ -100,7 +105,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 	}
 	h.wait(startupTime)
 	var err error
-	h.notifier, err = h.rulers[0].startNotifier(cluster.WithTerm(ctx, 1), h.rulers[0].config.Load(), h.metrics)
+	h.notifier, err = h.rulers[0].startNotifier(ctx, o, h.rulers[0].config.Load(), h.metrics)
 	require.NoError(t, err)
 	t.Cleanup(func() { h.notifier.stop(ctx) })
 	return h
@@ -190,7 +195,7 @@ func (f fakeAlertmanagers) RoundTrip(req *http.Request) (*http.Response, error) 
 
 func TestHealthyLeaderSendsOnlyDirectly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a"), alerting("a"), alerting("a"))
+		h := startRelay(t, alerting("a"), alerting("a"), alerting("a"))
 		h.send("A", "Dropped")
 		h.reload(0, strings.Replace(alerting("a"), "Dropped", "Dropped|Other", 1))
 		h.send("Other", "B")
@@ -204,7 +209,7 @@ func TestHealthyLeaderSendsOnlyDirectly(t *testing.T) {
 func TestDrainAwaitsRequestInFlight(t *testing.T) {
 	for latency, want := range map[time.Duration]time.Duration{300 * time.Millisecond: 300 * time.Millisecond, time.Hour: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			h := startRelay(t.Context(), t, alerting("a"), alerting("a"), alerting("a"))
+			h := startRelay(t, alerting("a"), alerting("a"), alerting("a"))
 			h.rulers[0].opts.Drain, h.latency = true, latency
 			start := time.Now()
 			h.send("A")
@@ -219,7 +224,7 @@ func TestFailedAlertsAreRelayed(t *testing.T) {
 	for _, status := range []int{http.StatusUnauthorized, http.StatusServiceUnavailable, hang} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := startRelay(t.Context(), t, alerting("a"), alerting("a"), alerting("a"))
+				h := startRelay(t, alerting("a"), alerting("a"), alerting("a"))
 				h.respond(status, "n1>a", "n2>a")
 				h.send("A", "B", "C")
 				h.wait(2 * minHedgeDelay)
@@ -241,7 +246,7 @@ func TestFailedAlertsAreRelayed(t *testing.T) {
 
 func TestRelayAtStartupIsNoFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a"), alerting("a"))
+		h := startRelay(t, alerting("a"), alerting("a"))
 		h.notifier.relay.startedAt = time.Now()
 		h.respond(hang, "n1>a")
 		for _, want := range []health.State{health.Healthy, health.Healthy, health.Degraded} {
@@ -254,7 +259,7 @@ func TestRelayAtStartupIsNoFault(t *testing.T) {
 
 func TestRejectedAlertsAreNotRelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a"), alerting("a"))
+		h := startRelay(t, alerting("a"), alerting("a"))
 		for _, status := range []int{http.StatusBadRequest, http.StatusTooManyRequests} {
 			h.respond(status, "n1>a")
 			h.send("A")
@@ -266,7 +271,7 @@ func TestRejectedAlertsAreNotRelayed(t *testing.T) {
 
 func TestDeadAlertmanagerDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a", "b"), alerting("a", "b"), alerting("a", "b"))
+		h := startRelay(t, alerting("a", "b"), alerting("a", "b"), alerting("a", "b"))
 		h.respond(hang, "n1>a", "n2>a", "n3>a")
 		h.send("A", "B")
 		require.Equal(t, relabeled("A", "B"), h.alertsAt("b"))
@@ -279,7 +284,7 @@ func TestDeadAlertmanagerDoesNotAffectOthers(t *testing.T) {
 
 func TestSlowAlertmanagerGetsOneDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a"), alerting("a"), alerting("a"))
+		h := startRelay(t, alerting("a"), alerting("a"), alerting("a"))
 		h.latency = 3 * time.Second
 		h.send("A", "B", "C")
 		h.wait(time.Minute)
@@ -294,7 +299,7 @@ func TestAlertsReachTheAlertmanagersOfPeers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := startRelay(t.Context(), t, leader, alerting("a", "b"), alerting("a", "b"))
+				h := startRelay(t, leader, alerting("a", "b"), alerting("a", "b"))
 				h.respond(http.StatusUnauthorized, "n2>b")
 				h.send("A", "Dropped", "B")
 				require.NotContains(t, h.takeRequests(), "n1>b", "the leader sent to an address that a peer named")
@@ -316,7 +321,7 @@ func TestAlertsReachTheAlertmanagersOfPeers(t *testing.T) {
 func TestReloadWithEmptyEntryDoesNotDuplicateAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := alerting() + "alerting: {alertmanagers: [{static_configs: []}]}"
-		h := startRelay(t.Context(), t, leader, alerting("a"))
+		h := startRelay(t, leader, alerting("a"))
 		for range 30 { // The notifier matches its entries in random order.
 			h.reload(0, leader)
 			h.send("A")
@@ -337,7 +342,7 @@ func TestRelayIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := startRelay(t.Context(), t, alerting("a"), c.peer)
+				h := startRelay(t, alerting("a"), c.peer)
 				h.cluster.update(func() { h.cluster.term = c.term })
 				h.respond(http.StatusUnauthorized, "n1>a")
 				h.send("A")
@@ -351,7 +356,7 @@ func TestRelayIsRefused(t *testing.T) {
 // An island covers for idle peers, so it must use their connections, whatever their term.
 func TestIslandRelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(WithoutQuorum(t.Context()), t, alerting("a"), alerting("a"))
+		h := startRelayIn(t, TermOptions{IslandMode: true}, alerting("a"), alerting("a"))
 		h.cluster.update(func() { h.cluster.term = 7 })
 		h.respond(http.StatusUnauthorized, "n1>a")
 		h.send("A")
@@ -363,7 +368,7 @@ func TestIslandRelays(t *testing.T) {
 func TestEachMachineGetsAlertsAtLocalhost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conf := alerting("localhost", "a")
-		h := startRelay(t.Context(), t, conf, conf, conf)
+		h := startRelay(t, conf, conf, conf)
 		h.send("A", "Dropped")
 		h.wait(time.Minute)
 		require.ElementsMatch(t, []string{"n1>a", "n1>localhost", "n2>localhost"}, h.takeRequests())

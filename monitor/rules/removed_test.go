@@ -32,7 +32,7 @@ func TestRemovedGroupsLeaveNoState(t *testing.T) {
 // An Alertmanager's pod usually stops responding before discovery removes it.
 func TestMetricsOfReplacedAlertmanagersDoNotAccumulate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startRelay(t.Context(), t, alerting("a"))
+		h := startRelay(t, alerting("a"))
 		h.respond(hang, "n1>a")
 		h.send("A")
 		for _, next := range []string{"b", "c"} {

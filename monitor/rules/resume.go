@@ -35,11 +35,10 @@ func (t *term) resume(now time.Time) {
 		stored[item.ID] = item.Value
 	}
 	positions := t.positions()
-	stalledAt, hasCurrentSamples := t.ctx.Value(scrapedKey{}).(time.Time)
-	outageStart := outageSince(positions, cmp.Or(stalledAt, now))
+	outageStart := outageSince(positions, cmp.Or(t.StalledAt, now))
 	newest := newestSlot(positions)
 	t.downtime = t.findDowntime(positions, now)
-	lacksSamples := !outageStart.IsZero() || t.downtime.after(newest) > 0 || t.islandMode && !hasCurrentSamples
+	lacksSamples := !outageStart.IsZero() || t.downtime.after(newest) > 0 || t.IslandMode && !t.HasCurrentSamples
 	if lacksSamples {
 		t.notBefore = cmp.Or(t.downtime.To, now).Add(t.firstScrapeDelay()) // An election must not extend the wait.
 	}
@@ -69,7 +68,7 @@ func (t *term) resume(now time.Time) {
 			s.last, s.behind = latest.Add(-g.Interval()), true // The group's very first slot.
 		}
 		// An island may have been cut off from a cluster that has resolved the alerts.
-		s.resends = lacksSamples && !t.islandMode && now.Sub(p.Slot) <= t.alertLifetime(g)
+		s.resends = lacksSamples && !t.IslandMode && now.Sub(p.Slot) <= t.alertLifetime(g)
 		s.migrated, s.renewedAt = migrated, p.Slot
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {
@@ -101,7 +100,7 @@ func (t *term) resume(now time.Time) {
 // MergeStates, and sends none. See islandWithholds.
 func (t *term) oldestValidResolution() time.Time {
 	o, followsOutage := t.recentOutage()
-	if t.islandMode || !followsOutage {
+	if t.IslandMode || !followsOutage {
 		return time.Time{}
 	}
 	return o.From.Add(heartbeatInterval)
@@ -112,7 +111,7 @@ func (t *term) oldestValidResolution() time.Time {
 func (t *term) awaitsScrapes(g *rules.Group, s *groupState, slot time.Time) bool {
 	wait := cmp.Or(s.notBefore, t.notBefore).Sub(slot)
 	clockMovedBack := wait > t.firstScrapeDelay()+g.Interval()+clockSkew
-	nextIsTooLate := !t.islandMode && slot.After(t.began) && slot.Add(g.Interval()).Sub(t.began) > pauseTime
+	nextIsTooLate := !t.IslandMode && slot.After(t.began) && slot.Add(g.Interval()).Sub(t.began) > pauseTime
 	return wait > 0 && !clockMovedBack && !nextIsTooLate
 }
 
@@ -120,7 +119,7 @@ func (t *term) awaitsScrapes(g *rules.Group, s *groupState, slot time.Time) bool
 func (t *term) firstScrapeDelay() time.Duration {
 	global := t.config.Load().conf.GlobalConfig
 	interval := time.Duration(global.ScrapeInterval)
-	if t.islandMode { // A new island runs its late scrapes at once.
+	if t.IslandMode { // A new island runs its late scrapes at once.
 		return min(interval, discoveryDelay+time.Duration(global.ScrapeTimeout))
 	}
 	return interval

@@ -35,7 +35,7 @@ const (
 // Cluster is the part of island.RulerView that a Ruler uses. The methods are documented there and
 // at cluster.Node.
 type Cluster interface {
-	WhileLeading(fn func(ctx context.Context))
+	WhileRuling(fn func(context.Context, TermOptions))
 	ConfirmLeader(ctx context.Context) error
 	MergePending() bool
 	MayHaveLeader() bool
@@ -157,7 +157,7 @@ func New(o Options) (*Ruler, error) {
 	}
 	storedChanged := r.storedChanged() // Before anything reads the groups.
 	r.watching.Go(func() { r.watch(storedChanged) })
-	o.Cluster.WhileLeading(r.lead)
+	o.Cluster.WhileRuling(r.lead)
 	return r, nil
 }
 
@@ -199,7 +199,7 @@ func (r *Ruler) watch(storedChanged <-chan struct{}) {
 }
 
 // lead evaluates rules for one term.
-func (r *Ruler) lead(ctx context.Context) {
+func (r *Ruler) lead(ctx context.Context, o TermOptions) {
 	r.termMu.Lock()
 	defer r.termMu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
@@ -213,11 +213,11 @@ func (r *Ruler) lead(ctx context.Context) {
 	case <-evaluating.Done():
 	}
 	for evaluating.Err() == nil {
-		timedOut := r.awaitAgreed(evaluating)
+		timedOut := r.awaitAgreed(evaluating, o)
 		if evaluating.Err() != nil {
 			return
 		}
-		t := r.startTerm(ctx)
+		t := r.startTerm(ctx, o)
 		if t == nil {
 			cluster.Sleep(evaluating, startRetryDelay)
 			continue
@@ -227,7 +227,7 @@ func (r *Ruler) lead(ctx context.Context) {
 		r.current.Store(nil)
 		r.applyMu.Unlock()
 		t.stop()
-		if t.islandMode && ctx.Err() != nil {
+		if t.IslandMode && ctx.Err() != nil {
 			r.offerIslandReport(t)
 		}
 	}
@@ -240,7 +240,7 @@ func (r *Ruler) awaitRestart(ctx context.Context, t *term, outvoted bool) {
 		agreementChanged := r.agreement.Changed()
 		if r.lackedSection() == "" {
 			outvoted = false
-		} else if !outvoted && !t.islandMode {
+		} else if !outvoted && !t.IslandMode {
 			return
 		}
 		select {
@@ -254,10 +254,10 @@ func (r *Ruler) awaitRestart(ctx context.Context, t *term, outvoted bool) {
 }
 
 // startTerm starts rule evaluation. On failure it logs the error and returns nil.
-func (r *Ruler) startTerm(ctx context.Context) *term {
+func (r *Ruler) startTerm(ctx context.Context, o TermOptions) *term {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	t, err := r.newTerm(ctx, r.config.Load())
+	t, err := r.newTerm(ctx, o, r.config.Load())
 	if err != nil {
 		r.metrics.failures.Inc()
 		r.logger.Error("Cannot start rule evaluation, will retry", "err", err)

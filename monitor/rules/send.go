@@ -26,7 +26,7 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 	e := ctx.Value(evaluationKey{}).(*evaluation)
 	e.undecided.putBack()
 	alerts = t.deferResolutions(e, expr, alerts)
-	if t.islandMode {
+	if t.IslandMode {
 		alerts = slices.DeleteFunc(alerts, t.islandWithholds)
 	}
 	for _, a := range alerts {
@@ -77,7 +77,7 @@ func isUnresolved(rule *rules.AlertingRule, a *rules.Alert) bool {
 }
 
 // islandWithholds reports whether an island must not send an alert, because other nodes may know
-// better. It does not resolve an alert from before its term (see WithoutQuorum). Nor does it repeat
+// better. It does not resolve an alert from before its term (see TermOptions). Nor does it repeat
 // one in a missed slot, for which it may lack the scrape that has resolved the alert elsewhere.
 func (t *term) islandWithholds(a *rules.Alert) bool {
 	if !a.ResolvedAt.IsZero() {
@@ -92,7 +92,7 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 // once they have expired, because they would page again without evidence.
 func (t *term) renewHeld(ctx context.Context, e *evaluation) {
 	s, lifetime := e.state, t.alertLifetime(e.state.group)
-	if !t.islandMode || e.readers == nil || e.slot.Sub(s.renewedAt) > lifetime || t.ruler.cluster.MayHaveLeader() {
+	if !t.IslandMode || e.readers == nil || e.slot.Sub(s.renewedAt) > lifetime || t.ruler.cluster.MayHaveLeader() {
 		return
 	}
 	s.renewedAt = e.slot
@@ -115,7 +115,7 @@ func (t *term) renewHeld(ctx context.Context, e *evaluation) {
 }
 
 // precedesIsland reports whether a slot was missed while this node waited for island mode.
-func (t *term) precedesIsland(slot time.Time) bool { return t.islandMode && slot.Before(t.began) }
+func (t *term) precedesIsland(slot time.Time) bool { return t.IslandMode && slot.Before(t.began) }
 
 // markUnsent makes the next evaluation of g send all of its alerts.
 func markUnsent(g *rules.Group) {

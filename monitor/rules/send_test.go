@@ -19,7 +19,7 @@ func TestFiringAlertsAreResentWhileRulesWait(t *testing.T) {
 			s := newFailoverHarness(t, firingGroup)
 			time.Sleep(time.Minute)
 			s.leader.stop()
-			h := startRelay(t.Context(), t, alerting("a"))
+			h := startRelay(t, alerting("a"))
 			s.config.conf.AlertingConfig = h.rulers[0].config.Load().conf.AlertingConfig
 			s.ruler.opts.Transport = fakeAlertmanagers{h, "n1"}
 			require.NoError(t, s.ruler.discovery.applyConfig(s.config.conf))

@@ -72,7 +72,7 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 			return false
 		})
 		var err error
-		s.leader, err = s.ruler.newTerm(t.Context(), s.config)
+		s.leader, err = s.ruler.newTerm(t.Context(), TermOptions{}, s.config)
 		require.NoError(t, err)
 		current := s.slot("g", 0)
 		time.Sleep(2 * time.Second)

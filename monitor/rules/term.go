@@ -15,10 +15,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/storage"
 )
 
 // term holds everything that runs during one leadership term of this node.
 type term struct {
+	TermOptions
 	ruler         *Ruler
 	ctx           context.Context // Canceled when leadership is lost.
 	logger        *slog.Logger
@@ -26,7 +28,6 @@ type term struct {
 	groupMetrics  *rules.Metrics
 	notifier      *termNotifier
 	rules         *rules.Manager
-	islandMode    bool // Whether this is island mode. See WithoutQuorum.
 	began         time.Time
 	notBefore     time.Time          // Earlier slots are not evaluated, unless groupState.notBefore is set.
 	cancel        context.CancelFunc // Stops the background work.
@@ -47,26 +48,23 @@ type term struct {
 	groups map[string]*groupState // By group key.
 }
 
-type aloneKey struct{}
-
-// WithoutQuorum marks ctx as the context of a term that is not backed by a quorum, as in island
-// mode. Other nodes may be evaluating the same rules and may reach more targets. Therefore the
-// ruler does not send a resolution for an alert that was firing before the term. The leader
-// resolves such an alert when the quorum returns, or Alertmanager does if no node refreshes it.
-func WithoutQuorum(ctx context.Context) context.Context {
-	return context.WithValue(ctx, aloneKey{}, true)
+// TermOptions describes a period in which this node evaluates the rules.
+type TermOptions struct {
+	// Number is the Raft term that fences the writes, or 0 in island mode.
+	Number uint64
+	// IslandMode means that no quorum backs the term. Other nodes may be evaluating the same rules and
+	// may reach more targets. Therefore the ruler does not send a resolution for an alert that was
+	// firing before the term. The leader resolves such an alert when the quorum returns, or
+	// Alertmanager does if no node refreshes it.
+	IslandMode bool
+	// Appendable, if set, takes the place of Options.Appendable.
+	Appendable storage.AppendableV2
+	// HasCurrentSamples means that an island has recent samples. The rules then continue as after a
+	// failover, instead of waiting for the first scrapes. The time after StalledAt, for which the node
+	// has waited for a quorum, does not count as an outage.
+	HasCurrentSamples bool
+	StalledAt         time.Time
 }
-
-type scrapedKey struct{}
-
-// WithCurrentSamples marks a context of WithoutQuorum whose node has recent samples. The rules then
-// continue as after a failover, instead of waiting for the first scrapes. The time after stalledAt,
-// for which the node has waited for a quorum, does not count as an outage.
-func WithCurrentSamples(ctx context.Context, stalledAt time.Time) context.Context {
-	return context.WithValue(ctx, scrapedKey{}, stalledAt)
-}
-
-func withoutQuorum(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
 
 // newTerm starts a rule manager and a notifier with the configuration cfg.
 //
@@ -74,15 +72,15 @@ func withoutQuorum(ctx context.Context) bool { return ctx.Value(aloneKey{}) != n
 // all entries that earlier leaders acknowledged, and this node's own commits return only after it
 // has applied them. This holds as long as the node is the leader, which is confirmed before each
 // evaluation.
-func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
+func (r *Ruler) newTerm(ctx context.Context, o TermOptions, cfg *loadedConfig) (*term, error) {
 	t := &term{
-		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
+		TermOptions: o, ruler: r, ctx: ctx, logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
 		restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
 	var err error
-	if t.notifier, err = r.startNotifier(ctx, cfg, t.metrics); err != nil {
+	if t.notifier, err = r.startNotifier(ctx, o, cfg, t.metrics); err != nil {
 		return nil, err
 	}
 	t.groupMetrics = rules.NewGroupMetrics(t.metrics)
@@ -145,10 +143,10 @@ func (t *term) start() error {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}
 	}
-	if t.islandMode && !t.notBefore.IsZero() && t.ruler.opts.Scraper != nil {
+	if t.IslandMode && !t.notBefore.IsZero() && t.ruler.opts.Scraper != nil {
 		t.catchUps.Go(func() { t.evaluateAfterFirstScrapes(background) })
 	}
-	if !t.islandMode && t.ruler.opts.Peers != nil {
+	if !t.IslandMode && t.ruler.opts.Peers != nil {
 		t.running.Go(func() { t.collectIslandReports(background) })
 	}
 	t.running.Go(func() { t.runCleanup(background) })

@@ -71,10 +71,10 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 // leaderEndsTargets is false on an island.
 func (s *Scraper) leaderEndsTargets() bool { return s.hasEnder.Load() && !s.agreement.Suspended() }
 
-func (e *targetEnder) run(ctx context.Context) {
+func (e *targetEnder) run(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		idle, wait := idleTargets(e.state.ScrapedTargets(), time.Now())
-		if err := e.resolve(ctx, idle); err != nil && ctx.Err() == nil {
+		if err := e.resolve(ctx, term, idle); err != nil && ctx.Err() == nil {
 			e.failures.Inc()
 			if e.logLimiter.Allow("failure") {
 				e.scraper.logger.Warn("Cannot write the stale markers of removed targets, will retry", "err", err)
@@ -99,7 +99,7 @@ func idleTargets(all []entry.ScrapeSlot, now time.Time) (idle []entry.ScrapeSlot
 }
 
 // resolve ends or forgets those of the idle targets that no longer exist.
-func (e *targetEnder) resolve(ctx context.Context, idle []entry.ScrapeSlot) error {
+func (e *targetEnder) resolve(ctx context.Context, term uint64, idle []entry.ScrapeSlot) error {
 	if len(idle) == 0 {
 		return nil
 	}
@@ -113,24 +113,24 @@ func (e *targetEnder) resolve(ctx context.Context, idle []entry.ScrapeSlot) erro
 		if jobs[t.Job] == rollout.Removed || poll.allLack(t.Job) {
 			fsm.ForgetTarget(&forget, t)
 		} else if poll.isRemoved(t, e.scraper.maxStall) {
-			commits.Go(func() error { return e.end(ctx, t, poll.markerTime(t, e.scraper.maxStall)) })
+			commits.Go(func() error { return e.end(ctx, term, t, poll.markerTime(t, e.scraper.maxStall)) })
 		}
 	}
 	err := errors.Join(askErr, commits.Wait())
 	if !forget.Empty() {
-		err = errors.Join(err, e.node.Put(ctx, cluster.TermOf(ctx), forget))
+		err = errors.Join(err, e.node.Put(ctx, term, forget))
 	}
 	return err
 }
 
 // end commits a scrape of t without any series, so that all series of t get a stale marker.
-func (e *targetEnder) end(ctx context.Context, t entry.ScrapeSlot, at int64) error {
+func (e *targetEnder) end(ctx context.Context, term uint64, t entry.ScrapeSlot, at int64) error {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	b := e.state.NewBatch()
 	defer b.Release()
 	t.At = at
-	b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(ctx), Slot: t})
+	b.SetWriteOptions(entry.WriteOptions{Term: term, Slot: t})
 	b.MarkMissingSeries()
 	out, err := b.Commit(ctx, e.node)
 	if err != nil {

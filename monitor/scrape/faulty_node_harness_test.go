@@ -263,9 +263,9 @@ func (n *fakeNode) ReadIndex(ctx context.Context) (uint64, error) {
 	return 0, ctx.Err()
 }
 
-func (n *fakeNode) WhileLeading(fn func(context.Context)) {
+func (n *fakeNode) WhileLeading(fn func(context.Context, uint64)) {
 	if n.ID() == "n1" {
-		go fn(n.ctx)
+		go fn(n.ctx, 0)
 	}
 }
 

@@ -40,7 +40,7 @@ func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
 		set, found, err := membersKey.Get(state)
 		return set, found && err == nil
 	})
-	node.WhileLeading(func(term context.Context) { s.maintainMembers(term, node, state) })
+	node.WhileLeading(func(term context.Context, _ uint64) { s.maintainMembers(term, node, state) })
 }
 
 // maintainMembers keeps membersKey up to date during a leadership term.

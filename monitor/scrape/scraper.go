@@ -59,7 +59,7 @@ type Cluster interface {
 	HandlePeers(pattern string, h http.Handler)
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 	AttributesChanged()
-	WhileLeading(fn func(ctx context.Context))
+	WhileLeading(fn func(ctx context.Context, term uint64))
 	IslandRole() (isIsland, covered bool)
 	SetLacksTargets(bool)
 }
@@ -276,7 +276,7 @@ func (s *Scraper) Start() {
 	s.every(pulseInterval, s.schedule.reportWaiting)
 	s.every(jobCleanupInterval, s.cleanUpJobs)
 	if s.mode == ShardLeader {
-		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })
+		s.cluster.WhileLeading(func(context.Context, uint64) { s.wakeUp() })
 	}
 }
 

@@ -23,17 +23,17 @@ func Fetch(ctx context.Context, base client.Endpoint) (Advice, error) {
 	defer cancel()
 	resp, err := client.ReadResponse[struct{ Nodes []LowDiskNode }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
 	if unexpected, ok := errors.AsType[*client.StatusError](err); ok && unexpected.Code == http.StatusOK {
-		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base, err)
+		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base.URL, err)
 	}
 	if err != nil {
 		return Advice{}, err
 	}
 	if len(resp.Data.Nodes) == 0 {
-		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: it lists no nodes", base)
+		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: it lists no nodes", base.URL)
 	}
 	now, err := http.ParseTime(resp.Header.Get("Date"))
 	if err != nil {
-		return Advice{}, fmt.Errorf("the response of %s has no valid Date header: %w", base, err)
+		return Advice{}, fmt.Errorf("the response of %s has no valid Date header: %w", base.URL, err)
 	}
 	return Advise(resp.Data.Nodes, now), nil
 }

@@ -19,7 +19,7 @@ import (
 // Solo is a state machine with an in-memory log and no Raft. Call Lead to run the leader's work.
 type Solo struct {
 	FSM  *fsm.FSM
-	Lead func(context.Context) // The function most recently passed to WhileLeading.
+	Lead func(context.Context, uint64) // The function most recently passed to WhileLeading.
 
 	mu      sync.Mutex  // Protects the fields below.
 	entries [][]byte    // entries[i] has the log index i+1.
@@ -37,7 +37,7 @@ func NewSolo(tb testing.TB) *Solo {
 }
 
 // WhileLeading stores fn in l.Lead.
-func (l *Solo) WhileLeading(fn func(context.Context)) { l.Lead = fn }
+func (l *Solo) WhileLeading(fn func(context.Context, uint64)) { l.Lead = fn }
 
 // Propose appends an entry to the log and applies it immediately.
 func (l *Solo) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
