@@ -47,3 +47,12 @@ func MajorityOf[T comparable](t Tally[T]) (winner T, ok bool) {
 	}
 	return winner, false
 }
+
+// MajorityBy is like MajorityOf for one part of each vote.
+func MajorityBy[T any, P comparable](t Tally[T], part func(T) P) (winner P, ok bool) {
+	parts := make([]P, len(t.Votes))
+	for i, vote := range t.Votes {
+		parts[i] = part(vote)
+	}
+	return MajorityOf(Tally[P]{Voters: t.Voters, Votes: parts})
+}

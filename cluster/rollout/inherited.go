@@ -16,7 +16,7 @@ type InheritedValues map[string]string
 // InheritingVoter is a voter's report on a group of settings.
 type InheritingVoter struct {
 	ID string
-	// Directory identifies the voter's data directory. It is "" if InheritedValues is unknown, because the
+	// Directory identifies the voter's data directory. It is "" if Values is unknown, because the
 	// voter does not respond or has not loaded the group yet.
 	Directory string
 	Values    InheritedValues
@@ -26,8 +26,8 @@ func (v InheritingVoter) reported() bool { return v.Directory != "" }
 
 func (v InheritingVoter) has(name, value string) bool { return v.reported() && v.Values[name] == value }
 
-// InheritedRecord says which voters inherit which settings of a group. It is immutable, and its encoding is
-// stored. Under the zero InheritedRecord, every voter has its own vote.
+// InheritedRecord says which voters inherit which settings of a group. It is immutable, and its
+// encoding is stored. Under the zero InheritedRecord, every voter has its own vote.
 type InheritedRecord struct {
 	// Directories holds the data directory of each voter whose values have been compared with those
 	// in effect. It is "" for a founding voter that has not reported yet.
@@ -86,42 +86,39 @@ func (r InheritedRecord) Release(names []string) InheritedRecord {
 	return r
 }
 
-// Next returns the record that should replace r, given all voters and the values in effect. The
-// voters of the first record all have their own votes, which covers both a bootstrap and an upgrade.
-func (r InheritedRecord) Next(voters []InheritingVoter, inEffect InheritedValues) InheritedRecord {
-	return r.NextGuarded(voters, inEffect, Guard{KeepsAll: func(_, _, _ string) bool { return true }})
-}
-
-// KeepsAll reports whether a value of a setting keeps all the data that another value keeps.
-type KeepsAll func(name, value, other string) bool
-
-// Guard describes the settings that can destroy data.
+// Guard restricts the inheritance of a setting that can destroy data. The zero Guard does not.
 type Guard struct {
-	KeepsAll KeepsAll
-	// Outlasts lists the settings whose value stays in effect when its last holder is gone. A lost
-	// disk is no decision to delete samples, so an heir that would keep less goes on inheriting.
-	Outlasts []string
+	// KeepsAll reports whether a value keeps all the data that another value keeps.
+	KeepsAll func(value, other string) bool
+	// Outlasts is set if the value stays in effect when its last holder is gone. A lost disk is no
+	// decision to delete samples, so an heir that would keep less goes on inheriting.
+	Outlasts bool
 }
 
 // mayFollow reports whether the heirs may follow the established voters to another value. Those may
 // be a single node with a typo, so a value that keeps less needs a majority of all voters that is
 // configured to drop that data too.
 func (g Guard) mayFollow(name, value, inEffect string, voters []InheritingVoter) bool {
-	consents := func(v InheritingVoter) bool { return v.reported() && g.KeepsAll(name, value, v.Values[name]) }
+	if g.KeepsAll == nil {
+		return true
+	}
+	consents := func(v InheritingVoter) bool { return v.reported() && g.KeepsAll(value, v.Values[name]) }
 	majorityConsents := peers.Tally[InheritingVoter]{Voters: len(voters), Votes: voters}.Holds(consents)
-	return majorityConsents || g.KeepsAll(name, value, inEffect)
+	return majorityConsents || g.KeepsAll(value, inEffect)
 }
 
 // mayRelease reports whether an heir gains its vote on a setting that has no holder left.
 func (g Guard) mayRelease(name, inEffect string, heir InheritingVoter) bool {
-	if inEffect == "" || !slices.Contains(g.Outlasts, name) {
+	if inEffect == "" || !g.Outlasts {
 		return true
 	}
-	return heir.reported() && g.KeepsAll(name, heir.Values[name], inEffect)
+	return heir.reported() && g.KeepsAll(heir.Values[name], inEffect)
 }
 
-// NextGuarded is like Next for settings that can destroy data.
-func (r InheritedRecord) NextGuarded(voters []InheritingVoter, inEffect InheritedValues, guard Guard) InheritedRecord {
+// Next returns the record that should replace r, given all voters, and the values in effect and the
+// guards by name. The voters of the first record all have their own votes, which covers both a
+// bootstrap and an upgrade.
+func (r InheritedRecord) Next(voters []InheritingVoter, inEffect InheritedValues, guards map[string]Guard) InheritedRecord {
 	known := slices.DeleteFunc(slices.Clone(voters), r.isNew)
 	// New voters wait for the report of a known one, whose values may not be in effect yet.
 	canCompare := len(known) == 0 || slices.ContainsFunc(known, InheritingVoter.reported)
@@ -143,7 +140,7 @@ func (r InheritedRecord) NextGuarded(voters []InheritingVoter, inEffect Inherite
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		s := r.nextSetting(name, inEffect[name], voters, known, joined, guard)
+		s := r.nextSetting(name, inEffect[name], voters, known, joined, guards[name])
 		if len(s.Heirs) == 0 {
 			continue
 		}

@@ -70,10 +70,10 @@ func TestValueInEffect(t *testing.T) {
 						inEffect = winner
 					}
 					require.Contains(t, []string{before, want}, inEffect, step)
-					record = record.Next(voters, InheritedValues{"setting": inEffect})
+					record = record.Next(voters, InheritedValues{"setting": inEffect}, nil)
 				}
 				require.Equal(t, want, inEffect, step)
-				require.Equal(t, record, record.Next(voters, InheritedValues{"setting": inEffect}), "the record must settle")
+				require.Equal(t, record, record.Next(voters, InheritedValues{"setting": inEffect}, nil), "the record must settle")
 			}
 		})
 	}
@@ -82,17 +82,17 @@ func TestValueInEffect(t *testing.T) {
 func TestRecordHoldsOnlyDifferences(t *testing.T) {
 	inEffect := InheritedValues{"same": "x", "other": "x"}
 	voters := []InheritingVoter{{"a", "1", inEffect}, {"b", "2", InheritedValues{"same": "x"}}}
-	record := InheritedRecord{}.Next(voters[:1], inEffect).Next(voters, inEffect)
+	record := InheritedRecord{}.Next(voters[:1], inEffect, nil).Next(voters, inEffect, nil)
 	stored, err := json.Marshal(record)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"directories": {"a": "1", "b": "2"}, "settings": {"other": {"value": "x", "heirs": ["b"], "holders": ["a"]}}}`, string(stored))
-	require.Equal(t, InheritedRecord{Directories: map[string]string{"a": "1"}}, record.Next(voters[:1], inEffect))
+	require.Equal(t, InheritedRecord{Directories: map[string]string{"a": "1"}}, record.Next(voters[:1], inEffect, nil))
 }
 
 func TestPendingChangeSurvivesADownVoter(t *testing.T) {
 	var record InheritedRecord
 	for _, voters := range []string{"a=x b=x c=x", "a=x b=x c=x d=z e=z", "a=x b=x c=y d=z e=z", "a=y b=y c d=z e=z", "a=y b=y c d=z e=z"} {
-		record = record.Next(parseVoters(voters), InheritedValues{"setting": "x"})
+		record = record.Next(parseVoters(voters), InheritedValues{"setting": "x"}, nil)
 	}
 	require.Equal(t, "y", record.Settings["setting"].Value)
 }

@@ -94,6 +94,27 @@ func (h Hashes) vote(id string) string {
 	return Removed
 }
 
+// Inherits reports whether a node lacks a vote of its own on a setting.
+func (v *View) Inherits(node, group, name string) bool {
+	_, inherits := v.inherited(node, group, name)
+	return inherits
+}
+
+func (v *View) inherited(node, group, name string) (string, bool) {
+	voter := InheritingVoter{ID: node, Directory: v.Directories[node]}
+	return v.Inheritance[group].Inherited(voter, name, v.Agreed[Section(group)][name])
+}
+
+// Voter returns a node's report on a section. It has no values if the node cannot vote on them.
+func (v *View) Voter(node string, section Section) InheritingVoter {
+	m := v.Members[node]
+	hashes, loaded := m.Loaded[section]
+	if !loaded || !m.Current {
+		return InheritingVoter{ID: node}
+	}
+	return InheritingVoter{ID: node, Directory: v.Directories[node], Values: InheritedValues(hashes)}
+}
+
 func (v *View) votes(section Section, id string) peers.Tally[string] {
 	t := peers.Tally[string]{Voters: len(v.Voters)}
 	for _, node := range v.Voters {
@@ -103,7 +124,8 @@ func (v *View) votes(section Section, id string) peers.Tally[string] {
 			continue
 		}
 		vote := hashes.vote(id)
-		if hash, inherits := v.inherited(node, string(section), id); inherits && t.Voters > 1 {
+		hash, inherits := v.inherited(node, string(section), id)
+		if inherits && t.Voters > 1 {
 			vote = cmp.Or(hash, Removed)
 		}
 		t.Votes = append(t.Votes, vote)

@@ -82,7 +82,7 @@ func newDiffersGauge(reg prometheus.Registerer) *prometheus.GaugeVec {
 		Name: "deucalion_cluster_setting_differs",
 		Help: "1 if this node's configured value for a cluster-wide setting differs from the value in effect.",
 	}, []string{"setting"})
-	for _, name := range Names {
+	for _, name := range names() {
 		differs.WithLabelValues(name)
 	}
 	return differs
@@ -98,7 +98,7 @@ func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metr
 			continue
 		}
 		own := s.ownDifferences(p)
-		for _, name := range Names {
+		for _, name := range names() {
 			differs := 0.0
 			if slices.ContainsFunc(own, func(d Difference) bool { return d.Setting == name }) {
 				differs = 1

@@ -123,51 +123,45 @@ func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
 // nextRecords gathers the inputs of rollout.InheritedRecord.Next for every group.
 func (r *inheritanceRecorder) nextRecords(have Inheritance, reports map[string]peers.Report) rollout.InheritedRecords {
 	committed, _ := r.config.update()
-	view, next := r.config.registry.View(), rollout.InheritedRecords{}
-	for _, section := range rollout.Sections {
-		next[string(section)] = view.NextRecord(section, committed)
-	}
-	decide := func(group string, inEffect rollout.InheritedValues, valuesOf func(id string) (_ rollout.InheritedValues, known bool)) {
+	view, current, next := r.config.registry.View(), r.fsm.Settings(), rollout.InheritedRecords{}
+	update := func(group string, inEffect rollout.InheritedValues, guards map[string]rollout.Guard, voter func(id string) rollout.InheritingVoter) {
 		voters := make([]rollout.InheritingVoter, len(view.Voters))
 		for i, id := range view.Voters {
-			voters[i].ID = id
-			values, known := valuesOf(id)
-			if known {
-				voters[i] = voterOf(id, reports[id])
-				voters[i].Values = values
-			}
+			voters[i] = voter(id)
 		}
-		if group == rollout.Flags {
-			next[group] = have.Records[group].NextGuarded(voters, inEffect, r.guard())
-		} else {
-			next[group] = have.Records[group].Next(voters, inEffect)
-		}
+		next[group] = have.Records[group].Next(voters, inEffect, guards)
 	}
-	decide(rollout.Flags, have.Flags, func(id string) (rollout.InheritedValues, bool) {
+	polled := func(id string, values rollout.InheritedValues, known bool) rollout.InheritingVoter {
+		if !known {
+			return rollout.InheritingVoter{ID: id}
+		}
+		voter := voterOf(id, reports[id])
+		voter.Values = values
+		return voter
+	}
+
+	agreed := committed.Effective()
+	for _, section := range rollout.Sections {
+		update(string(section), rollout.InheritedValues(agreed[section]), nil, func(id string) rollout.InheritingVoter {
+			return view.Voter(id, section)
+		})
+	}
+	update(rollout.Flags, have.Flags, guards(r.ephemeral), func(id string) rollout.InheritingVoter {
 		own := attribute.Lookup(settingsAttr, reports, id)
-		return own.Value.Flags(), own.State == attribute.Present
+		return polled(id, own.Value.Flags(), own.State == attribute.Present)
 	})
-	decide(rollout.ExternalLabels, r.fsm.Settings().ExternalLabels.Map(), func(id string) (rollout.InheritedValues, bool) {
+	update(rollout.ExternalLabels, current.ExternalLabels.Map(), nil, func(id string) rollout.InheritingVoter {
 		own := attribute.Lookup(labelsAttr, reports, id)
-		return own.Value.Map(), own.State == attribute.Present
+		return polled(id, own.Value.Map(), own.State == attribute.Present)
 	})
-	if !r.fsm.Settings().Bucket { // All voters have a say in the choice of a future bucket.
+	if !current.Bucket { // All voters have a say in the choice of a future bucket.
 		have.Records = nil
 	}
-	decide(rollout.BucketIdentity, rollout.InheritedValues{rollout.BucketFlag: "true"}, func(id string) (rollout.InheritedValues, bool) {
+	update(rollout.BucketIdentity, rollout.InheritedValues{rollout.BucketFlag: "true"}, nil, func(id string) rollout.InheritingVoter {
 		check := attribute.Lookup(ownerRecordAttr, reports, id).Value
-		return rollout.InheritedValues{rollout.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != ""
+		return polled(id, rollout.InheritedValues{rollout.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != "")
 	})
 	return next
-}
-
-func (r *inheritanceRecorder) guard() rollout.Guard {
-	guard := rollout.Guard{KeepsAll: KeepsAll}
-	// Ephemeral nodes lose their directory whenever a flag changes, so they could never lower it.
-	if !r.ephemeral {
-		guard.Outlasts = Outlasting
-	}
-	return guard
 }
 
 // HasInheritanceRecords reports whether a leader has recorded which voters inherit which settings.

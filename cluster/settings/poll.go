@@ -63,13 +63,8 @@ func (s *poller) ownSettings() entry.Settings {
 
 // ownValues returns the cluster-wide settings as this node is configured.
 func (s *poller) ownValues() Values {
-	own := s.ownSettings()
-	v := Values{
-		Bucket: own.Bucket, BucketRetention: own.BucketRetention, MaxExemplars: own.MaxExemplars,
-		OutOfOrderWindow: own.OutOfOrderWindow.Truncate(time.Millisecond),
-		ReplicaLabels:    SplitNames(own.ReplicaLabels),
-		ExemplarCapacity: s.fsm.ExemplarCapacity(),
-	}
+	v := Values{ExemplarCapacity: s.fsm.ExemplarCapacity()}.withSettings(s.ownSettings())
+	v.OutOfOrderWindow = v.OutOfOrderWindow.Truncate(time.Millisecond)
 	if s.retention != nil {
 		r := s.retention()
 		v.RetentionTime, v.RetentionSize, v.RetentionPercentage, v.RetentionPolicy = r.Time, r.Size, r.Percentage, r.Policy

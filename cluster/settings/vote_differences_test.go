@@ -34,18 +34,18 @@ func TestDifferences(t *testing.T) {
 		"equal":            {func(*Values) {}, nil},
 		"larger disk":      {func(v *Values) { v.RetentionSize *= 2 }, nil},
 		"label order":      {func(v *Values) { v.ReplicaLabels = []string{"b", "a"} }, nil},
-		"time":             {func(v *Values) { v.RetentionTime = 12 * time.Minute }, []Difference{{nameRetentionTime, "12m", "1y", nil}}},
-		"size":             {func(v *Values) { v.RetentionPercentage = 0 }, []Difference{{nameRetentionSize, "8GiB", "80%", nil}}},
-		"bucket":           {func(v *Values) { v.Bucket = false }, []Difference{{nameBucket, "not set", "set", nil}}},
-		"bucket retention": {func(v *Values) { v.BucketRetention = 2 * day }, []Difference{{nameBucketRetention, "2d", "unlimited", nil}}},
-		"window":           {func(v *Values) { v.OutOfOrderWindow = 0 }, []Difference{{nameWindow, "0s", "1h", nil}}},
-		"exemplars":        {func(v *Values) { v.MaxExemplars = 0 }, []Difference{{nameExemplars, "0", "10", nil}}},
-		"replica labels":   {func(v *Values) { v.ReplicaLabels = nil }, []Difference{{nameReplicaLabels, "not set", "a, b", nil}}},
+		"time":             {func(v *Values) { v.RetentionTime = 12 * time.Minute }, []Difference{{"storage.tsdb.retention.time", "12m", "1y", nil}}},
+		"size":             {func(v *Values) { v.RetentionPercentage = 0 }, []Difference{{"storage.tsdb.retention.size", "8GiB", "80%", nil}}},
+		"bucket":           {func(v *Values) { v.Bucket = false }, []Difference{{"objstore.config-file", "not set", "set", nil}}},
+		"bucket retention": {func(v *Values) { v.BucketRetention = 2 * day }, []Difference{{"objstore.retention", "2d", "unlimited", nil}}},
+		"window":           {func(v *Values) { v.OutOfOrderWindow = 0 }, []Difference{{"storage.tsdb.out_of_order_time_window", "0s", "1h", nil}}},
+		"exemplars":        {func(v *Values) { v.MaxExemplars = 0 }, []Difference{{"storage.exemplars.max_exemplars", "0", "10", nil}}},
+		"replica labels":   {func(v *Values) { v.ReplicaLabels = nil }, []Difference{{"web.remote-write-receiver.replica-label", "not set", "a, b", nil}}},
 	} {
 		node := good
 		test.change(&node)
 		require.Equal(t, test.want, p.Differences(node, labelsOf("eu", "1"), current), name)
 	}
-	require.Equal(t, []Difference{{nameExternalLabels, `{cluster="us", replica="2"}`, `{cluster="eu", replica="0"}`, nil}},
+	require.Equal(t, []Difference{{"global.external_labels", `{cluster="us", replica="2"}`, `{cluster="eu", replica="0"}`, nil}},
 		p.Differences(good, labelsOf("us", "2"), current))
 }

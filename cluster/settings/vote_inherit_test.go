@@ -16,7 +16,7 @@ import (
 )
 
 func TestEverySettingIsInherited(t *testing.T) {
-	require.ElementsMatch(t, Names, append(slices.Collect(maps.Keys(flags)), nameExternalLabels))
+	require.ElementsMatch(t, names(), append(slices.Collect(maps.Keys(Values{}.Flags())), rollout.ExternalLabels))
 	all := []Values{
 		{UndoWindow: -1, Bucket: true},
 		{UndoWindow: time.Minute, Bucket: true, RetentionPercentage: 80},
@@ -35,11 +35,30 @@ func TestEverySettingIsInherited(t *testing.T) {
 	}
 }
 
+// Nodes of two releases compare these strings, and the leader stores them.
+func TestStoredFlags(t *testing.T) {
+	v := Values{
+		RetentionTime: 1, DefaultRule: 2, RetentionSize: 3, RetentionPolicy: "p", UndoWindow: 4, Bucket: true, BucketRetention: 5,
+		BucketDefaultRule: 6, OutOfOrderWindow: 7, MaxExemplars: 8, ReplicaLabels: []string{"b", "a"},
+	}
+	require.Equal(t, rollout.InheritedValues{
+		"storage.tsdb.retention.time":             `{"default_rule_ns":2,"retention_time_ns":1}`,
+		"storage.tsdb.retention.size":             `{"retention_percentage":0,"retention_size_bytes":3}`,
+		"storage.retention.policy-file":           `{"retention_policy":"p"}`,
+		"storage.retention.undo-window":           `{"undo_window_ns":4}`,
+		"objstore.config-file":                    `{"bucket":true}`,
+		"objstore.retention":                      `{"bucket_default_rule_ns":6,"bucket_retention_ns":5}`,
+		"storage.tsdb.out_of_order_time_window":   `{"out_of_order_window_ns":7}`,
+		"storage.exemplars.max_exemplars":         `{"max_exemplars":8}`,
+		"web.remote-write-receiver.replica-label": `{"replica_labels":["a","b"]}`,
+	}, v.Flags())
+}
+
 func TestLongRuleDoesNotHideAForgottenFlag(t *testing.T) {
 	first, added := Values{RetentionTime: 365, DefaultRule: 90}.Flags(), Values{RetentionTime: 365, DefaultRule: 15}.Flags()
 	voters := []rollout.InheritingVoter{{ID: "first", Directory: "1", Values: first}, {ID: "new", Directory: "2", Values: added}}
-	record := rollout.InheritedRecord{}.Next(voters[:1], first).Next(voters, first)
-	require.Equal(t, []string{"first"}, record.Holders("new", nameRetentionTime))
+	record := rollout.InheritedRecord{}.Next(voters[:1], first, nil).Next(voters, first, nil)
+	require.Equal(t, []string{"first"}, record.Holders("new", "storage.tsdb.retention.time"))
 }
 
 func TestTieBetweenPercentagesSettles(t *testing.T) {
@@ -97,10 +116,9 @@ func TestHeirsFollowOnlyAHarmlessChange(t *testing.T) {
 			{ID: "b", Directory: "2", Values: x.heirs.Flags()},
 			{ID: "c", Directory: "3", Values: x.heirs.Flags()},
 		}
-		record := rollout.InheritedRecord{}.Next(voters[:1], inEffect).Next(voters, inEffect)
+		record := rollout.InheritedRecord{}.Next(voters[:1], inEffect, nil).Next(voters, inEffect, nil)
 		voters[0].Values = x.after.Flags()
-		guard := rollout.Guard{KeepsAll: KeepsAll, Outlasts: Outlasting}
-		record = record.NextGuarded(voters, inEffect, guard).NextGuarded(voters, inEffect, guard)
+		record = record.Next(voters, inEffect, guards(false)).Next(voters, inEffect, guards(false))
 		want := x.before
 		if x.follows {
 			want = x.after

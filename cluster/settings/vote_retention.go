@@ -104,11 +104,7 @@ func TallyRetention(voters int, values []Values) RetentionTally {
 		WithBucket:    all.Holds(func(v Values) bool { return v.Bucket }),
 		WithoutBucket: all.Holds(func(v Values) bool { return !v.Bucket }),
 	}
-	policies := peers.Tally[string]{Voters: voters}
-	for _, v := range values {
-		policies.Votes = append(policies.Votes, v.RetentionPolicy)
-	}
-	r.Policy, r.PolicyAgreed = peers.MajorityOf(policies)
+	r.Policy, r.PolicyAgreed = peers.MajorityBy(all, func(v Values) string { return v.RetentionPolicy })
 	return r
 }
 
