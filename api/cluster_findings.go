@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
 const (
@@ -229,7 +230,7 @@ func (d *diagnosis) checkConfiguration(n nodeStatus) {
 		return c.Reason == health.ScrapeConfigDiffers || c.Reason == health.RulesDiffer || c.Reason == health.RemoteWriteDiffers
 	})
 	isSection := func(x rollout.Difference) bool {
-		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s settingDifference) bool { return s.Setting == x.Name })
+		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s settings.Difference) bool { return s.Setting == x.Name })
 	}
 	for _, own := range cmp.Or(d.status.Configuration, &rollout.Status{}).Nodes {
 		switch {

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/migrate"
@@ -100,8 +101,8 @@ type nodeStatus struct {
 	ScrapeMembers       *reported[scrapeMembers]                `json:"scrape_members,omitempty"`
 	ScrapeState         *reported[scrapeState]                  `json:"scrape_state,omitempty"`
 	SeriesOffenders     *reported[[]fsm.Offender]               `json:"series_offenders,omitempty"`
-	Settings            *reported[nodeSettings]                 `json:"settings,omitempty"`
-	SettingsDifferences *reported[[]settingDifference]          `json:"settings_differences,omitempty"`
+	Settings            *reported[settings.Values]              `json:"settings,omitempty"`
+	SettingsDifferences *reported[[]settings.Difference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                        `json:"size_cutoff,omitempty"`
 	Purged              *reported[purgeState]                   `json:"purged,omitempty"`
 	SpaceRequest        *reported[spaceRequest]                 `json:"space_request,omitempty"`
@@ -182,23 +183,6 @@ type (
 		Spreads      bool   `json:"spreads,omitempty"`
 	}
 
-	// nodeSettings holds a node's configured values for the cluster-wide settings.
-	nodeSettings struct {
-		RetentionTime       time.Duration `json:"retention_time_ns"`
-		RetentionSize       int64         `json:"retention_size_bytes"`
-		RetentionPercentage float64       `json:"retention_percentage,omitzero"`
-		RetentionPolicy     string        `json:"retention_policy,omitempty"`
-		Bucket              bool          `json:"bucket"`
-		BucketRetention     time.Duration `json:"bucket_retention_ns"`
-		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
-		MaxExemplars        int64         `json:"max_exemplars"`
-		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
-		DefaultRule         time.Duration `json:"default_rule_ns,omitzero"`
-		BucketDefaultRule   time.Duration `json:"bucket_default_rule_ns,omitzero"`
-		UndoWindow          time.Duration `json:"undo_window_ns,omitzero"`
-		ExemplarCapacity    int64         `json:"exemplar_capacity,omitzero"`
-	}
-
 	// remoteWriteEndpoint is a remote_write section of a node's configuration.
 	remoteWriteEndpoint struct {
 		ID          string        `json:"id"`
@@ -210,14 +194,6 @@ type (
 		Probe       string        `json:"probe,omitempty"`
 		ProbeStatus int           `json:"probe_status,omitempty"`
 		LogStart    uint64        `json:"log_start,omitempty"`
-	}
-
-	// settingDifference is a setting whose value on a node is not the one in effect.
-	settingDifference struct {
-		Setting       string   `json:"setting"`
-		Value         string   `json:"value"`
-		InEffect      string   `json:"in_effect"`
-		InheritedFrom []string `json:"inherited_from,omitempty"`
 	}
 )
 

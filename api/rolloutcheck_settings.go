@@ -10,24 +10,18 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
-// These types hold the parts of package cluster's attributes that a RolloutStatus needs.
-type (
-	setting struct {
-		Name          string   `json:"setting"`
-		Value         string   `json:"value"`
-		InheritedFrom []string `json:"inherited_from"`
-	}
-	retentionLimits struct {
-		Time       time.Duration `json:"retention_time_ns"`
-		Size       int64         `json:"retention_size_bytes"`
-		Percentage float64       `json:"retention_percentage"`
-	}
-)
+// retentionLimits is the part of settings.Values that a RolloutStatus compares.
+type retentionLimits struct {
+	Time       time.Duration `json:"retention_time_ns"`
+	Size       int64         `json:"retention_size_bytes"`
+	Percentage float64       `json:"retention_percentage"`
+}
 
 var (
-	differencesField = attribute.NewField[[]setting]("settings_differences")
+	differencesField = attribute.NewField[[]settings.Difference]("settings_differences")
 	retentionAttr    = attribute.NewKey[retentionLimits]("settings")
 )
 
@@ -36,10 +30,10 @@ var (
 // exceeds the memory of the smallest node.
 func (c comparison) differingSettings(m peers.Status) (out []rollout.Difference) {
 	for _, s := range differencesField.Get(m).Or(nil) {
-		same := func(o setting) bool { return o.Name == s.Name && o.Value == s.Value }
+		same := func(o settings.Difference) bool { return o.Setting == s.Setting && o.Value == s.Value }
 		lacks := func(other peers.Status) bool { return !slices.ContainsFunc(differencesField.Get(other).Or(nil), same) }
 		if slices.ContainsFunc(c.members, lacks) {
-			out = append(out, rollout.Difference{Name: s.Name, InheritedFrom: s.InheritedFrom})
+			out = append(out, rollout.Difference{Name: s.Setting, InheritedFrom: s.InheritedFrom})
 		}
 	}
 	return out
