@@ -1,18 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rollout makes a rollout of configuration files take effect at one log index.
-//
-// Each feature registers hashes of its settings with the node's [Registry]. The leader commits a hash
-// to the key-value store when a majority of the voters reports it; see [View.Decide]. A node is
-// outvoted if its own hash differs from the committed one. The committed hashes survive restarts, so
-// a voter that is down does not make a wrong configuration right.
-//
-// Only hashes are replicated, because configuration files hold credentials and refer to local files.
-//
-// Settings whose values are replicated, such as the retention and the external labels, are decided
-// by package cluster/settings. Both packages ask package cluster/rollout
-// whether a node has a vote of its own.
 package rollout
 
 import (

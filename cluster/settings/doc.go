@@ -4,9 +4,13 @@
 // Package settings decides, together with the other nodes, which cluster-wide settings and which
 // configuration are in effect.
 //
-// Each node publishes its own values as node attributes. The leader counts them as votes, and
-// replicates the result. This package gathers the votes and writes the outcome. The decisions are pure
-// functions in the packages settingsvote, inherit, rollout and levelhold.
+// Each node publishes its own values as node attributes. The leader counts them as votes and
+// replicates the result, so one misconfigured node changes nothing, even while it leads.
+//
+// table.go has one row for each cluster-wide setting, and the pure decisions in vote_*.go loop over
+// those rows. Scrape jobs and rule files are compared by hash instead. Package cluster/rollout
+// decides on the hashes, and on which nodes inherit a hash or a value. The other files gather the
+// votes and write the outcome, which includes the log format level after an upgrade.
 //
 // Invariants:
 //

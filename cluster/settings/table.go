@@ -27,7 +27,7 @@ type setting struct {
 	// format returns the value for operators. Values with the same text count as equal.
 	format func(Values) string
 
-	// limit is set if the lowest limit of a majority takes effect, even if no majority has it exactly.
+	// limit is set if the lowest limit of a majority takes effect, even without an exact majority.
 	limit ballot
 	// decide updates the setting in s, if the state machine needs it.
 	decide func(p Poll, s *entry.Settings)
@@ -74,7 +74,7 @@ var table = []setting{
 		limit:      sizeBallot,
 		keepsAll:   keepsAsMuch,
 		outlasts:   true,
-		canCompare: func(p Poll, _, _ Values) bool { return len(p.Flags) > 0 },
+		canCompare: flagsRecorded,
 	},
 	{
 		name:     "storage.retention.policy-file",
@@ -150,6 +150,9 @@ func names() (all []string) {
 	}
 	return append(all, rollout.ExternalLabels)
 }
+
+// flagsRecorded is the canCompare of a setting whose value in effect is only in Poll.Flags.
+func flagsRecorded(p Poll, _, _ Values) bool { return len(p.Flags) > 0 }
 
 // samePolicy reports whether two retention times can be compared. A policy can extend the times, so
 // they say nothing about the flags of a node that has another policy.

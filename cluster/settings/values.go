@@ -27,8 +27,8 @@ type Values struct {
 	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 	MaxExemplars        int64         `json:"max_exemplars"`
 	ReplicaLabels       []string      `json:"replica_labels,omitempty"`
-	// DefaultRule and BucketDefaultRule are the time of the policy's default rule, if a long rule has
-	// extended RetentionTime or BucketRetention. They keep nodes with different flags apart.
+	// DefaultRule and BucketDefaultRule are the time of the policy's default rule, if a long rule
+	// has extended RetentionTime or BucketRetention. They keep nodes with different flags apart.
 	DefaultRule       time.Duration `json:"default_rule_ns,omitzero"`
 	BucketDefaultRule time.Duration `json:"bucket_default_rule_ns,omitzero"`
 	// UndoWindow is the argument of expiry.UndoWindowOf.

@@ -107,7 +107,8 @@ func (in Inheritance) LabelVote(voter rollout.InheritingVoter, own, inEffect lab
 func (in Inheritance) Annotate(node string, differences []Difference) []Difference {
 	for i, d := range differences {
 		holders := in.Records[rollout.Flags].Holders(node, d.Setting)
-		if record := in.Records[rollout.ExternalLabels]; d.Setting == rollout.ExternalLabels {
+		if d.Setting == rollout.ExternalLabels {
+			record := in.Records[rollout.ExternalLabels]
 			holders = record.Holders(node, slices.Collect(maps.Keys(record.Settings))...)
 		}
 		differences[i].InheritedFrom = holders

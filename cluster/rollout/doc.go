@@ -1,9 +1,25 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package rollout
-
-// The code in inherited*.go keeps new nodes from outvoting the settings in effect.
+// Package rollout makes a rollout of configuration files take effect at one log index, and keeps
+// new nodes from outvoting the configuration in effect. It does no I/O: package cluster/settings
+// gathers its inputs and commits its decisions.
+//
+// # Hashes
+//
+// Each feature registers hashes of its settings with the node's [Registry]. The leader commits a
+// hash to the key-value store when a majority of the voters reports it; see [View.Decide]. A node
+// is outvoted if its own hash differs from the committed one. The committed hashes survive
+// restarts, so a voter that is down does not make a wrong configuration right.
+//
+// Only hashes are replicated, because configuration files hold credentials and refer to local
+// files. Package cluster/settings decides the settings whose values are replicated, such as the
+// retention and the external labels.
+//
+// # Inheritance
+//
+// Inheritance decides whose vote counts, for hashes and values alike. The leader replicates one
+// [InheritedRecord] for each group of settings, and updates it with [InheritedRecord.Next].
 //
 // A voter whose data directory has never run with the value in effect of a setting is an heir: its
 // vote is replaced with that value. All tallies count the replaced votes, so a majority still means
@@ -26,8 +42,4 @@ package rollout
 //   - When a single node grows into a cluster, the new nodes inherit all of its jobs, so these become
 //     jobs of the cluster. To keep a job on the first node alone, the operator must remove it there
 //     after the other nodes have joined, and add it again.
-//
-// The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
-//
-// This package only decides whose vote counts. Package cluster/rollout tallies the votes on
-// configuration files, and package cluster/settings those on cluster-wide settings.
+package rollout
