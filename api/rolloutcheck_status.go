@@ -6,7 +6,7 @@ package api
 // The code in rolloutcheck*.go compares the configuration of each node with the one in effect.
 //
 // It only reports. The rollout itself is in cluster/rollout, and the validation of files in
-// server.
+// server/configcheck.go.
 
 import (
 	"maps"
