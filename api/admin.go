@@ -38,7 +38,7 @@ type AdminOptions struct {
 	// Stored is like Config.Exact, but includes object storage even if queries leave it out, because
 	// deletes still apply there. If it is nil, Config.Exact is used.
 	Stored storage.Queryable
-	// Erase completes a tombstone cleanup; see cluster.Node.Erase. If it is nil, the Raft log and
+	// Erase completes a tombstone cleanup; see maintenance.Manager.Erase. If it is nil, the Raft log and
 	// snapshots keep deleted series until they are replaced.
 	Erase func(ctx context.Context, cleanup uint64, away []string) (unfinished []error)
 }

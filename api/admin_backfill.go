@@ -190,5 +190,5 @@ func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []s
 	case err != nil:
 		return nil, err
 	}
-	return a.cluster.AwaitAll(ctx, imported.Index, "")
+	return a.cluster.Requests.AwaitAll(ctx, imported.Index, "")
 }

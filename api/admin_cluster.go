@@ -34,7 +34,7 @@ func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResu
 	if err := a.cluster.TransferLeadership(ctx, id); err != nil {
 		return adminResult{}, membershipError(err)
 	}
-	leader, _ := a.cluster.Leader()
+	leader, _ := a.cluster.Roster.Leader()
 	return adminResult{data: struct {
 		Leader string `json:"leader"`
 	}{leader}}, nil
@@ -57,9 +57,9 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if ifUnreachable && a.isRunning(r.Context(), id) {
 		return adminResult{}, apiError{error: fmt.Errorf("node %s is running, so it was not removed", id), code: http.StatusConflict}
 	}
-	remove := a.cluster.RemovePeer
+	remove := a.cluster.Membership.RemovePeer
 	if force {
-		remove = a.cluster.ForceRemovePeer
+		remove = a.cluster.Membership.ForceRemovePeer
 	}
 	a.logger.Info("Received request to remove a node", "id", id, "force", force, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
@@ -75,7 +75,7 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 func (a admin) isRunning(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
-	return slices.ContainsFunc(a.cluster.Nodes(ctx), func(m peers.Status) bool {
+	return slices.ContainsFunc(a.cluster.Reporter.PollMembers(ctx), func(m peers.Status) bool {
 		return m.ID == id && (m.Role != peers.RoleUnreachable || m.Alive)
 	})
 }

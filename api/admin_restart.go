@@ -29,10 +29,10 @@ func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult,
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	if !slices.ContainsFunc(a.cluster.Nodes(ctx), func(s peers.Status) bool { return s.ID == id }) {
+	if !slices.ContainsFunc(a.cluster.Reporter.PollMembers(ctx), func(s peers.Status) bool { return s.ID == id }) {
 		return adminResult{}, apiError{error: fmt.Errorf("%s is not a cluster member", id), code: http.StatusNotFound}
 	}
-	resp, err := a.cluster.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
+	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
 		return adminResult{}, apiError{error: nodeError{id, err}, code: http.StatusServiceUnavailable}
 	}

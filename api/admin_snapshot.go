@@ -86,7 +86,7 @@ func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminRes
 	if err != nil {
 		return res, awaitError(res.index, fmt.Errorf("node %s: %w", a.id, err))
 	}
-	away, err := a.cluster.AwaitAll(ctx, res.index, s.ID)
+	away, err := a.cluster.Requests.AwaitAll(ctx, res.index, s.ID)
 	for _, id := range away {
 		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down, full or catching up, and may never create this snapshot", id))
 	}

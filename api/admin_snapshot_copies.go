@@ -112,7 +112,7 @@ func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) 
 		data T
 	}
 	answers, failures, err := askAll(queryLists(a).nodes(), func(id string) (answer, error) {
-		resp, err := a.cluster.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
+		resp, err := a.cluster.RPC.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
 		if err != nil {
 			return answer{}, err
 		}

@@ -100,7 +100,7 @@ func (a admin) onAllNodes(
 	}
 	ctx, cancel := progress.Watch(parent, maxStall)
 	defer cancel()
-	down, err = a.cluster.AwaitAll(ctx, res.index, task)
+	down, err = a.cluster.Requests.AwaitAll(ctx, res.index, task)
 	return res, down, awaitError(res.index, err)
 }
 
@@ -108,7 +108,7 @@ func (a admin) onAllNodes(
 func (a admin) commit(ctx context.Context, entry []byte) (adminResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	result, err := a.cluster.Propose(ctx, entry)
+	result, err := a.cluster.Requests.Propose(ctx, entry)
 	if err != nil {
 		return adminResult{}, err
 	}

@@ -113,7 +113,7 @@ func TestCleanupErasesAfterItsClientHasLeft(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	erased := false
 	i := newInstance(t, func(c *api.Config) {
-		c.Cluster = leavingClient{c.Cluster.(*node), leave}
+		c.Cluster = clusterOf(leavingClient{c.Cluster.Node.(*node), leave})
 		c.Admin.Erase = func(ctx context.Context, _ uint64, _ []string) []error {
 			erased = ctx.Err() == nil
 			return nil

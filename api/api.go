@@ -4,8 +4,6 @@
 package api
 
 import (
-	"context"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -26,10 +24,6 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
@@ -37,58 +31,6 @@ import (
 	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
-
-// Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
-// that block return when their context is done.
-type Cluster interface {
-	remotewrite.Proposer
-	rollout.Provider
-	attribute.FieldPublisher
-	// ID returns the ID of this node.
-	ID() string
-	// Ready returns nil if this node is ready to receive requests.
-	Ready() error
-	Stopping() bool
-	Removed() error
-	HasCaughtUp() bool
-	Recovering() error
-	HasQuorum() bool
-	CannotCatchUp(index uint64) error
-	// Staleness returns an upper bound on how far this node's state lags behind the leader's.
-	Staleness() time.Duration
-	// ReadIndex returns a log index that covers every entry acknowledged before the call.
-	ReadIndex(ctx context.Context) (uint64, error)
-	// Newest returns the limits for sample timestamps in the future. Timestamps up to sure are
-	// accepted, and timestamps after never are rejected permanently. In between, the clocks of the
-	// nodes disagree.
-	Newest() (sure, never time.Time)
-
-	// Leader returns the ID of the leader, and whether this node knows of one.
-	Leader() (id string, ok bool)
-	// Members returns the live nodes, sorted by ID.
-	Members() []cluster.Member
-	MembersChanged() <-chan struct{}
-	Servers() []string
-	// Nodes requests the status of all members. Members that do not respond are reported as
-	// unreachable.
-	Nodes(ctx context.Context) []peers.Status
-	// AwaitAll blocks until all live members have applied index and, unless task is empty, finished
-	// that background task. It returns the IDs of the members that are down.
-	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
-	// TransferLeadership transfers leadership to the given node, or to the best candidate if id is
-	// empty.
-	TransferLeadership(ctx context.Context, id string) error
-	// RemovePeer removes a node from the cluster.
-	RemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
-	ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
-	HeldUpgrade() *cluster.HeldUpgrade
-	ConfirmUpgrade(ctx context.Context) (cluster.Confirmation, error)
-	// HandlePeers registers h for the AskPeer requests that match an http.ServeMux pattern.
-	HandlePeers(pattern string, h http.Handler)
-	// AskPeer sends an HTTP request to a node, which may be this one. The caller must close the
-	// response body.
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-}
 
 // Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
 type Config struct {
@@ -178,7 +120,7 @@ func newAPI(cfg Config) *API {
 	a := &API{
 		cfg:         cfg,
 		cluster:     cfg.Cluster,
-		id:          cfg.Cluster.ID(),
+		id:          cfg.Cluster.Node.ID(),
 		logger:      cfg.Logger,
 		startTime:   time.Now().UTC(),
 		exports:     promgate.New(maxConcurrentExports),
@@ -191,7 +133,7 @@ func newAPI(cfg Config) *API {
 	}
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
-	receiversField.Publish(a.cluster, func() []string { return receivers(cfg.Write) })
+	receiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, a.islandNotice})
@@ -208,7 +150,7 @@ func (a *API) handler() (http.Handler, error) {
 	local.Get(metricUsagePath, metricUsage{a}.serveLocal)
 	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
-	a.cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
+	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
 	return a.recoverPanics(a.closeWhileUnready(a.authorize(a.withTracing(a.rejectCrossOrigin(routes))))), nil

@@ -5,6 +5,7 @@ package api_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -35,6 +36,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
@@ -42,6 +47,28 @@ import (
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
 )
+
+// fakeComponents is a node, or a wrapper that overrides some of its methods.
+type fakeComponents interface {
+	api.Readiness
+	api.Roster
+	api.Requests
+	api.Reporter
+	api.Membership
+	transport.PeerHTTP
+	Agreement() *rollout.Registry
+	Newest() (sure, never time.Time)
+	TransferLeadership(ctx context.Context, id string) error
+	HeldUpgrade() *raftnode.HeldUpgrade
+	ConfirmUpgrade(ctx context.Context) (settings.Confirmation, error)
+}
+
+func clusterOf(n fakeComponents) api.Cluster {
+	return api.Cluster{
+		Node: n, Roster: n, Requests: n, Reporter: n, Membership: n, RPC: n, Agreement: n.Agreement(), Newest: n.Newest,
+		TransferLeadership: n.TransferLeadership, HeldUpgrade: n.HeldUpgrade, ConfirmUpgrade: n.ConfirmUpgrade,
+	}
+}
 
 // instance is a complete API on top of a real state machine.
 type instance struct {
@@ -58,7 +85,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 	require.NoError(t, err)
 	budget := newBudget(t, registry, math.MaxInt64)
 	cfg := api.Config{
-		FSM: n.FSM, Cluster: n, Source: n.FSM, Exact: n.FSM.ExactQueryable(),
+		FSM: n.FSM, Cluster: clusterOf(n), Source: n.FSM, Exact: n.FSM.ExactQueryable(),
 		Oldest: func() int64 { t, _ := n.FSM.StartTime(); return t },
 		Budget: budget, Parser: parse, Engine: newEngine(parse),
 		PrometheusConfig: func() config.Config { return *prometheusConfig },

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -32,10 +33,10 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 	deadline := time.Now().Add(ruleTimeout)
 	for {
 		err := attempt(deadline)
-		if err == nil || time.Until(deadline) <= leaderRetryDelay || a.cluster.Leaderless() != nil {
+		if err == nil || time.Until(deadline) <= leaderRetryDelay || a.cluster.Requests.Leaderless() != nil {
 			return err
 		}
-		cluster.Sleep(ctx, leaderRetryDelay)
+		timeutil.Sleep(ctx, leaderRetryDelay)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -47,9 +48,9 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 // maxHeldBytes have arrived, because a frozen node never responds. The caller must close the body.
 func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopWatching := cluster.OnDeposed(a.cluster, leader, func() { cancel(errors.New("it is no longer the leader")) })
+	stopWatching := cluster.OnDeposed(a.cluster.Roster, leader, func() { cancel(errors.New("it is no longer the leader")) })
 	silence := time.AfterFunc(time.Until(deadline), func() { cancel(errSilentNode) })
-	resp, err := a.cluster.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
+	resp, err := a.cluster.RPC.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
 	silence.Stop()
 	var held []byte
 	if err == nil {

@@ -36,7 +36,7 @@ const (
 // ErrNoSchedule is returned by Begin on a node without an interval.
 var ErrNoSchedule = errors.New("this node has no backup schedule; start all nodes with --backup.interval, or remove the job that passes --if-due")
 
-// BackupCluster is the part of *cluster.Node that a BackupSchedule uses. The methods are documented
+// BackupCluster is the part of *replication.Path that a BackupSchedule uses. The methods are documented
 // there.
 type BackupCluster interface {
 	kv.Writer

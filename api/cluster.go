@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
@@ -30,7 +30,7 @@ type ClusterStatus struct {
 	// Level is the log format level in use, which all members support.
 	Level uint32 `json:"level"`
 	// HeldUpgrade is set while the level is held so that an upgrade can be undone.
-	HeldUpgrade *cluster.HeldUpgrade `json:"held_upgrade,omitempty"`
+	HeldUpgrade *raftnode.HeldUpgrade `json:"held_upgrade,omitempty"`
 	peers.Quorum
 	Series  SeriesUse      `json:"series"`
 	Senders []Sender       `json:"senders"`
@@ -99,10 +99,10 @@ func filesWarnings(members []peers.Status) []string {
 func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), clusterStatusTimeout)
 	defer cancel()
-	leader, _ := a.cluster.Leader()
-	members := a.cluster.Nodes(ctx)
+	leader, _ := a.cluster.Roster.Leader()
+	members := a.cluster.Reporter.PollMembers(ctx)
 	settings := a.cfg.FSM.Settings()
-	configuration := RolloutStatus(a.cluster.Agreement().View(), members)
+	configuration := RolloutStatus(a.cluster.Agreement.View(), members)
 	configuration = WithPushed(configuration, members, config.CurrentNumber(a.cfg.FSM))
 	resp := clusterResponse{
 		ClusterStatus: ClusterStatus{
@@ -122,7 +122,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		Nodes:  make([]nodeStatus, 0, len(members)),
 		Access: a.callerAccess(r),
 	}
-	if err := a.cluster.Removed(); err != nil {
+	if err := a.cluster.Node.Removed(); err != nil {
 		resp.Removed = err.Error()
 	}
 	if a.cfg.Retention.Hidden != nil {
@@ -143,7 +143,7 @@ func (a *API) startupWarning() string {
 	if a.hasCaughtUp() {
 		return ""
 	}
-	if err := a.cluster.Ready(); err != nil {
+	if err := a.cluster.Node.Ready(); err != nil {
 		return fmt.Sprintf("node %s: %s", a.id, err)
 	}
 	return ""

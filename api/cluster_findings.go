@@ -13,7 +13,6 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/health"
@@ -75,7 +74,7 @@ func diagnose(s *ClusterStatus, self, islandNotice string) []health.Finding {
 	d.add(health.Critical, "", s.RetentionWarning)
 	d.add(health.Warning, "", RolesWarning(s.Nodes), ReceiversWarning(s.Nodes))
 	d.add(health.Warning, "", s.FilesWarnings...)
-	d.add(health.Warning, "", cluster.SettingsWarnings(s.Nodes)...)
+	d.add(health.Warning, "", settings.Warnings(s.Nodes)...)
 	if slices.ContainsFunc(d.reachable, func(n nodeStatus) bool { return n.Version != d.reachable[0].Version }) {
 		d.add(health.Info, "", "the nodes run different versions; finish the rolling upgrade, one node at a time")
 	}
@@ -223,7 +222,7 @@ func (d *diagnosis) checkBucket(n nodeStatus) {
 }
 
 // checkConfiguration leaves a node that differs only in cluster-wide settings to
-// cluster.SettingsWarnings, which names the values, and one that is degraded by its differences to
+// settings.Warnings, which names the values, and one that is degraded by its differences to
 // checkFaults.
 func (d *diagnosis) checkConfiguration(n nodeStatus) {
 	isDegraded := slices.ContainsFunc(n.Degraded.get(), func(c health.Condition) bool {

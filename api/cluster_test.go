@@ -23,8 +23,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
@@ -56,7 +59,7 @@ type state struct {
 	NoLeader bool
 	NoQuorum bool
 	// The result of HeldUpgrade.
-	Held *cluster.HeldUpgrade
+	Held *raftnode.HeldUpgrade
 	// The result of Leaderless.
 	LeaderlessErr error
 	// The result of CannotCatchUp, together with LeaderlessErr.
@@ -131,11 +134,11 @@ func (n *node) Servers() []string { return append([]string{n.ID()}, n.now().Away
 
 func (n *node) Agreement() *rollout.Registry { return rollout.NewRegistry(n.ID()) }
 
-func (n *node) HeldUpgrade() *cluster.HeldUpgrade { return n.now().Held }
+func (n *node) HeldUpgrade() *raftnode.HeldUpgrade { return n.now().Held }
 
 // ConfirmUpgrade reports a confirmation at index 7 without changing anything.
-func (n *node) ConfirmUpgrade(context.Context) (cluster.Confirmation, error) {
-	return cluster.Confirmation{Index: 7}, n.now().MembershipErr
+func (n *node) ConfirmUpgrade(context.Context) (settings.Confirmation, error) {
+	return settings.Confirmation{Index: 7}, n.now().MembershipErr
 }
 
 // AddStatusField stores value for Nodes.
@@ -175,7 +178,7 @@ func (n *node) Leader() (string, bool) {
 }
 
 // Nodes returns this node and the members in state.Away.
-func (n *node) Nodes(context.Context) []peers.Status {
+func (n *node) PollMembers(context.Context) []peers.Status {
 	if n.now().Panic {
 		panic("on request")
 	}
@@ -248,15 +251,15 @@ func (n *node) AskPeer(ctx context.Context, id, method, uri string, header http.
 func (n *node) TransferLeadership(context.Context, string) error { return n.now().MembershipErr }
 
 // RemovePeer reports a removal at index 7 without changing anything.
-func (n *node) RemovePeer(context.Context, string) (*cluster.Removal, error) {
+func (n *node) RemovePeer(context.Context, string) (*membership.Removal, error) {
 	if err := n.now().MembershipErr; err != nil {
 		return nil, err
 	}
-	return &cluster.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
+	return &membership.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
 }
 
 // ForceRemovePeer is like RemovePeer, and reports a released setting.
-func (n *node) ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error) {
+func (n *node) ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error) {
 	removal, err := n.RemovePeer(ctx, id)
 	if err == nil {
 		removal.Released = []string{"rule_files"}

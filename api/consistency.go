@@ -182,12 +182,12 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	}
 	switch level {
 	case Bounded:
-		s := a.cluster.Staleness()
+		s := a.cluster.Requests.Staleness()
 		if s > opts.MaxStaleness {
 			return a.refuseStale(fmt.Errorf("state of this node is %s behind the leader, more than %s", formatStaleness(s), opts.MaxStaleness))
 		}
 	case Linearizable:
-		index, err := a.cluster.ReadIndex(ctx)
+		index, err := a.cluster.Requests.ReadIndex(ctx)
 		if err != nil {
 			return a.refuseStale(fmt.Errorf("read index: %w", err))
 		}
@@ -218,7 +218,7 @@ func (a *API) awaitIndex(ctx context.Context, index uint64) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("this node is at index %d", applied)
 		}
-		if err := a.cluster.CannotCatchUp(index); err != nil {
+		if err := a.cluster.Requests.CannotCatchUp(index); err != nil {
 			return err
 		}
 		wait, cancel := context.WithTimeout(ctx, catchUpCheckInterval)

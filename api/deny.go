@@ -62,7 +62,7 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 	if err != nil {
 		return adminResult{}, badData(err)
 	}
-	if err := a.cluster.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
+	if err := a.cluster.Node.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
 		return adminResult{}, err
 	}
 	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (kv.Changes, error) {

@@ -108,7 +108,7 @@ func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T,
 // members returns the IDs of the live nodes, starting with this node.
 func (a fanout) members() []string {
 	ids := []string{a.id}
-	for _, m := range a.cluster.Members() {
+	for _, m := range a.cluster.Roster.Members() {
 		if m.ID != a.id {
 			ids = append(ids, m.ID)
 		}
@@ -119,7 +119,7 @@ func (a fanout) members() []string {
 
 // fetch requests path from one node, which may be this one. It returns API errors as apiError.
 func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMessage, error) {
-	resp, err := a.cluster.AskPeer(ctx, id, http.MethodGet, "/api/v1"+path+"?"+query, nil, nil)
+	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodGet, "/api/v1"+path+"?"+query, nil, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -32,9 +32,9 @@ func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
 // A stopping node serves too, because load balancers need time to notice. It refuses only if it was
 // removed, or has no quorum, in which case requests that wait for a leader would delay the shutdown.
 func (a *API) checkServing() error {
-	if a.cluster.Stopping() {
-		err := a.cluster.Ready()
-		if !errors.Is(err, cluster.ErrDraining) || !a.cluster.HasQuorum() {
+	if a.cluster.Node.Stopping() {
+		err := a.cluster.Node.Ready()
+		if !errors.Is(err, cluster.ErrDraining) || !a.cluster.Roster.HasQuorum() {
 			return err
 		}
 	}
@@ -42,7 +42,7 @@ func (a *API) checkServing() error {
 	if a.caughtUp.Load() {
 		return nil
 	}
-	err := a.cluster.Ready()
+	err := a.cluster.Node.Ready()
 	switch {
 	// With these errors the node has still caught up, and it accepts deletes.
 	case err == nil, errors.Is(err, cluster.ErrDiskFull), errors.Is(err, cluster.ErrClockOff):
@@ -55,7 +55,7 @@ func (a *API) checkServing() error {
 }
 
 // hasCaughtUp also asks the cluster, because a node may lose its quorum before its first request.
-func (a *API) hasCaughtUp() bool { return a.caughtUp.Load() || a.cluster.HasCaughtUp() }
+func (a *API) hasCaughtUp() bool { return a.caughtUp.Load() || a.cluster.Node.HasCaughtUp() }
 
 // whenReady responds with 503, as Prometheus does, if checkServing fails. A read that explicitly
 // requests the local consistency level is served even before the node has caught up.
@@ -107,10 +107,10 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 // readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
 // stops the next node as soon as this one is ready.
 func readiness(c Cluster) error {
-	if err := c.Ready(); err != nil {
+	if err := c.Node.Ready(); err != nil {
 		return err
 	}
-	return c.Recovering()
+	return c.Node.Recovering()
 }
 
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load

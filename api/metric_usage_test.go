@@ -41,8 +41,9 @@ func newUsageInstance(t *testing.T) (i *queryInstance, used func() string) {
 	clock.Store(1e9)
 	i = newQueryInstance(t, func(c *api.Config) {
 		c.Parser = parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
+		n := usageCluster{node: c.Cluster.Node.(*node)}
 		c.Usage = usage.New(usage.Options{
-			Cluster: usageCluster{node: c.Cluster.(*node)}, State: c.FSM, Now: func() time.Time { return time.Unix(clock.Load(), 0) },
+			Requests: n, Roster: n, State: c.FSM, Now: func() time.Time { return time.Unix(clock.Load(), 0) },
 		})
 	})
 	for _, name := range []string{"a", "ab", "build_info", "target_info"} {

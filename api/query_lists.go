@@ -123,7 +123,7 @@ func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T
 // nodes returns the IDs of all members. It includes those that seem to be down, because a node that
 // a query overloads can look like that.
 func (a queryLists) nodes() []string {
-	ids := append(fanout(a).members(), a.cluster.Servers()...)
+	ids := append(fanout(a).members(), a.cluster.Roster.Servers()...)
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
@@ -154,7 +154,7 @@ func (a queryLists) cancelOn(ctx context.Context, node, id string) (query *query
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	resp, err := a.cluster.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
+	resp, err := a.cluster.RPC.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
 	if err != nil {
 		return nil, err
 	}

@@ -69,7 +69,7 @@ func (i *instance) awaitActive(t *testing.T, states string) []querystats.Active 
 func TestCancelRunningAndWaitingQueries(t *testing.T) {
 	var engine *query.Engine
 	i := newInstance(t, func(c *api.Config) {
-		c.Queries, c.Source, c.Exact, c.RemoteRead.Concurrency = querystats.New(c.Cluster.ID()), untilCanceled{}, untilCanceled{}, 1
+		c.Queries, c.Source, c.Exact, c.RemoteRead.Concurrency = querystats.New(c.Cluster.Node.ID()), untilCanceled{}, untilCanceled{}, 1
 		tracker, err := query.NewTracker(t.TempDir(), 1, c.Logger)
 		require.NoError(t, err)
 		o := engineOptions(c.Parser)
@@ -141,8 +141,8 @@ func TestCancelRunningAndWaitingQueries(t *testing.T) {
 
 func TestTopQueriesKeepTheirText(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) {
-		c.Queries = querystats.New(c.Cluster.ID())
-		c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"down": nil}}
+		c.Queries = querystats.New(c.Cluster.Node.ID())
+		c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"down": nil}})
 	})
 	texts := []string{"=1\n<b>\x1b", `up{a="http://h:1",b="x@y"}`, `up{a="http://h/?q=\"",b="\\"}`, `"__param_token":"`}
 	for _, text := range texts {

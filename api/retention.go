@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -24,7 +24,7 @@ import (
 // RetentionOptions provides the parts of the retention policy that depend on this node's
 // configuration. All functions are optional.
 type RetentionOptions struct {
-	// Own returns the cluster.Retention.Policy of this node, and how long the cluster keeps the series
+	// Own returns the settings.Retention.Policy of this node, and how long the cluster keeps the series
 	// that match no rule.
 	Own func() (policy string, otherSeries time.Duration)
 	// Paused reports whether the policy in effect lacks a majority.
@@ -123,7 +123,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 func (a *API) retentionDifferences(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
-	return cluster.RetentionWarnings(a.cluster.Nodes(ctx))
+	return settings.RetentionWarnings(a.cluster.Reporter.PollMembers(ctx))
 }
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.

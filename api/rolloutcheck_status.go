@@ -31,7 +31,7 @@ var (
 )
 
 // RolloutStatus returns the status of a cluster. members must have been polled for this call, as by
-// cluster.Node.Nodes. The view may be older: a member agrees only if the view has the very report
+// raftnode.Reporter.PollMembers. The view may be older: a member agrees only if the view has the very report
 // that the member has just announced, so a reload that returned before the poll is never missed.
 func RolloutStatus(view *rollout.View, members []peers.Status) rollout.Status {
 	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}

@@ -180,8 +180,9 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	write := remotewrite.New(remotewrite.Config{
 		Options:       a.cfg.Write,
 		FSM:           a.cfg.FSM,
-		Proposer:      a.cluster,
-		Cluster:       a.cluster,
+		Proposer:      a.cluster.Requests,
+		Leader:        a.cluster.Roster,
+		RPC:           a.cluster.RPC,
 		Newest:        a.cluster.Newest,
 		NodeID:        a.id,
 		Translation:   func() config.OTLPConfig { return a.cfg.PrometheusConfig().OTLPConfig },

@@ -32,7 +32,7 @@ func (a ruleGroups) fileGroups(ctx context.Context, id rulestore.ID) (groups []r
 }
 
 func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulestore.ID) ([]rulestore.Group, error) {
-	leader, ok := a.cluster.Leader()
+	leader, ok := a.cluster.Roster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
 		return a.localFileGroups(id), nil
 	}

@@ -46,7 +46,7 @@ func TestGrafanaSeesTheLeadersFiles(t *testing.T) {
 	leader := newInstance(t, func(c *api.Config) { c.RuleGroups.Files = ruleFile("/a&b.yml") })
 	i := newInstance(t, func(c *api.Config) {
 		withRulesAPI(c)
-		c.Cluster = &follower{node: c.Cluster.(*node), leader: leader}
+		c.Cluster = clusterOf(&follower{node: c.Cluster.Node.(*node), leader: leader})
 		c.RuleGroups.Files = ruleFile("/own.yml")
 	})
 	const file = rulesPath + "/%2Fa%26b.yml"
@@ -71,8 +71,8 @@ func TestGrafanaWithoutTheLeadersFiles(t *testing.T) {
 	peer, lastPod := &failingLeader{status: 500}, false
 	i := newInstance(t, func(c *api.Config) {
 		withRulesAPI(c)
-		peer.node = c.Cluster.(*node)
-		c.Cluster = peer
+		peer.node = c.Cluster.Node.(*node)
+		c.Cluster = clusterOf(peer)
 		c.Status.LastPod = func() bool { return lastPod }
 		c.RuleGroups.Files = ruleFile("a.yml")
 	})

@@ -25,15 +25,15 @@ import (
 const rulesPath = "/config/v1/rules"
 
 // storeCluster implements rulestore.Cluster.
-type storeCluster struct{ api.Cluster }
+type storeCluster struct{ api.Requests }
 
 func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) error {
-	return fsm.KVWriter{Proposer: c.Cluster}.Put(ctx, term, changes)
+	return fsm.KVWriter{Proposer: c.Requests}.Put(ctx, term, changes)
 }
 
 func withRulesAPI(c *api.Config) {
 	c.RuleGroups.Enable = true
-	c.RuleGroups.Store = rulestore.New(storeCluster{c.Cluster}, c.FSM, func(g rulestore.Group) error {
+	c.RuleGroups.Store = rulestore.New(storeCluster{c.Cluster.Requests}, c.FSM, func(g rulestore.Group) error {
 		return g.Validate(model.UTF8Validation, c.Parser)
 	})
 }

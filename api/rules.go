@@ -53,7 +53,7 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 			if ownErr == nil {
 				return nil
 			}
-			leader, ok := a.cluster.Leader()
+			leader, ok := a.cluster.Roster.Leader()
 			switch {
 			case !ok:
 				return errors.New("no leader: rules are not being evaluated")

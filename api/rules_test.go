@@ -102,8 +102,8 @@ func TestRulesOnAnyNode(t *testing.T) {
 	peer := &follower{leader: leader}
 	asked := &fakeRuler{err: errors.New("not here")}
 	other := newInstance(t, func(c *api.Config) {
-		peer.node = c.Cluster.(*node)
-		c.Cluster, c.Ruler = peer, asked
+		peer.node = c.Cluster.Node.(*node)
+		c.Cluster, c.Ruler = clusterOf(peer), asked
 		c.Site.ExternalURL = &url.URL{Scheme: "http", Host: "h:9090", Path: "/prefix"}
 	})
 	for _, path := range []string{"/rules", "/rules?type=alert&rule_name[]=B", "/alerts", "/alertmanagers", "/rules?group_limit=x"} {
@@ -147,7 +147,7 @@ func requireUnavailable(t *testing.T, a response, text string) {
 func newFollower(t *testing.T, body func(io.ReadCloser) io.ReadCloser) *instance {
 	leader := newInstance(t, func(c *api.Config) { c.Ruler = &fakeRuler{} })
 	return newInstance(t, func(c *api.Config) {
-		c.Cluster = &follower{node: c.Cluster.(*node), leader: leader, body: body}
+		c.Cluster = clusterOf(&follower{node: c.Cluster.Node.(*node), leader: leader, body: body})
 		c.Ruler = &fakeRuler{err: errors.New("not here")}
 	})
 }
@@ -200,29 +200,19 @@ func (*frozenLeader) AskPeer(ctx context.Context, _, _, _ string, _ http.Header,
 }
 
 func TestFrozenLeaderIsAbandonedWhenDeposed(t *testing.T) {
-	for name, tc := range map[string]struct {
-		cluster func(api.Cluster) api.Cluster
-		want    time.Duration
-	}{
-		"at the signal":    {func(c api.Cluster) api.Cluster { return c }, 1010 * time.Millisecond},
-		"at the next poll": {func(c api.Cluster) api.Cluster { return struct{ api.Cluster }{c} }, 1050 * time.Millisecond},
-	} {
-		t.Run(name, func(t *testing.T) {
-			i := newInstance(t, func(c *api.Config) {
-				c.Cluster = tc.cluster(&frozenLeader{follower{node: c.Cluster.(*node)}})
-				c.Ruler = &fakeRuler{err: errors.New("not here")}
-			})
-			synctest.Test(t, func(t *testing.T) {
-				time.AfterFunc(1010*time.Millisecond, func() { i.Set(state{NoLeader: true}) })
-				// The request ends during the pause before the next attempt.
-				ctx, cancel := context.WithTimeout(t.Context(), tc.want+time.Millisecond)
-				defer cancel()
-				w := httptest.NewRecorder()
-				i.handler.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/rules", nil))
-				require.Contains(t, w.Body.String(), "it is no longer the leader")
-			})
-		})
-	}
+	i := newInstance(t, func(c *api.Config) {
+		c.Cluster = clusterOf(&frozenLeader{follower{node: c.Cluster.Node.(*node)}})
+		c.Ruler = &fakeRuler{err: errors.New("not here")}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		time.AfterFunc(1010*time.Millisecond, func() { i.Set(state{NoLeader: true}) })
+		// The request ends during the pause before the next attempt.
+		ctx, cancel := context.WithTimeout(t.Context(), 1011*time.Millisecond)
+		defer cancel()
+		w := httptest.NewRecorder()
+		i.handler.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/rules", nil))
+		require.Contains(t, w.Body.String(), "it is no longer the leader")
+	})
 }
 
 // slowBody simulates a response body on a slow link.

@@ -91,7 +91,7 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 	}
 	silence := time.AfterFunc(timeout, func() { cancel(errSilentNode) })
 	header := http.Header{headerTargetFrames: {"1"}, headerTargetMoves: {"1"}}
-	resp, err := c.api.cfg.Cluster.AskPeer(requestCtx, id, http.MethodGet, c.uri, header, nil)
+	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, c.uri, header, nil)
 	silence.Stop()
 	if err == nil {
 		defer resp.Body.Close()

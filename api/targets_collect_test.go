@@ -33,6 +33,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // simulateTargets runs f in simulated time. The scrape manager resolves the host name, so the
@@ -93,7 +94,7 @@ func (c *twinCluster) Members() []cluster.Member {
 }
 
 func (c *twinCluster) AskPeer(ctx context.Context, _, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
-	cluster.Sleep(ctx, c.delay)
+	timeutil.Sleep(ctx, c.delay)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -107,8 +108,8 @@ func (c *twinCluster) AskPeer(ctx context.Context, _, method, uri string, header
 func newTwinCluster(t *testing.T) (*instance, *twinCluster) {
 	twins := &twinCluster{}
 	return newInstance(t, func(c *api.Config) {
-		twins.node = c.Cluster.(*node)
-		c.Cluster, c.Scraping = twins, newTargets(t)
+		twins.node = c.Cluster.Node.(*node)
+		c.Cluster, c.Scraping = clusterOf(twins), newTargets(t)
 		twins.config = *c
 	}), twins
 }
@@ -187,7 +188,7 @@ type pausingReader struct {
 }
 
 func (r pausingReader) Read(p []byte) (int, error) {
-	cluster.Sleep(r.ctx, r.pause)
+	timeutil.Sleep(r.ctx, r.pause)
 	if r.ctx.Err() != nil {
 		return 0, r.ctx.Err()
 	}
@@ -223,7 +224,7 @@ func TestTargetsReserveMemory(t *testing.T) {
 	for limit, want := range map[int64]int{4 << 20: http.StatusUnprocessableEntity, 16 << 20: http.StatusOK} {
 		simulateTargets(t, func(t *testing.T) {
 			i := newInstance(t, func(c *api.Config) {
-				c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": respondWith(map[string]string{"/api/v1/targets": "{}"})}}
+				c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": respondWith(map[string]string{"/api/v1/targets": "{}"})}})
 				c.Scraping, c.Budget = newTargets(t), newBudget(t, prometheus.NewRegistry(), limit)
 			})
 			require.Equal(t, want, i.get("/api/v1/targets").code)

@@ -65,7 +65,7 @@ func TestMovingTargetIsListedOnce(t *testing.T) {
 	} {
 		i := newInstance(t, func(cfg *api.Config) {
 			peer := respondWith(map[string]string{"/api/v1/targets": `{"activeTargets":[` + c.peerLists + `]}`})
-			cfg.Cluster, cfg.Scraper = fakePeers{cfg.Cluster.(*node), map[string]http.HandlerFunc{"b": peer}}, &fakeScraper{recent: c.former}
+			cfg.Cluster, cfg.Scraper = clusterOf(fakePeers{cfg.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": peer}}), &fakeScraper{recent: c.former}
 		})
 		got := i.get("/api/v1/targets").text
 		var nodes []string
@@ -84,7 +84,7 @@ func TestMovingTargetIsCountedOnce(t *testing.T) {
 	} {
 		i := newInstance(t, func(cfg *api.Config) {
 			peers := map[string]http.HandlerFunc{"b": respondWith(map[string]string{"/api/v1/targets": peerSends})}
-			cfg.Cluster, cfg.Scraper = fakePeers{cfg.Cluster.(*node), peers}, &fakeScraper{recent: []*scrape.Target{failedTarget("", time.Now())}}
+			cfg.Cluster, cfg.Scraper = clusterOf(fakePeers{cfg.Cluster.Node.(*node), peers}), &fakeScraper{recent: []*scrape.Target{failedTarget("", time.Now())}}
 		})
 		var got struct {
 			Data struct{ ActiveTargetCounts map[string]map[string]int }
@@ -109,7 +109,7 @@ func TestFormerTargetsAreSentOnlyOnRequest(t *testing.T) {
 func TestDiscoveryErrorsOfAllNodes(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) {
 		peer := respondWith(map[string]string{"/api/v1/targets": `{"discoveryErrors":[{"scrapePool":"j","error":"shared","nodes":["b"]}]}`})
-		c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": peer}}
+		c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": peer}})
 		c.Scraper = &fakeScraper{errs: map[string][]string{"j": {"shared", "http://u:hush@sd"}, "other": {"x"}}}
 	})
 	require.Contains(t, i.get("/api/v1/targets?countsOnly=true&scrapePool=j").text, `"discoveryErrors":[`+
@@ -127,7 +127,7 @@ func TestRelabelStepsOfRedactedLabels(t *testing.T) {
 	}
 	i := newInstance(t, func(c *api.Config) {
 		peer := respondWith(map[string]string{"/api/v1/targets/relabel_steps": rules})
-		c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": peer}}
+		c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": peer}})
 		c.Scraper = &fakeScraper{discovered: []labels.Labels{target("a", "hush1"), target("a", "hush2"), target("b", "hush2")}}
 	})
 	for _, c := range []struct {

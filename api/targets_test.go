@@ -55,7 +55,7 @@ func (c fakePeers) AskPeer(ctx context.Context, id, method, uri string, header h
 }
 
 func newInstanceWithPeers(t *testing.T, others map[string]http.HandlerFunc) *instance {
-	return newInstance(t, func(c *api.Config) { c.Cluster = fakePeers{c.Cluster.(*node), others} })
+	return newInstance(t, func(c *api.Config) { c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), others}) })
 }
 
 // respondWith returns a handler that responds to each path with the given JSON data.
@@ -108,7 +108,7 @@ func TestKeepDroppedTargets(t *testing.T) {
 	manager, err := scrape.NewManager(&scrape.Options{DiscoveryReloadOnStartup: true}, nil, nil, struct{ storage.Appendable }{}, nil, prometheus.NewRegistry())
 	require.NoError(t, err)
 	i := newInstance(t, func(c *api.Config) {
-		c.Cluster, c.Scraping = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": peer, "c": peer}}, manager
+		c.Cluster, c.Scraping = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": peer, "c": peer}}), manager
 	})
 	cfg, err := config.Load("scrape_configs: [{job_name: j, keep_dropped_targets: 3}]", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

@@ -58,10 +58,10 @@ func TestManyListsQueue(t *testing.T) {
 			i := newInstance(t, func(c *api.Config) {
 				withOneCPU(c)
 				c.Ruler = &fakeRuler{hook: build}
-				c.Cluster = fakePeers{c.Cluster.(*node), map[string]http.HandlerFunc{"b": func(w http.ResponseWriter, r *http.Request) {
+				c.Cluster = clusterOf(fakePeers{c.Cluster.Node.(*node), map[string]http.HandlerFunc{"b": func(w http.ResponseWriter, r *http.Request) {
 					build()
 					respondWith(map[string]string{path: "{}"})(w, r)
-				}}}
+				}}})
 			})
 			var clients sync.WaitGroup
 			for range 50 {

@@ -53,7 +53,7 @@ func closeIfUnavailable(ctx context.Context, err error) {
 
 // lacksQuorum reports whether this node has had current data since its start, and cannot reach a
 // quorum now.
-func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.HasQuorum() }
+func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.Roster.HasQuorum() }
 
 // stalenessWarning returns a warning if this node has no quorum, or lags too far behind for a bounded
 // read. An island adds its own warning instead.
@@ -62,9 +62,9 @@ func (a *API) stalenessWarning() string {
 	switch {
 	case !a.hasCaughtUp() || a.islandNotice() != "":
 		return ""
-	case !a.cluster.HasQuorum():
+	case !a.cluster.Roster.HasQuorum():
 		state = "has no quorum"
-	case a.cluster.Staleness() > a.cfg.Reads.MaxStaleness:
+	case a.cluster.Requests.Staleness() > a.cfg.Reads.MaxStaleness:
 		state = fmt.Sprintf("has not been up to date for more than %s", a.cfg.Reads.MaxStaleness)
 	default:
 		return ""

@@ -42,7 +42,7 @@ func requireShared(t *sim, nodes []*testNode, want string) {
 	for range 120 {
 		for _, n := range nodes {
 			if !n.down {
-				require.Equal(t, want, fmt.Sprint(n.SharedAddresses()), n.ID())
+				require.Equal(t, want, fmt.Sprint(n.Roster.SharedAddresses()), n.ID())
 			}
 		}
 		time.Sleep(time.Second / 2)

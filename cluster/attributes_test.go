@@ -22,11 +22,11 @@ func TestAttributesReachAllMembers(t *testing.T) {
 		absent, scrape := attribute.NewKey[*int]("absent"), attribute.NewKey[int]("scrape")
 		nodes := startCluster(t, nil)
 		for _, n := range nodes {
-			absent.Publish(n, func() *int { return nil })
+			absent.Publish(n.Reporter, func() *int { return nil })
 		}
 		time.Sleep(time.Second)
-		changed := nodes[2].MembersChanged()
-		scrape.Publish(nodes[0], func() int { return 1 })
+		changed := nodes[2].Roster.MembersChanged()
+		scrape.Publish(nodes[0].Reporter, func() int { return 1 })
 		select {
 		case <-changed:
 		case <-time.After(10 * time.Second):
@@ -35,14 +35,14 @@ func TestAttributesReachAllMembers(t *testing.T) {
 		for _, n := range nodes {
 			require.Eventually(t, func() bool {
 				text := ""
-				for _, m := range n.Members() {
+				for _, m := range n.Roster.Members() {
 					text += fmt.Sprint(m.ID, string(m.Told[scrape.Name()]), string(m.Told[absent.Name()]), " ")
 				}
 				return text == "n01 n1 n2 "
-			}, 60*time.Second, 10*time.Millisecond, "%v", n.Members())
+			}, 60*time.Second, 10*time.Millisecond, "%v", n.Roster.Members())
 		}
 		nodes[1].crash()
-		require.Eventually(t, func() bool { return len(nodes[2].Members()) == 2 }, 60*time.Second, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return len(nodes[2].Roster.Members()) == 2 }, 60*time.Second, 10*time.Millisecond)
 	})
 }
 
@@ -55,24 +55,24 @@ func TestAttributeStates(t *testing.T) {
 		log := &logBuffer{}
 		nodes := startCluster(t, func(c *cluster.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 		reader := nodes[0]
-		count.Publish(nodes[1], func() int { return 7 })
-		attribute.NewKey[string](count.Name()).Publish(nodes[2], func() string { return "seven" })
+		count.Publish(nodes[1].Reporter, func() int { return 7 })
+		attribute.NewKey[string](count.Name()).Publish(nodes[2].Reporter, func() string { return "seven" })
 		time.Sleep(time.Second)
 
-		members, statuses := reader.Members(), reader.Nodes(t.Context())
+		members, statuses := reader.Roster.Members(), reader.Reporter.PollMembers(t.Context())
 		for i, want := range []attribute.State{attribute.NotReported, attribute.Present, attribute.Undecodable} {
 			require.Equal(t, want, count.Get(members[i]).State, members[i].ID)
 			require.Equal(t, want, count.Get(statuses[i]).State, statuses[i].ID)
 		}
-		require.Equal(t, 7, attribute.Lookup(count, reader.Reports(), "n1").Value)
-		require.ErrorContains(t, attribute.Lookup(count, reader.Reports(), "n2").Err, `"count"`)
+		require.Equal(t, 7, attribute.Lookup(count, reader.Roster.Reports(), "n1").Value)
+		require.ErrorContains(t, attribute.Lookup(count, reader.Roster.Reports(), "n2").Err, `"count"`)
 		require.Equal(t, 3.0, reader.metric(failures))
 		require.Equal(t, 1, strings.Count(log.String(), "peer=n2 attribute=count"))
 
 		// The report of a node that is only reachable through a third one is stale.
 		t.net.Cut(false, flowsBetween(reader, nodes[1:2])...)
 		time.Sleep(cluster.DefaultElectionTimeout + time.Second)
-		members = reader.Members()
+		members = reader.Roster.Members()
 		require.Len(t, members, 3)
 		require.Equal(t, "n2", members[1].Relay)
 		stale := count.Get(members[1])
@@ -80,7 +80,7 @@ func TestAttributeStates(t *testing.T) {
 		last, ok := stale.LastKnown()
 		require.True(t, ok)
 		require.Equal(t, 7, last)
-		require.Equal(t, attribute.Stale, attribute.Lookup(count, reader.Reports(), "n1").State)
-		require.Equal(t, attribute.Stale, count.Get(reader.Nodes(t.Context())[1]).State)
+		require.Equal(t, attribute.Stale, attribute.Lookup(count, reader.Roster.Reports(), "n1").State)
+		require.Equal(t, attribute.Stale, count.Get(reader.Reporter.PollMembers(t.Context())[1]).State)
 	})
 }

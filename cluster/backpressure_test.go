@@ -37,7 +37,7 @@ func (n *testNode) breakFlushes() (repair func()) {
 
 // scrape commits one sample as a scrape of target i does.
 func (n *testNode) scrape(i int) error {
-	_, err := n.Propose(n.t.Context(), scrapeEntry(i))
+	_, err := n.Requests.Propose(n.t.Context(), scrapeEntry(i))
 	return err
 }
 
@@ -54,7 +54,7 @@ func startSmallCluster(t *sim) (leader *testNode, followers []*testNode) {
 	for i := range 3 {
 		cfg := cluster.Config{NodeID: fmt.Sprint("n", i), BootstrapExpect: 3}
 		for _, n := range nodes {
-			cfg.Peers = append(cfg.Peers, n.Address())
+			cfg.Peers = append(cfg.Peers, n.Roster.Address())
 		}
 		nodes = append(nodes, startNodeWith(t, cfg, 0, storage.Options{FreezeSamples: 20}, nil))
 	}
@@ -69,7 +69,7 @@ func startSmallCluster(t *sim) (leader *testNode, followers []*testNode) {
 func TestStalledFollowers(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := startSmallCluster(t)
-		term := leader.CurrentTerm()
+		term := leader.Roster.CurrentTerm()
 		repairFirst := followers[0].breakFlushes()
 		for i := range 200 {
 			leader.mustWrite(i)
@@ -90,7 +90,7 @@ func TestStalledFollowers(t *testing.T) {
 			n.waitCount(550)
 		}
 		leader.mustWrite(550)
-		require.Equal(t, term, leader.CurrentTerm())
+		require.Equal(t, term, leader.Roster.CurrentTerm())
 	})
 }
 
@@ -99,7 +99,7 @@ func TestStalledFollowers(t *testing.T) {
 func TestStalledLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := startSmallCluster(t)
-		term := leader.CurrentTerm()
+		term := leader.Roster.CurrentTerm()
 		repair := leader.breakFlushes()
 		written := 0
 		for ; !leader.fsm.Storage().FlushBehind(); written++ {
@@ -118,7 +118,7 @@ func TestStalledLeader(t *testing.T) {
 		repair()
 		scrapes.Wait()
 		leader.waitCount(written + 201)
-		require.Equal(t, term, leader.CurrentTerm())
+		require.Equal(t, term, leader.Roster.CurrentTerm())
 	})
 }
 
@@ -131,7 +131,7 @@ func TestTimeoutOnStalledLeader(t *testing.T) {
 		for i := 0; err == nil; i++ {
 			require.Less(t, i, 1000)
 			ctx, cancel := context.WithTimeout(t.Context(), cluster.DefaultElectionTimeout) // Before it is replaced.
-			_, err = leader.Propose(ctx, scrapeEntry(i))
+			_, err = leader.Requests.Propose(ctx, scrapeEntry(i))
 			cancel()
 		}
 		require.ErrorIs(t, err, cluster.ErrNoLeader)

@@ -47,7 +47,7 @@ func TestNoBootstrapWhileAnotherPeerMayExist(t *testing.T) {
 				cfg.NodeID, cfg.ListenAddress = "n0", ownAddress
 				n := startNode(t, cfg)
 				time.Sleep(40 * time.Second)
-				_, hasLeader := n.Leader()
+				_, hasLeader := n.Roster.Leader()
 				require.False(t, hasLeader)
 			})
 		})

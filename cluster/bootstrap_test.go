@@ -33,7 +33,7 @@ func startGroup(t *sim, expect ...int) (nodes []*testNode) {
 	for i, e := range expect {
 		cfg := cluster.Config{NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: e, Peers: []string{"127.0.0.1:1"}}
 		if i > 0 {
-			cfg.Peers = []string{nodes[0].Address()}
+			cfg.Peers = []string{nodes[0].Roster.Address()}
 		}
 		nodes = append(nodes, startNode(t, cfg))
 	}
@@ -64,7 +64,7 @@ func TestBootstrapFailureReasons(t *testing.T) {
 	t.Run("duplicate node ID", func(t *testing.T) {
 		simulate(t, func(t *sim) {
 			a := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{"127.0.0.1:1"}})
-			b := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{a.Address()}})
+			b := startNode(t, cluster.Config{NodeID: "a", BootstrapExpect: 2, Peers: []string{a.Roster.Address()}})
 			b.waitNotReadyReason("1 of 2 found", "two live nodes have the ID a")
 		})
 	})

@@ -28,7 +28,7 @@ func linkOf(a, b *testNode) []simnet.Flow { return flowsBetween(a, []*testNode{b
 func (c *slowCluster) elections() (n int) {
 	for _, node := range c.nodes {
 		if !node.down {
-			n = max(n, int(node.CurrentTerm()-c.term))
+			n = max(n, int(node.Roster.CurrentTerm()-c.term))
 		}
 	}
 	return n
@@ -55,7 +55,7 @@ func TestLeaderWithBrokenLinkHandsOver(t *testing.T) {
 				_, err := cut.write(ctx, 1)
 				require.NoError(t, err)
 				time.Sleep(time.Minute)
-				require.True(t, third.IsLeader())
+				require.True(t, third.Roster.IsLeader())
 				require.Equal(t, 1, c.elections())
 				require.NoError(t, cut.Ready())
 				require.Equal(t, []health.Reason{health.BrokenLink}, append(c.leader.degraded(), cut.degraded()...), "one end reports the link")
@@ -102,7 +102,7 @@ func TestDeadFollowerIsNoBrokenLink(t *testing.T) {
 		// Nor does it make the voters look alike.
 		t.net.Cut(false, slices.Concat(linkOf(c.leader, c.rest[1]), linkOf(c.rest[1], c.rest[2]))...)
 		time.Sleep(2 * time.Minute)
-		require.True(t, c.rest[3].IsLeader())
+		require.True(t, c.rest[3].Roster.IsLeader())
 		require.Equal(t, 1, c.elections())
 	})
 }
@@ -112,7 +112,7 @@ func TestTwoBrokenLinksCauseOneTransfer(t *testing.T) {
 		c := startLinkedCluster(t, 5)
 		t.net.Cut(false, slices.Concat(linkOf(c.leader, c.rest[0]), linkOf(c.rest[1], c.rest[2]))...)
 		time.Sleep(2 * time.Minute)
-		require.True(t, c.rest[3].IsLeader())
+		require.True(t, c.rest[3].Roster.IsLeader())
 		require.Equal(t, 1, c.elections())
 		c.requireReadyFor(time.Second, c.nodes...)
 	})

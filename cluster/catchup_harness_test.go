@@ -46,7 +46,7 @@ func (n *testNode) fill(from, to int) {
 				}
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-			_, err := b.Commit(ctx, n)
+			_, err := b.Commit(ctx, n.Requests)
 			cancel()
 			b.Release()
 			require.NoError(n.t, err)
@@ -62,7 +62,7 @@ func (n *testNode) padLog() {
 		g.Go(func() error {
 			for range 20 {
 				ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-				_, err := n.Propose(ctx, entry.EncodeNoop())
+				_, err := n.Requests.Propose(ctx, entry.EncodeNoop())
 				cancel()
 				if err != nil {
 					return err
@@ -118,7 +118,7 @@ func newInSync(t *sim, change func(*cluster.Config)) *lagging {
 			AdvertiseAddress: p.ln.Addr().String(),
 		}
 		for _, n := range l.nodes {
-			cfg.Peers = append(cfg.Peers, n.Address())
+			cfg.Peers = append(cfg.Peers, n.Roster.Address())
 		}
 		if change != nil {
 			change(&cfg)
@@ -126,7 +126,7 @@ func newInSync(t *sim, change func(*cluster.Config)) *lagging {
 		l.nodes = append(l.nodes, startNodeWith(t, cfg, 0, storage.Options{MaxBlockSpan: 2 * time.Hour}, p))
 	}
 	// Let the first node find the others too, in case it restarts with an empty directory.
-	l.nodes[0].cfg.Peers = []string{l.nodes[1].Address(), l.nodes[2].Address()}
+	l.nodes[0].cfg.Peers = []string{l.nodes[1].Roster.Address(), l.nodes[2].Roster.Address()}
 	for _, n := range l.nodes {
 		n.waitReady()
 	}

@@ -65,7 +65,7 @@ func TestRebootNeedsOnlyTheLog(t *testing.T) {
 				returned, _ := n.fsm.Applied()
 				l.leader.eventually("the log shrinks again", func() bool {
 					l.tryToTruncate(t)
-					return l.leader.FirstLogIndex() > returned
+					return l.leader.Log.FirstLogIndex() > returned
 				})
 			})
 		})
@@ -85,7 +85,7 @@ func TestLogForMemberCoversAnHour(t *testing.T) {
 				l.restartPeers(behindFor)
 				n.proxy.rejectRaft.Store(true)
 				n.start()
-				n.eventually("the node reports", func() bool { return len(l.leader.Reports()) == 2 && len(l.other.Reports()) == 2 })
+				n.eventually("the node reports", func() bool { return len(l.leader.Roster.Reports()) == 2 && len(l.other.Roster.Reports()) == 2 })
 				l.tryToTruncate(t)
 				n.proxy.rejectRaft.Store(false)
 				n.waitReady()
@@ -108,10 +108,10 @@ func TestLogForAbsentMemberGivesWayToWrites(t *testing.T) {
 		l.behind.crash()
 		l.total, l.missing = l.total+6, l.missing+6
 		l.advance(t)
-		require.LessOrEqual(t, l.leader.FirstLogIndex(), absent)
+		require.LessOrEqual(t, l.leader.Log.FirstLogIndex(), absent)
 
 		free.Store(minFree + 1)
-		l.leader.eventually("the log is truncated", func() bool { return l.leader.FirstLogIndex() > absent+1 })
+		l.leader.eventually("the log is truncated", func() bool { return l.leader.Log.FirstLogIndex() > absent+1 })
 		free.Store(10 * minFree)
 		l.behind.start()
 		l.requireCaughtUp(t)

@@ -95,13 +95,13 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		n.eventually("half of the snapshot is fetched", func() bool {
 			st = n.CatchUp()
 			// By now, the leader's offers have been failing for longer than a heartbeat timeout.
-			leader, _ := n.Leader()
+			leader, _ := n.Roster.Leader()
 			return st != nil && st.FetchBytes > 0 && st.FetchedBytes > st.FetchBytes/2 && leader == l.leader.ID()
 		})
 		require.Equal(t, total, st.FetchBytes)
 		require.Equal(t, l.leader.ID(), st.Source)
 		require.NotEmpty(t, st.Started)
-		for _, s := range l.other.Nodes(t.Context()) {
+		for _, s := range l.other.Reporter.PollMembers(t.Context()) {
 			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshotstore.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
 		require.ErrorContains(t, n.Ready(), "fetching a snapshot from node "+l.leader.ID())
@@ -254,11 +254,11 @@ func catchesUpWithoutItsSource(t *sim) bool {
 	require.Equal(t, l.leader.ID(), source)
 	// The wiped node cannot vote, so the leadership must be transferred before the source dies.
 	l.leader.transfer("")
-	n.eventually("a new leader is elected", func() bool { id, ok := n.Leader(); return ok && id != source })
+	n.eventually("a new leader is elected", func() bool { id, ok := n.Roster.Leader(); return ok && id != source })
 	l.leader.crash()
 	led := time.Now()
 	n.eventually("the node is ready or has lost its leader", func() bool {
-		if _, ok := n.Leader(); ok {
+		if _, ok := n.Roster.Leader(); ok {
 			led = time.Now()
 		}
 		return n.Ready() == nil || time.Since(led) > time.Minute
@@ -317,17 +317,17 @@ func TestCatchUpSlowerThanTheLog(t *testing.T) {
 		n.start()
 		n.eventually("the download starts", func() bool { return n.fetched() > 0 })
 		fetching := n.CatchUp().Index
-		repeated, err := l.leader.AppliedEntry(l.leader.put(strings.Repeat("m", 4<<10), l.leader.fsm.MaxTime(), 1).Index)
+		repeated, err := l.leader.Log.AppliedEntry(l.leader.put(strings.Repeat("m", 4<<10), l.leader.fsm.MaxTime(), 1).Index)
 		require.NoError(t, err)
 		for range 3 {
 			for range 300 {
-				_, err := l.leader.Propose(t.Context(), repeated)
+				_, err := l.leader.Requests.Propose(t.Context(), repeated)
 				require.NoError(t, err)
 			}
 			require.NoError(t, l.leader.Snapshot(t.Context()))
 		}
 		require.Less(t, n.fetched(), total)
-		require.Greater(t, l.leader.FirstLogIndex(), fetching)
+		require.Greater(t, l.leader.Log.FirstLogIndex(), fetching)
 		time.Sleep(time.Minute)
 		l.requireCaughtUp(t)
 		require.Less(t, n.fetched(), total*3/2)

@@ -31,7 +31,7 @@ func startWithClocks(t *sim) (nodes []*testNode, off map[string]*atomic.Int64) {
 
 // clockOffset returns the clock offset of n in the cluster status that other collects.
 func (n *testNode) clockOffset(other *testNode) time.Duration {
-	for _, s := range other.Nodes(n.t.Context()) {
+	for _, s := range other.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == n.ID() {
 			return time.Duration(s.ClockOffset * float64(time.Second))
 		}
@@ -54,15 +54,15 @@ func TestClockOfOneNodeWrong(t *testing.T) {
 						o.waitReady()
 					}
 				}
-				sure, never := n.Newest()
+				sure, never := n.Clock.Newest()
 				require.WithinDuration(t, time.Now().Add(min(by, 0)+peers.MaxAhead), sure, time.Minute)
 				require.WithinDuration(t, time.Now().Add(max(by, 0)+peers.MaxAhead), never, time.Minute)
-				oldest, newest := n.OwnTimes()
+				oldest, newest := n.Clock.OwnTimes()
 				require.WithinDuration(t, time.Now(), oldest, time.Minute)
 				require.WithinDuration(t, time.Now(), newest, time.Minute)
 				require.InDelta(t, by.Seconds(), n.metric("deucalion_cluster_clock_offset_seconds"), 5)
 				require.Eventually(t, func() bool {
-					id, ok := n.Leader()
+					id, ok := n.Roster.Leader()
 					return ok && id != n.ID()
 				}, 60*time.Second, 20*time.Millisecond, "the node with the wrong clock is still the leader")
 				n.eventually("the offset appears in the cluster status", func() bool { return (n.clockOffset(nodes[0]) - by).Abs() < 5*time.Second })
@@ -98,7 +98,7 @@ func TestClockWrongWithoutSuccessor(t *testing.T) {
 		for ctx.Err() == nil {
 			err := rest[0].Ready()
 			require.Error(t, err)
-			if errors.Is(err, cluster.ErrClockOff) && rest[0].count() == 2 && rest[0].Staleness() < time.Second {
+			if errors.Is(err, cluster.ErrClockOff) && rest[0].count() == 2 && rest[0].Requests.Staleness() < time.Second {
 				break
 			}
 			time.Sleep(time.Millisecond)

@@ -65,7 +65,7 @@ func TestSlowerFollowerSyncsLess(t *testing.T) {
 
 		for i := range 10 {
 			time.Sleep(time.Duration(i) * time.Millisecond)
-			index, err := far.ReadIndex(ctx)
+			index, err := far.Requests.ReadIndex(ctx)
 			require.NoError(t, err)
 			start := time.Now()
 			require.NoError(t, far.fsm.Wait(ctx, index))
@@ -96,7 +96,7 @@ func (n *testNode) scrapeTarget(target, series int, at int64) time.Duration {
 		b.Add(storage.Sample{T: at, V: 1})
 	}
 	start := time.Now()
-	_, err := b.Commit(n.t.Context(), n)
+	_, err := b.Commit(n.t.Context(), n.Requests)
 	assert.NoError(n.t, err)
 	return time.Since(start)
 }
@@ -139,7 +139,7 @@ func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 			defer b.Release()
 			b.Series(labels.FromStrings("__name__", "m", "id", strconv.Itoa(id), "padding", strings.Repeat("x", size)))
 			b.Add(storage.Sample{T: 1_000_000, V: 1})
-			out, err := b.Commit(ctx, leader)
+			out, err := b.Commit(ctx, leader.Requests)
 			assert.NoError(t, err)
 			return out.Index
 		}
@@ -208,7 +208,7 @@ func TestConfirmLeaderCommitsDeferredScrapes(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 		require.Equal(t, 3, leader.samples())
-		require.NoError(t, leader.ConfirmLeader(t.Context()))
+		require.NoError(t, leader.Requests.ConfirmLeader(t.Context()))
 		require.Equal(t, 6, leader.samples())
 	})
 }
@@ -227,7 +227,7 @@ func TestDeferredScrapesSurviveTransfer(t *testing.T) {
 			scrapes.Go(func() { n.scrapeTarget(i, 1, 1_015_000) })
 		}
 		time.Sleep(10 * time.Millisecond)
-		require.NoError(t, leader.TransferLeadership(t.Context(), followers[0].ID()))
+		require.NoError(t, leader.Failover.TransferLeadership(t.Context(), followers[0].ID()))
 		scrapes.Wait()
 		require.Equal(t, 6, followers[0].samples())
 	})

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/replication"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/durable"
@@ -101,7 +102,7 @@ type Config struct {
 	QuotaExhausted func() bool
 
 	// UpgradeUndoWindow is how long the cluster keeps its log format level after all members support a
-	// higher one, unless Node.ConfirmUpgrade is called. The longest value of any member applies. The
+	// higher one, unless settings.Manager.ConfirmUpgrade is called. The longest value of any member applies. The
 	// default is to raise the level at once.
 	UpgradeUndoWindow time.Duration
 
@@ -157,15 +158,15 @@ type Config struct {
 	// times: once encoded for each other node, and once decoded. The limit applies separately to
 	// the leader's own writes, such as rule results.
 	MaxInFlightBytes int64
-	// MaxStaleness is the Node.Staleness above which the node is not ready (default 10 s).
+	// MaxStaleness is the staleness above which the node is not ready (default 10 s).
 	MaxStaleness time.Duration
 
 	// Settings returns the replicated settings as this node is configured, including Bucket and
 	// BucketRetention. The leader replicates the values that a majority of all voters agrees on.
 	// ClusterID and MinVersion are ignored. nil leaves the settings unchanged.
 	Settings func() entry.Settings
-	// Retention returns this node's vote for Node.RetentionVotes. nil keeps everything.
-	Retention func() Retention
+	// Retention returns this node's vote on the retention. nil keeps everything.
+	Retention func() settings.Retention
 	// Now returns the wall clock time (default time.Now).
 	Now func() time.Time
 	// loopback is the result of membership.LoopbackID, unless a test sets it.

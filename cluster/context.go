@@ -5,16 +5,9 @@ package cluster
 
 import (
 	"context"
-	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
-	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
-
-// Sleep waits until d has passed or ctx is done.
-func Sleep(ctx context.Context, d time.Duration) {
-	timeutil.Sleep(ctx, d)
-}
 
 // FailFast returns a context whose requests do not wait for a leader once Node.Leaderless returns
 // an error. It is for the requests of clients, which can turn to another node. Scrapes and rules

@@ -223,7 +223,7 @@ func TestMovedClusterIgnoresRetiredMachines(t *testing.T) {
 }
 
 func (n *testNode) crashWithUnlistedBlock() {
-	_, err := n.Propose(n.t.Context(), entry.EncodeClean("flush")) // A cleanup freezes the memtable.
+	_, err := n.Requests.Propose(n.t.Context(), entry.EncodeClean("flush")) // A cleanup freezes the memtable.
 	require.NoError(n.t, err)
 	n.eventually("a block is flushed", func() bool { return len(n.glob("live/*/position-*")) > 0 })
 	n.crash()

@@ -39,7 +39,7 @@ func newCorruptSource(t *sim) *corruptSource {
 	for _, n := range []*testNode{c.leader, c.other} {
 		require.NoError(t, n.Snapshot(t.Context()))
 	}
-	c.want, c.term = c.leader.content(), c.leader.CurrentTerm()
+	c.want, c.term = c.leader.content(), c.leader.Roster.CurrentTerm()
 	return c
 }
 
@@ -85,11 +85,11 @@ func TestLeaderWithCorruptBlockHandsOver(t *testing.T) {
 		"voter":    func(c *corruptSource) { c.behind.start() },
 		"new disk": func(c *corruptSource) { c.behind.wipe(); c.behind.start() },
 		"non-voter": func(c *corruptSource) {
-			_, err := c.leader.RemovePeer(c.t.Context(), c.behind.ID())
+			_, err := c.leader.Membership.RemovePeer(c.t.Context(), c.behind.ID())
 			require.NoError(c.t, err)
 			cfg := c.behind.cfg
 			cfg.NodeID, cfg.Dir, cfg.AdvertiseAddress = "n3", "", ""
-			cfg.Peers = []string{c.leader.Address(), c.other.Address()}
+			cfg.Peers = []string{c.leader.Roster.Address(), c.other.Roster.Address()}
 			c.behind = startNodeWith(c.t, cfg, 0, storage.Options{MaxBlockSpan: 2 * time.Hour}, nil)
 			c.nodes = []*testNode{c.leader, c.other, c.behind}
 		},
@@ -99,10 +99,10 @@ func TestLeaderWithCorruptBlockHandsOver(t *testing.T) {
 				c := newCorruptSource(t)
 				flipBit(t, c.leader.chunksOf(10))
 				restart(c)
-				c.leader.eventually("the leader hands over", c.other.IsLeader)
+				c.leader.eventually("the leader hands over", c.other.Roster.IsLeader)
 				require.Equal(t, []health.Reason{health.CorruptSnapshot, health.CorruptData}, c.leader.degraded())
 				c.requireHealed(1)
-				require.Equal(t, c.term+1, c.other.CurrentTerm())
+				require.Equal(t, c.term+1, c.other.Roster.CurrentTerm())
 			})
 		})
 	}
@@ -129,7 +129,7 @@ func TestCatchUpFromTwoCorruptNodes(t *testing.T) {
 					c.other.fsm.Storage().Scrub()
 				}
 				time.Sleep(30 * time.Second)
-				require.Equal(t, c.term, c.leader.CurrentTerm(), "a shared fault moves nothing")
+				require.Equal(t, c.term, c.leader.Roster.CurrentTerm(), "a shared fault moves nothing")
 				c.behind.wipe()
 				c.behind.start()
 				require.Eventually(t, func() bool { return c.behind.Ready() == nil }, 3*time.Minute, time.Second)
@@ -150,7 +150,7 @@ func TestSameBlockCorruptEverywhereMovesLeaderOnce(t *testing.T) {
 		c.behind.wipe()
 		c.behind.start()
 		time.Sleep(7 * time.Minute)
-		require.Equal(t, c.term+1, c.other.CurrentTerm())
+		require.Equal(t, c.term+1, c.other.Roster.CurrentTerm())
 		require.Zero(t, c.behind.metric("deucalion_raft_snapshot_installs_total"))
 		require.Empty(t, c.exited)
 		c.other.mustWrite(1)
@@ -184,7 +184,7 @@ func TestLeaderReplacesCorruptSnapshot(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				require.Empty(t, c.leader.degraded())
 				require.Equal(t, c.want, c.behind.content())
-				require.Equal(t, c.term, c.leader.CurrentTerm())
+				require.Equal(t, c.term, c.leader.Roster.CurrentTerm())
 				require.Empty(t, c.exited)
 			})
 		})

@@ -36,7 +36,7 @@ func (n *testNode) put(name string, at int64, v float64) fsm.Outcome {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", name))
 	b.Add(storage.Sample{T: at, V: v})
-	out, err := b.Commit(ctx, n)
+	out, err := b.Commit(ctx, n.Requests)
 	require.NoError(n.t, err)
 	return out
 }
@@ -44,7 +44,7 @@ func (n *testNode) put(name string, at int64, v float64) fsm.Outcome {
 // snapshotOfBlocks takes a snapshot in which all samples are in blocks.
 func (n *testNode) snapshotOfBlocks() {
 	n.t.Helper()
-	r, err := n.Propose(n.t.Context(), entry.EncodeClean(fmt.Sprint("clean-", time.Now().UnixNano(), n.ID())))
+	r, err := n.Requests.Propose(n.t.Context(), entry.EncodeClean(fmt.Sprint("clean-", time.Now().UnixNano(), n.ID())))
 	require.NoError(n.t, err)
 	// A follower applies the entry only after Propose has returned.
 	require.NoError(n.t, n.fsm.Wait(n.t.Context(), r.Index))

@@ -57,7 +57,7 @@ func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *consistency.Report)
 
 // statusOf returns the digest status field of node id as n sees it, or nil if it is not present.
 func (n *testNode) statusOf(id string) *consistency.Status {
-	for _, s := range n.Nodes(n.t.Context()) {
+	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == id {
 			return attribute.NewField[*consistency.Status]("digest").Get(s).Or(nil)
 		}
@@ -313,7 +313,7 @@ func (n *testNode) writeAtHour(hour int64) {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "later"))
 	b.Add(storage.Sample{T: hour * time.Hour.Milliseconds(), V: 1})
-	_, err := b.Commit(n.t.Context(), n)
+	_, err := b.Commit(n.t.Context(), n.Requests)
 	require.NoError(n.t, err)
 }
 
@@ -351,7 +351,7 @@ func TestScheduledDigestHashesOnlyChanges(t *testing.T) {
 		}
 		remove := func(i string) {
 			selectors := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "i", i)}}
-			_, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Selectors: selectors, Mint: math.MinInt64, Maxt: math.MaxInt64}))
+			_, err := n.Requests.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Selectors: selectors, Mint: math.MinInt64, Maxt: math.MaxInt64}))
 			require.NoError(t, err)
 		}
 		n.writeMany(0, 40)

@@ -40,7 +40,7 @@ func startWithDisks(t *sim) (nodes []*testNode, free map[string]*atomic.Int64) {
 func (n *testNode) waitDisk(level string) {
 	n.t.Helper()
 	require.Eventually(n.t, func() bool {
-		for _, s := range n.Nodes(n.t.Context()) {
+		for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 			if s.ID == n.ID() {
 				return s.Disk == level
 			}
@@ -58,7 +58,7 @@ func TestDiskOneNodeLow(t *testing.T) {
 		leader.writeMany(0, 20)
 		free[leader.ID()].Store(minFree - 1)
 		require.Eventually(t, func() bool {
-			id, ok := leader.Leader()
+			id, ok := leader.Roster.Leader()
 			return ok && id != leader.ID()
 		}, 60*time.Second, 20*time.Millisecond, "the leadership was not transferred")
 		require.ErrorIs(t, leader.Ready(), cluster.ErrDiskFull)
@@ -80,9 +80,9 @@ func TestDiskOneNodeLow(t *testing.T) {
 			}
 		}
 		require.Equal(t, before, leader.count())
-		index, err := leader.ReadIndex(t.Context())
+		index, err := leader.Requests.ReadIndex(t.Context())
 		require.NoError(t, err)
-		away, err := second.AwaitAll(t.Context(), index, "")
+		away, err := second.Requests.AwaitAll(t.Context(), index, "")
 		require.NoError(t, err)
 		require.Equal(t, []string{leader.ID()}, away, "an admin call must not wait for the node")
 
@@ -106,7 +106,7 @@ func TestFullFollowerIsFreedByACutoff(t *testing.T) {
 		n.eventually("the node leaves the samples to the others", n.DiskSpare)
 		l.leader.fill(l.total, l.total+1)
 		require.Positive(t, n.fsm.Storage().BlocksSize())
-		_, err := l.leader.Propose(t.Context(), entry.EncodeCutoff(int64(l.total)*partitionMillis))
+		_, err := l.leader.Requests.Propose(t.Context(), entry.EncodeCutoff(int64(l.total)*partitionMillis))
 		require.NoError(t, err)
 		n.eventually("the node has only the retained samples", func() bool { return n.content() == l.leader.content() })
 		require.Positive(t, n.metric("deucalion_raft_snapshot_installs_total"))
@@ -156,7 +156,7 @@ func TestRestartOnFullDisks(t *testing.T) {
 		for _, n := range nodes {
 			n.waitReady()
 			n.waitCount(20)
-			n.eventually("the node knows of the shortage", n.DiskShortage)
+			n.eventually("the node knows of the shortage", n.Disk.Shortage)
 		}
 	})
 }
@@ -173,10 +173,10 @@ func TestOneDiskLowAndOneNodeDown(t *testing.T) {
 		leader.writeMany(0, 20)
 
 		free[rest[0].ID()].Store(minFree / 3)
-		leader.eventually("the leader knows of the shortage", leader.DiskShortage)
+		leader.eventually("the leader knows of the shortage", leader.Disk.Shortage)
 		_, err := leader.write(t.Context(), 20)
 		require.ErrorIs(t, err, cluster.ErrDiskFull)
-		_, err = leader.Propose(t.Context(), entry.EncodeClean("c"))
+		_, err = leader.Requests.Propose(t.Context(), entry.EncodeClean("c"))
 		require.NoError(t, err)
 	})
 }
@@ -210,13 +210,13 @@ func TestDiskAllLow(t *testing.T) {
 				require.ErrorIs(t, err, cluster.ErrDiskFull)
 				return time.Since(start) < time.Second
 			}, 20*time.Second, 20*time.Millisecond)
-			res, err := n.Propose(t.Context(), entry.EncodeClean("c"+n.ID()))
+			res, err := n.Requests.Propose(t.Context(), entry.EncodeClean("c"+n.ID()))
 			require.NoError(t, err)
-			_, err = n.AwaitAll(t.Context(), res.Index, "c"+n.ID())
+			_, err = n.Requests.AwaitAll(t.Context(), res.Index, "c"+n.ID())
 			require.NoError(t, err)
-			res, err = n.Propose(t.Context(), entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "s" + n.ID(), Name: "s" + n.ID()}))
+			res, err = n.Requests.Propose(t.Context(), entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "s" + n.ID(), Name: "s" + n.ID()}))
 			require.NoError(t, err)
-			_, err = n.AwaitAll(t.Context(), res.Index, "s"+n.ID())
+			_, err = n.Requests.AwaitAll(t.Context(), res.Index, "s"+n.ID())
 			require.ErrorContains(t, err, fsm.ErrLowDisk.Error())
 		}
 		for _, f := range free {
@@ -225,7 +225,7 @@ func TestDiskAllLow(t *testing.T) {
 		for _, n := range nodes {
 			n.waitDisk("critical")
 		}
-		_, err := rest[0].Propose(t.Context(), entry.EncodeClean("d"))
+		_, err := rest[0].Requests.Propose(t.Context(), entry.EncodeClean("d"))
 		require.NoError(t, err)
 		for _, n := range nodes {
 			require.NoError(t, n.Ready())

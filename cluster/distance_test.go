@@ -56,14 +56,14 @@ func TestReplicationKeepsUpWithDistantNode(t *testing.T) {
 				leader, followers := leaderOf(t, nodes)
 				far := map[string]*testNode{"follower": followers[0], "leader": leader}[role]
 				t.net.SetLatency(linksOf(far, nodes, 75*time.Millisecond))
-				term := leader.CurrentTerm()
+				term := leader.Roster.CurrentTerm()
 				count := scrapeFor(t, nodes, 5*time.Second, time.Second)
 				time.Sleep(500 * time.Millisecond)
 				for _, n := range nodes {
 					require.Equal(t, count, n.count(), n.ID())
 					require.NoError(t, n.Ready())
 				}
-				require.Equal(t, term, leader.CurrentTerm())
+				require.Equal(t, term, leader.Roster.CurrentTerm())
 			})
 		})
 	}
@@ -92,7 +92,7 @@ func TestBacklogCrossesSlowLink(t *testing.T) {
 			e.Series = append(e.Series, record.RefSeries{Labels: labels.FromStrings("__name__", "m", "i", fmt.Sprintf("%040000d", i))})
 			e.Fresh.Add(0, storage.Sample{T: 1_000_000, V: 1})
 			data := e.Encode()
-			result, err := leader.Propose(t.Context(), data)
+			result, err := leader.Requests.Propose(t.Context(), data)
 			require.NoError(t, err)
 			last, size = result.Index, size+len(data)
 		}
@@ -112,7 +112,7 @@ func TestLargeEntryCrossesSlowLink(t *testing.T) {
 		const rate, size = 600_000, 12_000_000
 		t.net.SetBandwidth(linksOf(followers[0], nodes, rate))
 		e := entry.Append{Claim: entry.WriteOptions{Values: map[string][]byte{"large": make([]byte, size)}}}
-		result, err := leader.Propose(t.Context(), e.Encode())
+		result, err := leader.Requests.Propose(t.Context(), e.Encode())
 		require.NoError(t, err)
 		time.Sleep(size / rate * time.Second * 5 / 4)
 		applied, _ := followers[0].fsm.Applied()

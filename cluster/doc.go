@@ -9,14 +9,14 @@
 //
 // # Components
 //
-// Node is a facade over six packages in internal/. Each has a constructor that names its dependencies,
-// owns its goroutines, RPC handlers and counters, and lists its invariants in its package comment. None
-// refers to Node, and each imports only packages in earlier rows. components.go connects them.
+// Node's fields are its components. Each has a constructor that names its dependencies, owns its
+// goroutines, RPC handlers and counters, and lists its invariants in its package comment. None refers
+// to Node, and each imports only packages in earlier rows. components.go connects them.
 //
-//	raftnode                    Raft, the cluster port, leader tasks and this node's report
-//	request                     writes, linearizable reads and staleness
-//	failover, settings, upkeep  elections; cluster-wide settings; snapshots, the log and repairs
-//	membership                  bootstrapping, joins, removals and clones
+//	raftnode                         Raft, its transport, leader tasks and this node's report
+//	replication                      writes, linearizable reads and staleness
+//	failover, settings, maintenance  elections; cluster-wide settings; snapshots, the log and repairs
+//	membership                       bootstrapping, joins, removals and clones
 //
 // # Files on disk
 //
@@ -30,37 +30,36 @@
 //
 // The components are built on these packages:
 //
-//	wire       RPCs over the cluster port, authenticated with mutual TLS
-//	gossip     discovery of nodes and their addresses
-//	identity   node IDs and cluster IDs
-//	peers      the member table: liveness and reports of all members, quorum and clock checks
-//	raftlog    the log and the stable store on disk
-//	raftnet    the Raft transport
-//	machine    the adapter between Raft and the FSM
-//	recovery   the safe rejoin of a node that has lost its log or its vote
-//	snapshots  the snapshot store and snapshot catch-up
-//	files      file transfers between nodes
-//	flow       batching and admission control for proposals and reads
-//	diskspace  monitoring of free disk space
+//	transport      RPCs and file transfers over the cluster port, authenticated with mutual TLS
+//	gossip         node IDs, and discovery of nodes and their addresses
+//	peers          the member table: liveness and reports of all members, quorum and clock checks
+//	attribute      the typed values that nodes publish about themselves
+//	health         degraded conditions, and the fitness of a node to lead
+//	raftlog        the log and the stable store on disk
+//	rejoin         the safe return of a node that has lost its log or its vote
+//	snapshotstore  Raft snapshots and snapshot catch-up
+//	flow           batching and admission control for proposals and reads
+//	disk           free disk space
 //
 // Package recovery implements forced recovery after a permanent loss of quorum.
 //
 // # Extension points
 //
 // Features such as consistency checks, imports, retention, scraping and rules are built on top of
-// Node, and this package does not import them. They register their hooks between Open and Start:
+// the components, and this package does not import them. They register their hooks between Open and
+// Start:
 //
-//   - Node.PublishAttribute and Node.AddStatusField publish information about the node.
-//   - Node.AddHealthCheck reports a degraded condition, which may make the node unfit to lead.
-//   - Node.AddLeaderTask and Node.WhileLeading run code on the leader.
-//   - Node.CheckEntries validates entries before they are proposed.
-//   - Node.Calls, Node.HandlePeers and Node.ServeFiles serve requests from other nodes.
+//   - Node.Reporter publishes information about the node.
+//   - Node.Health checks for a degraded condition, which may make the node unfit to lead.
+//   - Node.Leadership runs code on the leader.
+//   - Node.Requests.CheckEntries validates entries before they are proposed.
+//   - Node.RPC and Node.Maintenance.ServeFiles serve requests from other nodes.
 //
 // # Workarounds for library bugs
 //
 // Each workaround is documented with the code that it protects and names the upstream issue. See
-// the packages raftnode (raft#696), request (VerifyLeader), raftnet (raft#695, raft#612, futures that
-// never complete, the backoff of replication, the late commit index), raftlog (raft#614, raft-wal's
+// the packages raftnode (raft#695, raft#696, raft#612, futures that never complete, the backoff of
+// replication, the late commit index), replication (VerifyLeader), raftlog (raft#614, raft-wal's
 // sealed tail) and gossip (memberlist#222). Package failover replaces a leader with a hung disk
 // (raft#503).
 package cluster

@@ -29,15 +29,15 @@ func TestRepeatedErasureSeesThatItsObstacleIsGone(t *testing.T) {
 		n.markSent("sink", n.mustWrite(0))
 		n.writeMany(1, 5)
 		selector := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "user", "secret")}
-		deleted, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Maxt: 1}))
+		deleted, err := n.Requests.Propose(t.Context(), entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Maxt: 1}))
 		require.NoError(t, err)
 
-		unfinished := n.Erase(t.Context(), deleted.Index, nil)
+		unfinished := n.Maintenance.Erase(t.Context(), deleted.Index, nil)
 		require.Len(t, unfinished, 1)
 		require.EqualError(t, unfinished[0], "node a: a remote-write endpoint has not received all samples in the Raft log")
 
 		n.markSent("sink", n.mustWrite(5))
-		require.Empty(t, n.Erase(t.Context(), deleted.Index, nil))
+		require.Empty(t, n.Maintenance.Erase(t.Context(), deleted.Index, nil))
 	})
 }
 
@@ -94,16 +94,16 @@ func TestErasureWaitsForReaders(t *testing.T) {
 				defer end()
 				selector := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "__name__", "leak.*")}
 				allTimes := entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Mint: math.MinInt64, Maxt: math.MaxInt64}
-				deleted, err := n.Propose(t.Context(), entry.EncodeDelete(allTimes))
+				deleted, err := n.Requests.Propose(t.Context(), entry.EncodeDelete(allTimes))
 				require.NoError(t, err)
 
-				unfinished := n.Erase(t.Context(), deleted.Index, nil)
+				unfinished := n.Maintenance.Erase(t.Context(), deleted.Index, nil)
 				require.NotEmpty(t, n.filesWith(secret))
 				require.Len(t, unfinished, 1)
 				require.ErrorContains(t, unfinished[0], tc.warning)
 
 				time.AfterFunc(time.Minute, func() { assert.NoError(t, end()) })
-				require.Empty(t, n.Erase(t.Context(), deleted.Index, nil))
+				require.Empty(t, n.Maintenance.Erase(t.Context(), deleted.Index, nil))
 				require.Empty(t, n.filesWith(secret))
 			})
 		})

@@ -12,10 +12,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
 
 // Snapshot takes a Raft snapshot now.
-func (n *Node) Snapshot(ctx context.Context) error { return n.upkeep.Snapshot(ctx) }
+func (n *Node) Snapshot(ctx context.Context) error { return n.Maintenance.Snapshot(ctx) }
 
 // LeaseNewestSnapshot keeps the files of the newest snapshot in place, as a download by a peer does.
 func (n *Node) LeaseNewestSnapshot() (release func() error, _ error) {
@@ -26,8 +27,8 @@ func (n *Node) LeaseNewestSnapshot() (release func() error, _ error) {
 // Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
 // leave.
 func (n *Node) Crash() {
-	n.life.RejectRequests()
-	n.life.StopGoroutines()
+	n.Life.RejectRequests()
+	n.Life.StopGoroutines()
 	_ = n.stopRaft(context.Background())
 	_ = n.closeResources(0)
 	n.stopOnce.Do(func() {})
@@ -51,7 +52,7 @@ func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, e
 }
 
 // Candidacy returns what the node tells its peers about its part in elections.
-func (n *Node) Candidacy() peers.Candidacy { return n.status.Report(peers.PollRequest{}).Candidacy }
+func (n *Node) Candidacy() peers.Candidacy { return n.Reporter.Report(peers.PollRequest{}).Candidacy }
 
 // ClusterID returns the ID of the node's cluster.
 func (n *Node) ClusterID() string { return n.identity.ClusterID() }
@@ -69,29 +70,29 @@ func (n *Node) HoldTransfer(on bool) {
 func (n *Node) ListenAddress() string { return n.network.Listener().Addr().String() }
 
 // CatchUp returns the progress of the node's snapshot catch-up, or nil if none is running.
-func (n *Node) CatchUp() *snapshotstore.Progress { return n.upkeep.CatchUp() }
+func (n *Node) CatchUp() *snapshotstore.Progress { return n.Maintenance.CatchUp() }
 
 // LeadingTerm returns the current term and whether the node is its leader.
 func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.LeadingTerm() }
 
 // Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {
-	_, err := transport.CallJSON[struct{}](context.Background(), n.Calls(), n.id, "reserve",
+	_, err := transport.CallJSON[struct{}](context.Background(), n.RPC, n.id, "reserve",
 		map[string]any{"for": from, "expect": len(group), "group": group, "form": form})
 	return err
 }
 
 // DiskSpare reports whether the node sees enough free disk space on a majority of the nodes.
-func (n *Node) DiskSpare() bool { return n.disk.QuorumHasSpace() }
+func (n *Node) DiskSpare() bool { return n.Disk.QuorumHasSpace() }
 
 // CaughtUp reports whether node id would pass a promotion check now.
-func (n *Node) CaughtUp(ctx context.Context, id string) bool { return n.membership.KeepsUp(ctx, id) }
+func (n *Node) CaughtUp(ctx context.Context, id string) bool { return n.Membership.KeepsUp(ctx, id) }
 
 // ConfiguredAddress returns the address that the node would use for node id without gossip.
 func (n *Node) ConfiguredAddress(id string) string { return n.network.ConfiguredAddress(id) }
 
 // Campaign makes the node start an election now.
-func (n *Node) Campaign() bool { return n.raft.Transport().Campaign(n.life.Context()) }
+func (n *Node) Campaign() bool { return n.raft.Transport().Campaign(n.Life.Context()) }
 
 // SetLoopback makes the node appear to have the loopback interface with the given ID.
 func (c *Config) SetLoopback(id string) { c.loopback = id }
@@ -108,4 +109,7 @@ func (c *Config) ScaleDownTrailingLog() {
 func (c *Config) ScaleDownUnshippedLog() { c.defaultUnshippedLogBytes = 1 }
 
 // SnapshotContext returns the context with which Raft's snapshots are written.
-func (n *Node) SnapshotContext() context.Context { return n.machine.Persisting }
+func (n *Node) SnapshotContext() context.Context { return n.Machine.Persisting }
+
+// DiskBudget returns the budget in which operations on this node reserve disk space.
+func (n *Node) DiskBudget() *diskbudget.Budget { return n.fsm.Storage().DiskBudget() }

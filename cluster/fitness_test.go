@@ -70,7 +70,7 @@ func startGrayCluster(t *sim) (f *grayFaults, leader *testNode, rest []*testNode
 
 // degraded returns the reasons that the node shows in the cluster status.
 func (n *testNode) degraded() (reasons []health.Reason) {
-	for _, s := range n.Nodes(n.t.Context()) {
+	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == n.ID() {
 			for _, c := range health.DegradedField.Get(s).Or(nil) {
 				reasons = append(reasons, c.Reason)
@@ -82,7 +82,7 @@ func (n *testNode) degraded() (reasons []health.Reason) {
 
 func (n *testNode) requireStepsDown(within time.Duration, reason health.Reason) {
 	n.t.Helper()
-	require.Eventually(n.t, func() bool { return !n.IsLeader() }, within, 100*time.Millisecond)
+	require.Eventually(n.t, func() bool { return !n.Roster.IsLeader() }, within, 100*time.Millisecond)
 	require.Equal(n.t, []health.Reason{reason}, n.degraded())
 	require.Equal(n.t, 1.0, n.metric("deucalion_node_degraded"))
 }
@@ -107,7 +107,7 @@ func TestLeaderWithSlowDiskStepsDown(t *testing.T) {
 func TestLeaderThatAcceptsNoNewConnectionsStepsDown(t *testing.T) {
 	simulate(t, func(t *sim) {
 		faults, leader, rest := startGrayCluster(t)
-		faults.blocked.Store(leader.Address(), true)
+		faults.blocked.Store(leader.Roster.Address(), true)
 		// The fault does no harm until a node needs a new connection. The other follower then tests it.
 		rest[0].stop()
 		rest[0].start()
@@ -124,9 +124,9 @@ func TestUnreachableLeaderStepsDownOnce(t *testing.T) {
 	simulate(t, func(t *sim) {
 		faults, leader, rest := startGrayCluster(t)
 		term, _ := leader.LeadingTerm()
-		faults.blocked.Store(leader.Address(), true)
-		faults.closeInbound(leader.Address())
-		require.Eventually(t, func() bool { return !leader.IsLeader() }, 20*time.Second, 100*time.Millisecond)
+		faults.blocked.Store(leader.Roster.Address(), true)
+		faults.closeInbound(leader.Roster.Address())
+		require.Eventually(t, func() bool { return !leader.Roster.IsLeader() }, 20*time.Second, 100*time.Millisecond)
 		time.Sleep(20 * time.Second) // The former leader keeps campaigning, which must not disturb.
 		for i, n := range rest {
 			require.NoError(t, n.Ready())
@@ -160,7 +160,7 @@ func TestSuccessorIsTheFittestVoter(t *testing.T) {
 		nodes := startCluster(t, nil)
 		var broken atomic.Pointer[testNode]
 		for _, n := range nodes {
-			n.AddHealthCheck(health.BucketAccess, func() health.Result {
+			n.Health.AddHealthCheck(health.BucketAccess, func() health.Result {
 				if broken.Load() == n {
 					return health.Degradedf("access denied")
 				}
@@ -173,7 +173,7 @@ func TestSuccessorIsTheFittestVoter(t *testing.T) {
 		nodes[0].transfer("")
 		leader, _ := leaderOf(t, nodes)
 		require.Equal(t, nodes[1].ID(), leader.ID())
-		leader.HandOver(t.Context())
+		leader.Failover.HandOver(t.Context())
 		leader, _ = leaderOf(t, nodes)
 		require.Equal(t, nodes[0].ID(), leader.ID())
 	})

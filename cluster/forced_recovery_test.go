@@ -72,7 +72,7 @@ func TestForcedRecovery(t *testing.T) {
 		left.restart(nodes)
 		left.waitReady()
 		require.Equal(t, 40, left.count())
-		require.Len(t, left.Nodes(t.Context()), 1)
+		require.Len(t, left.Reporter.PollMembers(t.Context()), 1)
 		left.writeMany(40, 50)
 		require.NotEqual(t, old, left.ClusterID())
 
@@ -87,8 +87,8 @@ func TestForcedRecovery(t *testing.T) {
 			})
 		}
 		require.Never(t, func() bool { // Wait for several election timeouts.
-			_, a := others[0].Leader()
-			_, b := others[1].Leader()
+			_, a := others[0].Roster.Leader()
+			_, b := others[1].Roster.Leader()
 			return a || b
 		}, 3*electionTimeout, 20*time.Millisecond)
 		left.writeMany(50, 60)

@@ -53,7 +53,7 @@ func TestBadEntryFailsNoOtherScrape(t *testing.T) {
 		leader, followers := startScraping(t, 1)
 		var scrapes sync.WaitGroup
 		scrapes.Go(func() { followers[0].scrapeTarget(0, 1, 1_015_000) })
-		_, err := followers[0].Propose(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), []byte("bad"))
+		_, err := followers[0].Requests.Propose(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), []byte("bad"))
 		scrapes.Wait()
 		require.ErrorIs(t, err, cluster.ErrBadEntry)
 		require.Equal(t, 2, leader.samples())
@@ -81,7 +81,7 @@ func TestRulesBarelyWaitForASlowFollower(t *testing.T) {
 		scrapes.Go(func() { followers[1].scrapeTarget(0, 1, 1_015_000) })
 		time.Sleep(time.Millisecond)
 		start := time.Now()
-		require.NoError(t, leader.ConfirmLeader(t.Context()))
+		require.NoError(t, leader.Requests.ConfirmLeader(t.Context()))
 		require.Less(t, time.Since(start), 300*time.Millisecond)
 		require.Equal(t, 2, leader.samples())
 	})
@@ -113,7 +113,7 @@ func (n *testNode) writeOnBeat(target int) error {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m", "target", strconv.Itoa(target), "i", "0"))
 	b.Add(storage.Sample{T: 1_015_000, V: 1})
-	_, err := b.Commit(entry.WithOffer(n.t.Context(), entry.ScheduleFor(time.Now(), 15*time.Second)), n)
+	_, err := b.Commit(entry.WithOffer(n.t.Context(), entry.ScheduleFor(time.Now(), 15*time.Second)), n.Requests)
 	return err
 }
 
@@ -137,7 +137,7 @@ func TestPeriodicWritesShareASyncWithScrapes(t *testing.T) {
 func TestRejectedWriteFailsNoScrape(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := startScraping(t, 2)
-		leader.CheckEntries(func(_ context.Context, data []byte) error {
+		leader.Requests.CheckEntries(func(_ context.Context, data []byte) error {
 			if entry.IsExternalAppend(data) {
 				return cluster.ErrOverloaded
 			}

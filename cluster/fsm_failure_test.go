@@ -62,7 +62,7 @@ func TestUnreadableEntriesStayOutOfTheLog(t *testing.T) {
 			for _, entry := range [][]byte{
 				nil, []byte("hello"), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level + 1}), entry.EncodeImport(nobodyHas),
 			} {
-				_, err := n.Propose(t.Context(), entry)
+				_, err := n.Requests.Propose(t.Context(), entry)
 				require.ErrorIs(t, err, cluster.ErrBadEntry, "%q", entry)
 			}
 		}
@@ -160,7 +160,7 @@ func TestAwaitReportsWhyRaftStopped(t *testing.T) {
 			err := failed.Offer(t.Context())
 			return errors.Is(err, cluster.ErrFSMFailed) && !errors.Is(err, cluster.ErrStopped)
 		}, 60*time.Second, 5*time.Millisecond)
-		failed.eventually("the node knows no leader", func() bool { _, ok := failed.Leader(); return !ok })
+		failed.eventually("the node knows no leader", func() bool { _, ok := failed.Roster.Leader(); return !ok })
 		_, err = failed.write(t.Context(), 1)
 		require.True(t, errors.Is(err, cluster.ErrFSMFailed) && errors.Is(err, cluster.ErrNoLeader), "%v", err)
 	})
@@ -180,7 +180,7 @@ func TestFailedNodeKeepsNoConnections(t *testing.T) {
 		require.NoError(t, err)
 		defer other.Close()
 		for range 20 {
-			c, err := other.Dial(t.Context(), transport.Raft, "n0", n.Address())
+			c, err := other.Dial(t.Context(), transport.Raft, "n0", n.Roster.Address())
 			require.NoError(t, err)
 			_, _ = c.Write([]byte{0, 0x80}) // An empty AppendEntries request.
 			_ = c.Close()                   // The node may have closed the connection already.

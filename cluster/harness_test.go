@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/retention"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -115,9 +116,9 @@ func (n *testNode) start() {
 	if limits == nil {
 		limits = func(string) (time.Duration, int64) { return 0, 0 }
 	}
-	n.cfg.Retention = func() cluster.Retention {
+	n.cfg.Retention = func() settings.Retention {
 		age, size := limits(n.cfg.NodeID)
-		return cluster.Retention{Time: age, Size: size}
+		return settings.Retention{Time: age, Size: size}
 	}
 	n.Node, err = cluster.Open(n.cfg, n.fsm, s)
 	require.NoError(n.t, err)
@@ -181,7 +182,7 @@ func (n *testNode) write(ctx context.Context, i int) (uint64, error) {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)))
 	b.Add(storage.Sample{T: 1_000_000 + int64(i), V: float64(i)})
-	out, err := b.Commit(ctx, n)
+	out, err := b.Commit(ctx, n.Requests)
 	return out.Index, err
 }
 
@@ -297,7 +298,7 @@ func formCluster(t *sim, change func(*cluster.Config), level func(i int) uint32)
 	for i := range 3 {
 		cfg := cluster.Config{NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3, Version: "v1", HTTPAddress: fmt.Sprintf("h%d:1", i)}
 		for _, n := range nodes {
-			cfg.Peers = append(cfg.Peers, n.Address())
+			cfg.Peers = append(cfg.Peers, n.Roster.Address())
 		}
 		if change != nil {
 			change(&cfg)
@@ -321,7 +322,7 @@ func leaderOf(t testing.TB, nodes []*testNode) (*testNode, []*testNode) {
 			if n.down {
 				continue
 			}
-			if id, ok := n.Leader(); ok && id == n.ID() && n.Staleness() < 3*time.Second {
+			if id, ok := n.Roster.Leader(); ok && id == n.ID() && n.Requests.Staleness() < 3*time.Second {
 				leader = n
 			} else {
 				rest = append(rest, n)

@@ -80,7 +80,7 @@ func TestIdleLeaderDoesNotDelayReplay(t *testing.T) {
 		leader, followers := leaderOf(t, startCluster(t, nil))
 		noop := entry.EncodeNoop()
 		for range 8000 {
-			_, err := leader.Propose(t.Context(), noop)
+			_, err := leader.Requests.Propose(t.Context(), noop)
 			require.NoError(t, err)
 		}
 		index, f := leader.mustWrite(0), followers[0]

@@ -26,7 +26,7 @@ func startWithCutoff(t *sim, s entry.Settings) *testNode {
 	n := startNode(t, cluster.Config{NodeID: "n0", BootstrapExpect: 1, Settings: func() entry.Settings { return s }})
 	n.waitReady()
 	require.Eventually(t, func() bool { return n.fsm.Settings().Bucket == s.Bucket }, time.Minute, 10*time.Millisecond)
-	_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
+	_, err := n.Requests.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 	require.NoError(t, err)
 	return n
 }
@@ -80,11 +80,11 @@ func TestImportWaitsForTheBucket(t *testing.T) {
 			key.Set(&add, fsm.EncodeImportChange(0, 1))
 			key.Delete(&remove)
 		}
-		require.NoError(t, n.PutAsLeader(t.Context(), add))
+		require.NoError(t, n.Requests.PutAsLeader(t.Context(), add))
 		_, err := n.Import(t.Context(), imports.Options{}, blockOf(t, 0, 5))
 		require.ErrorContains(t, err, "waiting to be applied to object storage")
 		require.NotErrorIs(t, err, imports.ErrRejected, "the caller must retry")
-		require.NoError(t, n.PutAsLeader(t.Context(), remove))
+		require.NoError(t, n.Requests.PutAsLeader(t.Context(), remove))
 		n.mustImport(blockOf(t, 0, 5))
 	})
 }
@@ -118,7 +118,7 @@ func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
 		n, followers := leaderOf(t, nodes)
-		_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
+		_, err := n.Requests.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
 		require.NoError(t, err)
 		uploads, uploadErr := 0, io.ErrClosedPipe
 		n.SetBackfillUploader(func(_ context.Context, u imports.Upload) error {

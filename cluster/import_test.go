@@ -134,7 +134,7 @@ func TestImportWithFullMember(t *testing.T) {
 		setDisk := func(n *testNode, bytes int64, level string) {
 			free[n.ID()].Store(bytes)
 			n.waitDisk(level)
-			other.eventually("the level is known", func() bool { return other.Reports()[n.ID()].Disk == level })
+			other.eventually("the level is known", func() bool { return other.Roster.Reports()[n.ID()].Disk == level })
 		}
 		setDisk(full, minFree-1, "low")
 		_, err := other.Import(t.Context(), imports.Options{}, blockOf(t, 0, 20))
@@ -412,10 +412,10 @@ func TestImportTidied(t *testing.T) {
 		for _, n := range nodes {
 			n.eventually("the import entry is truncated from the log", func() bool {
 				_ = n.Snapshot(t.Context())
-				return n.FirstLogIndex() > r.Index
+				return n.Log.FirstLogIndex() > r.Index
 			})
 		}
-		from := transport.FileSource{From: rest[0].Calls(), Node: leader.ID(), Kind: "import", ID: filepath.Base(leader.importDirs()[0])}
+		from := transport.FileSource{From: rest[0].RPC, Node: leader.ID(), Kind: "import", ID: filepath.Base(leader.importDirs()[0])}
 		require.NoError(t, from.Touch(t.Context(), r.Blocks[0].ULID+"/index", 0))
 		time.Sleep(2 * time.Minute)
 		require.Len(t, leader.importDirs(), 1, "recently fetched files must be kept")

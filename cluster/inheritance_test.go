@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -25,11 +26,11 @@ func startGrown(t *sim, settings ...entry.Settings) (nodes []*testNode, configs 
 		configs = append(configs, &configurable{settings: s})
 		cfg := cluster.Config{NodeID: fmt.Sprint("n", i), ListenAddress: fmt.Sprint("127.0.0.1:", 9190+i), Settings: configs[i].get}
 		if i > 0 {
-			cfg.Peers, cfg.BootstrapExpect = []string{nodes[0].Address()}, len(settings)
+			cfg.Peers, cfg.BootstrapExpect = []string{nodes[0].Roster.Address()}, len(settings)
 		}
 		nodes = append(nodes, startNode(t, cfg))
 	}
-	nodes[0].eventually("all nodes are voters", func() bool { return len(nodes[0].Voters()) == len(settings) })
+	nodes[0].eventually("all nodes are voters", func() bool { return len(nodes[0].Roster.Voters()) == len(settings) })
 	time.Sleep(5 * time.Second)
 	return nodes, configs
 }
@@ -56,7 +57,7 @@ func TestNewNodesInheritSettings(t *testing.T) {
 			require.Equal(t, retention, heir.agreedRetention())
 		}
 		check(0, first, time.Hour)
-		require.Contains(t, cluster.SettingsWarnings(heir.Nodes(t.Context())),
+		require.Contains(t, settings.Warnings(heir.Reporter.PollMembers(t.Context())),
 			"storage.tsdb.retention.time is 1m on node n1, but the cluster-wide value is 1h; the node inherits from n0 "+
 				"and has no vote on this until it matches; configure all nodes alike")
 
@@ -75,12 +76,12 @@ func TestNewNodesInheritSettings(t *testing.T) {
 			check(10*time.Second, settings, time.Hour)
 		}
 
-		_, err := heir.RemovePeer(t.Context(), "n0")
+		_, err := heir.Membership.RemovePeer(t.Context(), "n0")
 		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "storage.tsdb.retention.size, storage.tsdb.retention.time")
 		check(5*time.Second, other, time.Hour)
 
-		removal, err := heir.ForceRemovePeer(t.Context(), "n0")
+		removal, err := heir.Membership.ForceRemovePeer(t.Context(), "n0")
 		require.NoError(t, err)
 		require.Equal(t, []string{"storage.tsdb.retention.size", "storage.tsdb.retention.time"}, removal.Released)
 		check(5*time.Second, other, time.Minute)
@@ -92,13 +93,13 @@ type configuredRetention struct{ byNode sync.Map }
 
 func (c *configuredRetention) set(age time.Duration, size int64, nodes ...string) {
 	for _, id := range nodes {
-		c.byNode.Store(id, cluster.Retention{Time: age, Size: size})
+		c.byNode.Store(id, settings.Retention{Time: age, Size: size})
 	}
 }
 
 func (c *configuredRetention) get(id string) (time.Duration, int64) {
 	r, _ := c.byNode.Load(id)
-	return r.(cluster.Retention).Time, r.(cluster.Retention).Size
+	return r.(settings.Retention).Time, r.(settings.Retention).Size
 }
 
 // requireRetention requires that the retention time is age, and that the size limit of the node is
@@ -107,7 +108,7 @@ func (n *testNode) requireRetention(age time.Duration, sizeDiffers bool) {
 	n.t.Helper()
 	time.Sleep(20 * time.Second)
 	require.Equal(n.t, age, n.agreedRetention())
-	warnings := strings.Join(cluster.SettingsWarnings(n.Nodes(n.t.Context())), "\n")
+	warnings := strings.Join(settings.Warnings(n.Reporter.PollMembers(n.t.Context())), "\n")
 	require.Equal(n.t, sizeDiffers, strings.Contains(warnings, "storage.tsdb.retention.size"), warnings)
 }
 
@@ -119,7 +120,7 @@ func TestRetentionOutlastsItsLastHolder(t *testing.T) {
 			holder.restart(nodes)
 		},
 		"scaled down": func(holder *testNode, nodes []*testNode) {
-			_, err := nodes[1].SuspendPeer(holder.t.Context(), "n0")
+			_, err := nodes[1].Membership.SuspendPeer(holder.t.Context(), "n0")
 			require.NoError(holder.t, err)
 		},
 		"forced recovery": func(_ *testNode, nodes []*testNode) {
@@ -161,9 +162,9 @@ func TestOutvotedRetentionDoesNotTakeOver(t *testing.T) {
 		nodes := startCluster(t, nil)
 		odd := nodes[2]
 		odd.requireRetention(time.Hour, true)
-		_, err := odd.RemovePeer(t.Context(), "n0")
+		_, err := odd.Membership.RemovePeer(t.Context(), "n0")
 		require.NoError(t, err)
-		_, err = odd.RemovePeer(t.Context(), "n1")
+		_, err = odd.Membership.RemovePeer(t.Context(), "n1")
 		require.ErrorContains(t, err, "last voter with the values in effect of storage.tsdb.retention.size")
 
 		for _, n := range nodes {
@@ -200,7 +201,7 @@ func TestWipingAllNodesChangesSettingsWithTheLast(t *testing.T) {
 	simulate(t, func(t *sim) {
 		old, next := entry.Settings{OutOfOrderWindow: time.Hour}, entry.Settings{MaxExemplars: 5}
 		nodes, configs := startGrown(t, old, old, old)
-		nodes[0].cfg.Peers, nodes[0].cfg.BootstrapExpect = []string{nodes[1].Address()}, 3
+		nodes[0].cfg.Peers, nodes[0].cfg.BootstrapExpect = []string{nodes[1].Roster.Address()}, 3
 		for i, want := range []entry.Settings{old, old, next} {
 			n := nodes[i]
 			n.stop()
@@ -223,7 +224,7 @@ func TestNodesThatPredateTheBucketVoteOnIt(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		require.True(t, nodes[0].voted().Bucket)
-		require.False(t, nodes[0].Agreement().View().Inherits("n1", rollout.BucketIdentity, rollout.BucketFlag))
+		require.False(t, nodes[0].Settings.Agreement().View().Inherits("n1", rollout.BucketIdentity, rollout.BucketFlag))
 	})
 }
 
@@ -239,7 +240,7 @@ func TestLowDisksAllowAShorterRetention(t *testing.T) {
 			n.waitDisk("low")
 		}
 		age.Store(int64(time.Hour))
-		require.NoError(t, nodes[0].ApplySettings(t.Context()))
+		require.NoError(t, nodes[0].Settings.ApplySettings(t.Context()))
 		require.Equal(t, time.Hour, nodes[0].fsm.RetentionState().Times.Local)
 	})
 }
@@ -253,7 +254,7 @@ func TestGrowthWithPerNodeLabel(t *testing.T) {
 		configs[0].set(of("d"))
 		time.Sleep(5 * time.Second)
 		require.Equal(t, of("a"), nodes[1].voted())
-		require.Empty(t, cluster.SettingsWarnings(nodes[1].Nodes(t.Context())))
+		require.Empty(t, settings.Warnings(nodes[1].Reporter.PollMembers(t.Context())))
 	})
 }
 
@@ -277,7 +278,7 @@ func TestTypoOnTheOnlyHolderDropsNothing(t *testing.T) {
 			first.Store(step.configured)
 			time.Sleep(time.Minute)
 			require.Equal(t, 50, nodes[1].count())
-			_, size := nodes[0].RetentionLimits()
+			_, size := nodes[0].Settings.RetentionLimits()
 			require.Equal(t, step.want, size)
 		}
 	})

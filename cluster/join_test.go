@@ -21,11 +21,11 @@ func TestJoinLater(t *testing.T) {
 		first := startNode(t, cluster.Config{NodeID: "a"})
 		first.waitReady()
 		first.writeMany(0, 20)
-		second := startNode(t, cluster.Config{NodeID: "b", Peers: []string{first.Address()}})
+		second := startNode(t, cluster.Config{NodeID: "b", Peers: []string{first.Roster.Address()}})
 		second.waitReady()
 		second.waitCount(20)
 		require.Eventually(t, func() bool {
-			for _, s := range first.Nodes(t.Context()) {
+			for _, s := range first.Reporter.PollMembers(t.Context()) {
 				if s.ID == "b" {
 					return s.Voter
 				}
@@ -37,13 +37,13 @@ func TestJoinLater(t *testing.T) {
 		foreign := startNode(t, cluster.Config{NodeID: "c"})
 		foreign.waitReady()
 		foreign.stop()
-		foreign.cfg.Peers = []string{first.Address()}
+		foreign.cfg.Peers = []string{first.Roster.Address()}
 		foreign.start()
 		foreign.waitReady()
 		require.NotEqual(t, first.ClusterID(), foreign.ClusterID())
 		// Wait for longer than the leader's membership interval.
 		require.Never(t, func() bool {
-			return len(first.Nodes(t.Context())) != 2 || len(foreign.Nodes(t.Context())) != 1
+			return len(first.Reporter.PollMembers(t.Context())) != 2 || len(foreign.Reporter.PollMembers(t.Context())) != 1
 		}, 1500*time.Millisecond, 100*time.Millisecond)
 	})
 }
@@ -70,14 +70,14 @@ func TestLeaderOfAnotherCluster(t *testing.T) {
 
 		require.Never(t, func() bool { return own.count() != 1 || own.Ready() != nil }, 5*time.Second, 20*time.Millisecond)
 		own.mustWrite(1001)
-		id, _ := own.Leader()
+		id, _ := own.Roster.Leader()
 		require.Equal(t, own.ID(), id)
 		for _, n := range []*testNode{leader, rest[1]} {
 			n.mustWrite(30)
 			n.waitCount(21)
 		}
 		leader.eventually("only the node of the other cluster is unreachable", func() bool {
-			return !slices.ContainsFunc(leader.Nodes(t.Context()), func(s peers.Status) bool {
+			return !slices.ContainsFunc(leader.Reporter.PollMembers(t.Context()), func(s peers.Status) bool {
 				return (s.ID == own.ID()) != (s.Role == peers.RoleUnreachable)
 			})
 		})
@@ -91,8 +91,8 @@ func TestDuplicateNodeID(t *testing.T) {
 		nodes := startCluster(t, nil)
 		_, rest := leaderOf(t, nodes)
 		victim := rest[0]
-		before := victim.Address()
-		duplicate := startNode(t, cluster.Config{NodeID: victim.ID(), BootstrapExpect: 3, Peers: []string{nodes[0].Address(), nodes[1].Address()}})
+		before := victim.Roster.Address()
+		duplicate := startNode(t, cluster.Config{NodeID: victim.ID(), BootstrapExpect: 3, Peers: []string{nodes[0].Roster.Address(), nodes[1].Roster.Address()}})
 		require.Eventually(t, func() bool {
 			for _, n := range append(nodes, duplicate) {
 				if n.metric("deucalion_gossip_node_id_conflicts_total") > 0 {
@@ -107,7 +107,7 @@ func TestDuplicateNodeID(t *testing.T) {
 				continue
 			}
 			n.eventually("the original node responds at its address", func() bool {
-				return slices.ContainsFunc(n.Nodes(t.Context()), func(s peers.Status) bool {
+				return slices.ContainsFunc(n.Reporter.PollMembers(t.Context()), func(s peers.Status) bool {
 					return s.ID == victim.ID() && s.Address == before && s.Role != peers.RoleUnreachable
 				})
 			})
@@ -126,7 +126,7 @@ func TestJoinWithReusedAddress(t *testing.T) {
 		a := startNode(t, cluster.Config{NodeID: "a"})
 		a.waitReady()
 		join := func(id string) *testNode {
-			n := startNodeWith(t, cluster.Config{NodeID: id, AdvertiseAddress: address, Peers: []string{a.Address()}}, 0, storage.Options{}, p)
+			n := startNodeWith(t, cluster.Config{NodeID: id, AdvertiseAddress: address, Peers: []string{a.Roster.Address()}}, 0, storage.Options{}, p)
 			a.waitVoter(id)
 			n.waitReady()
 			return n
@@ -136,7 +136,7 @@ func TestJoinWithReusedAddress(t *testing.T) {
 		b.cfg.AdvertiseAddress, b.proxy = "", nil
 		b.restart([]*testNode{a, b})
 		b.waitReady()
-		require.NotEqual(t, address, b.Address())
+		require.NotEqual(t, address, b.Roster.Address())
 
 		c := join("c")
 		nodes := []*testNode{a, b, c}
@@ -144,7 +144,7 @@ func TestJoinWithReusedAddress(t *testing.T) {
 			n.mustWrite(i)
 			// The address must also resolve without gossip.
 			require.Equal(t, address, n.ConfiguredAddress("c"))
-			for _, s := range n.Nodes(t.Context()) {
+			for _, s := range n.Reporter.PollMembers(t.Context()) {
 				if s.ID == "c" {
 					require.Equal(t, address, s.Address)
 				}

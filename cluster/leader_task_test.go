@@ -45,11 +45,11 @@ func TestFencedWriteFailsAfterItsTerm(t *testing.T) {
 			defer cancel()
 			var changes kv.Changes
 			kv.BindJSONMap[struct{}](kv.Migrations).Set(&changes, n.ID(), struct{}{})
-			return n.Put(ctx, term, changes)
+			return n.Requests.Put(ctx, term, changes)
 		}
 		terms := make(chan uint64, 64)
 		for _, n := range nodes {
-			n.WhileLeading(func(_ context.Context, term uint64) {
+			n.Leadership.WhileLeading(func(_ context.Context, term uint64) {
 				// It can fail if a busy machine has already caused another election.
 				if put(n, term) == nil {
 					terms <- term

@@ -33,9 +33,9 @@ func TestClientsFailFastWithoutQuorum(t *testing.T) {
 		start = time.Now()
 		_, err = survivor.write(client, 2)
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
-		_, err = survivor.ReadIndex(client)
+		_, err = survivor.Requests.ReadIndex(client)
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
-		require.ErrorIs(t, survivor.TransferLeadership(client, ""), cluster.ErrNoLeader)
+		require.ErrorIs(t, survivor.Failover.TransferLeadership(client, ""), cluster.ErrNoLeader)
 		require.Less(t, time.Since(start), 100*time.Millisecond)
 
 		_, err = survivor.write(ctx, 3)

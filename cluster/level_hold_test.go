@@ -50,17 +50,17 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 		nodes := startPreviousRelease(t, func(*cluster.Config) {})
 		nodes[0].restartAt(entry.Level)
 		nodes[1].restartAt(entry.Level)
-		_, err := nodes[0].ConfirmUpgrade(t.Context())
+		_, err := nodes[0].Settings.ConfirmUpgrade(t.Context())
 		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "node n2 (version v1) supports level 20 and must be upgraded")
-		require.Nil(t, nodes[0].HeldUpgrade())
+		require.Nil(t, nodes[0].Levels.Held())
 
 		nodes[2].restartAt(entry.Level)
 		upgraded := time.Now()
 		time.Sleep(time.Minute)
 		for _, n := range nodes {
 			require.EqualValues(t, previousLevel, n.metric("deucalion_cluster_format_level"))
-			held := n.HeldUpgrade()
+			held := n.Levels.Held()
 			require.EqualValues(t, entry.Level, held.Level)
 			require.Equal(t, entry.PreviousRelease, held.Release)
 			require.WithinDuration(t, upgraded.Add(undoWindow), held.Until, 10*time.Second)
@@ -69,18 +69,18 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 
 		_, followers := leaderOf(t, nodes)
 		followers[0].stop()
-		_, err = followers[1].ConfirmUpgrade(t.Context())
+		_, err = followers[1].Settings.ConfirmUpgrade(t.Context())
 		require.ErrorContains(t, err, "node "+followers[0].ID()+" is unreachable")
 		followers[0].restartAt(entry.Level)
 		time.Sleep(time.Minute)
 		require.EqualValues(t, previousLevel, followers[1].clusterLevel(), "a refused confirmation must not count later")
 
 		for _, raises := range []bool{true, false} {
-			result, err := followers[1].ConfirmUpgrade(t.Context())
+			result, err := followers[1].Settings.ConfirmUpgrade(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, raises, result.Raised)
 			require.EqualValues(t, entry.Level, followers[1].clusterLevel())
-			require.Nil(t, followers[1].HeldUpgrade())
+			require.Nil(t, followers[1].Levels.Held())
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestDowngradedMemberRestartsUndoWindow(t *testing.T) {
 		leader, followers := leaderOf(t, nodes)
 		followers[0].restartAt(previousLevel)
 		time.Sleep(5 * time.Second)
-		require.Nil(t, leader.HeldUpgrade())
+		require.Nil(t, leader.Levels.Held())
 		followers[0].restartAt(entry.Level)
 		time.Sleep(undoWindow - 10*time.Second)
 		require.EqualValues(t, previousLevel, leader.clusterLevel())
@@ -153,10 +153,10 @@ func TestUpgradeWithoutNewLevelIsNotHeld(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, n := range nodes {
-			require.Nil(t, n.HeldUpgrade())
+			require.Nil(t, n.Levels.Held())
 			require.EqualValues(t, entry.Level, n.clusterLevel())
 		}
-		result, err := nodes[0].ConfirmUpgrade(t.Context())
+		result, err := nodes[0].Settings.ConfirmUpgrade(t.Context())
 		require.NoError(t, err)
 		require.False(t, result.Raised)
 	})

@@ -29,7 +29,7 @@ func TestLevels(t *testing.T) {
 		require.NoError(t, old.fsm.Err())
 
 		old.restartAt(entry.Level)
-		_, err := old.ConfirmUpgrade(t.Context())
+		_, err := old.Settings.ConfirmUpgrade(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, entry.Level, old.clusterLevel())
 		require.Equal(t, consistency.Equal, leader.digestOfAll(everything).Result)
@@ -45,9 +45,9 @@ func TestLevels(t *testing.T) {
 		require.ErrorIs(t, err, entry.ErrNewer)
 
 		// A new node with the old version is not added.
-		late := cluster.Config{NodeID: "late", BootstrapExpect: 3, Peers: []string{leader.Address()}}
+		late := cluster.Config{NodeID: "late", BootstrapExpect: 3, Peers: []string{leader.Roster.Address()}}
 		n := startNodeAt(t, late, previousLevel)
-		require.Never(t, func() bool { return len(leader.Nodes(t.Context())) > 3 }, 3*time.Second, 100*time.Millisecond)
+		require.Never(t, func() bool { return len(leader.Reporter.PollMembers(t.Context())) > 3 }, 3*time.Second, 100*time.Millisecond)
 		require.Error(t, n.Ready())
 	})
 }

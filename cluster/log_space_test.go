@@ -82,7 +82,7 @@ func newAbsence(t *sim, store string) *absence {
 		n.cfg.ListenAddress = n.ListenAddress()
 	}
 	var err error
-	a.samples, err = leader.AppliedEntry(leader.put(strings.Repeat("m", 24*kib), 1_000_000, 1).Index)
+	a.samples, err = leader.Log.AppliedEntry(leader.put(strings.Repeat("m", 24*kib), 1_000_000, 1).Index)
 	require.NoError(t, err)
 	time.Sleep(10 * time.Second)
 	a.left, _ = a.absent.fsm.Applied()
@@ -93,7 +93,7 @@ func newAbsence(t *sim, store string) *absence {
 // write adds entries of the given total size, and one sample that shows whether a node has them all.
 func (a *absence) write(bytes int) {
 	for ; bytes > 0; bytes -= len(a.samples) {
-		_, err := a.leader.Propose(a.t.Context(), a.samples)
+		_, err := a.leader.Requests.Propose(a.t.Context(), a.samples)
 		require.NoError(a.t, err)
 	}
 	for range 2 {
@@ -246,7 +246,7 @@ func TestReservationDisplacesTheLogOfAnAbsentMember(t *testing.T) {
 		small, err := budget.Reserve(diskbudget.Import, smallSegment)
 		require.NoError(a.t, err)
 		small.Release()
-		require.LessOrEqual(a.t, a.leader.FirstLogIndex(), a.left, "neither reservation has a use for the log")
+		require.LessOrEqual(a.t, a.leader.Log.FirstLogIndex(), a.left, "neither reservation has a use for the log")
 
 		const bytes = backlogBytes * 2 / 3
 		require.Greater(a.t, budget.Available(), int64(bytes))
@@ -276,7 +276,7 @@ func TestReservationLeavesTheBacklogOfAnEndpoint(t *testing.T) {
 		require.NoError(a.t, err)
 		defer r.Release()
 		time.Sleep(time.Minute)
-		require.Greater(a.t, a.leader.FirstLogIndex(), a.left+1)
-		require.LessOrEqual(a.t, a.leader.FirstLogIndex(), sent+1)
+		require.Greater(a.t, a.leader.Log.FirstLogIndex(), a.left+1)
+		require.LessOrEqual(a.t, a.leader.Log.FirstLogIndex(), sent+1)
 	})
 }

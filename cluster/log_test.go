@@ -20,7 +20,7 @@ import (
 // markSent records that the named remote-write endpoint has received the log up to index.
 func (n *testNode) markSent(name string, index uint64) {
 	n.t.Helper()
-	_, err := n.Propose(n.t.Context(), entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{name: index}}))
+	_, err := n.Requests.Propose(n.t.Context(), entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{name: index}}))
 	require.NoError(n.t, err)
 }
 
@@ -42,21 +42,21 @@ func TestLogIsKeptForRemoteWrite(t *testing.T) {
 		first := n.mustWrite(5000)
 		n.markSent("sink", first)
 		n.growLog()
-		b, err := n.AppliedEntry(first + 2)
+		b, err := n.Log.AppliedEntry(first + 2)
 		require.NoError(t, err)
 		require.True(t, entry.KindOf(b) == entry.KindAppend)
 
 		n.markSent("sink", first+1000)
 		n.growLog()
-		_, err = n.AppliedEntry(first + 2)
+		_, err = n.Log.AppliedEntry(first + 2)
 		require.ErrorIs(t, err, cluster.ErrCompacted)
-		b, err = n.AppliedEntry(first + 1001)
+		b, err = n.Log.AppliedEntry(first + 1001)
 		require.NoError(t, err)
 		require.NotNil(t, b)
-		require.LessOrEqual(t, n.FirstLogIndex(), first+1001)
+		require.LessOrEqual(t, n.Log.FirstLogIndex(), first+1001)
 
 		last, _ := n.fsm.Applied()
-		_, err = n.AppliedEntry(last + 1)
+		_, err = n.Log.AppliedEntry(last + 1)
 		require.ErrorContains(t, err, "not applied")
 	})
 }
@@ -70,7 +70,7 @@ func TestLogForRemoteWriteIsBounded(t *testing.T) {
 		first := n.mustWrite(5000)
 		n.markSent("sink", first)
 		n.growLog()
-		_, err := n.AppliedEntry(first + 2)
+		_, err := n.Log.AppliedEntry(first + 2)
 		require.ErrorIs(t, err, cluster.ErrCompacted)
 	})
 }
@@ -87,12 +87,12 @@ func TestLogForRemoteWriteLastsTwoHours(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		newer := n.mustWrite(5002)
 		n.growLog()
-		require.LessOrEqual(t, n.FirstLogIndex(), oldest)
+		require.LessOrEqual(t, n.Log.FirstLogIndex(), oldest)
 
 		time.Sleep(20 * time.Minute)
 		n.growLog()
-		require.Greater(t, n.FirstLogIndex(), oldest)
-		require.LessOrEqual(t, n.FirstLogIndex(), newer)
+		require.Greater(t, n.Log.FirstLogIndex(), oldest)
+		require.LessOrEqual(t, n.Log.FirstLogIndex(), newer)
 	})
 }
 
@@ -111,10 +111,10 @@ func TestLogForRemoteWriteGivesWayToWrites(t *testing.T) {
 		n.waitReady()
 		index := n.put(strings.Repeat("m", 8<<10), 1_000_000, 1).Index
 		n.markSent("sink", index)
-		samples, err := n.AppliedEntry(index)
+		samples, err := n.Log.AppliedEntry(index)
 		require.NoError(t, err)
 		for written := 0; written < 6*mib; written += len(samples) {
-			_, err := n.Propose(t.Context(), samples)
+			_, err := n.Requests.Propose(t.Context(), samples)
 			require.NoError(t, err)
 			time.Sleep(250 * time.Millisecond)
 		}
@@ -125,7 +125,7 @@ func TestLogForRemoteWriteGivesWayToWrites(t *testing.T) {
 		volume.Store(logBytes() + mib*3/4)
 		n.start()
 		time.Sleep(15 * time.Second)
-		_, err = n.Propose(t.Context(), samples)
+		_, err = n.Requests.Propose(t.Context(), samples)
 		require.NoError(t, err)
 		require.Greater(t, logBytes(), int64(2*mib))
 	})

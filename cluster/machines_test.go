@@ -23,7 +23,7 @@ func requireMachines(t *sim, nodes []*testNode, want string) {
 		if n.down {
 			continue
 		}
-		machines, many := n.Machines()
+		machines, many := n.Roster.Machines()
 		got, letters := "", map[string]string{}
 		for _, id := range slices.Sorted(maps.Keys(machines)) {
 			if letters[machines[id]] == "" {

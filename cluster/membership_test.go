@@ -24,7 +24,7 @@ import (
 func (n *testNode) removeDead(id string) {
 	n.t.Helper()
 	require.Eventually(n.t, func() bool {
-		r, err := n.RemovePeer(n.t.Context(), id)
+		r, err := n.Membership.RemovePeer(n.t.Context(), id)
 		if err == nil {
 			require.NotZero(n.t, r.Index)
 			require.False(n.t, r.Running)
@@ -37,7 +37,7 @@ func (n *testNode) removeDead(id string) {
 
 // voting reports whether node id is a voter and whether it is a member, according to n.
 func (n *testNode) voting(id string) (voter, member bool) {
-	for _, s := range n.Nodes(n.t.Context()) {
+	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == id {
 			return s.Voter, true
 		}
@@ -54,7 +54,7 @@ func (n *testNode) waitVoter(id string) {
 func (n *testNode) requireStaysOut(member *testNode) {
 	n.t.Helper()
 	time.Sleep(20 * time.Second)
-	require.NotContains(n.t, member.Servers(), n.ID())
+	require.NotContains(n.t, member.Roster.Servers(), n.ID())
 	require.ErrorContains(n.t, n.Ready(), "to add it again, move its data directory aside")
 }
 
@@ -88,11 +88,11 @@ func TestRemoveLivePeers(t *testing.T) {
 		nodes := startCluster(t, shortRecovery)
 		leader, rest := leaderOf(t, nodes)
 		leader.writeMany(0, 10)
-		_, err := rest[0].RemovePeer(t.Context(), "n9")
+		_, err := rest[0].Membership.RemovePeer(t.Context(), "n9")
 		require.ErrorIs(t, err, cluster.ErrUnknownNode)
 
 		gone := rest[0]
-		r, err := gone.RemovePeer(t.Context(), gone.ID())
+		r, err := gone.Membership.RemovePeer(t.Context(), gone.ID())
 		require.NoError(t, err)
 		require.True(t, r.Running)
 		require.NotZero(t, r.Index)
@@ -104,18 +104,18 @@ func TestRemoveLivePeers(t *testing.T) {
 
 		// The removed node must not be added again. Adding and promoting another node proves that
 		// the leader has reconciled the membership several times.
-		fourth := startNode(t, cluster.Config{NodeID: "n3", Peers: []string{leader.Address()}, RecoveryWait: shortWait})
+		fourth := startNode(t, cluster.Config{NodeID: "n3", Peers: []string{leader.Roster.Address()}, RecoveryWait: shortWait})
 		leader.waitVoter("n3")
 		_, member := leader.voting(gone.ID())
 		require.False(t, member)
 
 		for _, n := range []*testNode{rest[1], fourth} {
-			_, err = leader.RemovePeer(t.Context(), n.ID())
+			_, err = leader.Membership.RemovePeer(t.Context(), n.ID())
 			require.NoError(t, err)
 		}
 		leader.writeMany(10, 20)
 		leader.waitReady()
-		_, err = leader.RemovePeer(t.Context(), leader.ID())
+		_, err = leader.Membership.RemovePeer(t.Context(), leader.ID())
 		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "only voter")
 
@@ -131,12 +131,12 @@ func TestRemoveLivePeers(t *testing.T) {
 		gone.waitCount(20)
 
 		// Remove the leader.
-		r, err = leader.RemovePeer(t.Context(), leader.ID())
+		r, err = leader.Membership.RemovePeer(t.Context(), leader.ID())
 		require.NoError(t, err)
 		require.Equal(t, []string{gone.ID()}, r.Voters)
 		require.ErrorIs(t, leader.Ready(), cluster.ErrStopped)
 		gone.writeMany(20, 30)
-		require.Len(t, gone.Nodes(t.Context()), 1)
+		require.Len(t, gone.Reporter.PollMembers(t.Context()), 1)
 	})
 }
 
@@ -150,10 +150,10 @@ func TestRemovePeerWithoutQuorum(t *testing.T) {
 		leader.eventually("the leader notices the loss of quorum", func() bool { return strings.Contains(fmt.Sprint(leader.Ready()), "1 of 3 voters") })
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		_, err := leader.RemovePeer(ctx, rest[0].ID())
+		_, err := leader.Membership.RemovePeer(ctx, rest[0].ID())
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
 		require.ErrorContains(t, err, "start the other nodes with their data")
-		require.Len(t, leader.Nodes(t.Context()), 3)
+		require.Len(t, leader.Reporter.PollMembers(t.Context()), 3)
 	})
 }
 
@@ -170,11 +170,11 @@ func TestRemovePeerNeverBelowTheQuorum(t *testing.T) {
 		rest[0].waitReady()
 		rest[1].stop()
 		require.Eventually(t, func() bool {
-			_, err := rest[0].RemovePeer(t.Context(), rest[1].ID())
+			_, err := rest[0].Membership.RemovePeer(t.Context(), rest[1].ID())
 			require.ErrorIs(t, err, cluster.ErrRejected)
 			return strings.Contains(err.Error(), "only 1 of 2 voters could vote")
 		}, 30*time.Second, 100*time.Millisecond)
-		require.Len(t, leader.Nodes(t.Context()), 3)
+		require.Len(t, leader.Reporter.PollMembers(t.Context()), 3)
 		leader.mustWrite(5)
 	})
 }
@@ -189,7 +189,7 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 		leader.mustWrite(0)
 		gone.crash()
 		leader.eventually("the crashed node is reported dead", func() bool {
-			for _, s := range leader.Nodes(t.Context()) {
+			for _, s := range leader.Reporter.PollMembers(t.Context()) {
 				if s.ID == gone.ID() {
 					return !s.Alive && s.Role == peers.RoleUnreachable
 				}
@@ -200,7 +200,7 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 		full.waitDisk("critical")
 		var err error
 		leader.eventually("the removal is no longer rejected", func() bool {
-			_, err = leader.RemovePeer(t.Context(), gone.ID())
+			_, err = leader.Membership.RemovePeer(t.Context(), gone.ID())
 			return !errors.Is(err, cluster.ErrRejected)
 		})
 		if _, member := full.voting(gone.ID()); member { // The full node has not received the removal.
@@ -209,7 +209,7 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 
 		free[full.ID()].Store(10 * minFree)
 		leader.eventually("the removal succeeds", func() bool {
-			_, err := full.RemovePeer(t.Context(), gone.ID())
+			_, err := full.Membership.RemovePeer(t.Context(), gone.ID())
 			return err == nil || errors.Is(err, cluster.ErrUnknownNode)
 		})
 		waitGone(t, nodes, gone.ID())
@@ -236,7 +236,7 @@ func TestRemovalOutlastsRestarts(t *testing.T) {
 func TestSuspendedPeerRejoins(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
-		_, err := nodes[2].SuspendPeer(t.Context(), "n2")
+		_, err := nodes[2].Membership.SuspendPeer(t.Context(), "n2")
 		require.NoError(t, err)
 		waitGone(t, nodes[:2], "n2")
 		nodes[2].stop()
@@ -262,12 +262,12 @@ func testRemoveAndRejoin(t *sim, wiped bool) {
 	gone.crash()
 	other.removeDead(gone.ID())
 	waitGone(t, nodes, gone.ID())
-	_, err := other.RemovePeer(t.Context(), gone.ID())
+	_, err := other.Membership.RemovePeer(t.Context(), gone.ID())
 	require.ErrorIs(t, err, cluster.ErrUnknownNode)
 	other.writeMany(20, 40)
 	leader.transfer("") // Two voters can still elect a leader.
 	leader.writeMany(40, 50)
-	require.Len(t, leader.Nodes(t.Context()), 2)
+	require.Len(t, leader.Reporter.PollMembers(t.Context()), 2)
 	requireEqualData(t, leader, 2)
 
 	// The removed node still considers itself a voter, but must not be able to disrupt the cluster
@@ -319,7 +319,7 @@ func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 		a := startNode(t, cluster.Config{NodeID: "a"})
 		a.waitReady()
 		join := func(id string, p *proxy) *testNode {
-			cfg := cluster.Config{NodeID: id, Peers: []string{a.Address()}}
+			cfg := cluster.Config{NodeID: id, Peers: []string{a.Roster.Address()}}
 			if p != nil {
 				cfg.AdvertiseAddress = p.ln.Addr().String()
 			}
@@ -334,12 +334,12 @@ func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 		p.block()
 		p.forwardTo(b.ListenAddress())
 		nodes = append(nodes, b, join("d", nil))
-		res, err := a.Propose(t.Context(), entry.EncodeDigest(entry.Digest{ID: "digest", Hurry: true}))
+		res, err := a.Requests.Propose(t.Context(), entry.EncodeDigest(entry.Digest{ID: "digest", Hurry: true}))
 		require.NoError(t, err)
 
 		failed, report := make(chan error, 1), make(chan *consistency.Report, 1)
 		go func() {
-			_, err := b.AwaitAll(t.Context(), res.Index, "no such task")
+			_, err := b.Requests.AwaitAll(t.Context(), res.Index, "no such task")
 			failed <- err
 		}()
 		go func() {

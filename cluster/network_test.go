@@ -22,15 +22,15 @@ func TestAskPeer(t *testing.T) {
 		nodes := startCluster(t, nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		_, err := nodes[0].AskPeer(ctx, "n1", http.MethodGet, "/x", nil, nil)
+		_, err := nodes[0].RPC.AskPeer(ctx, "n1", http.MethodGet, "/x", nil, nil)
 		require.ErrorIs(t, err, transport.ErrNoHandler)
-		nodes[1].HandlePeers("/api/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		nodes[1].RPC.HandlePeers("/api/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusTeapot)
 			body, _ := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "%s %s %s %s", r.Method, r.URL, r.Header.Get("X-Test"), body)
 		}))
 		for _, from := range nodes {
-			resp, err := from.AskPeer(ctx, "n1", http.MethodPost, "/api/v1/targets?state=active", http.Header{"X-Test": {"a"}}, strings.NewReader("b"))
+			resp, err := from.RPC.AskPeer(ctx, "n1", http.MethodPost, "/api/v1/targets?state=active", http.Header{"X-Test": {"a"}}, strings.NewReader("b"))
 			require.NoError(t, err)
 			text, err := io.ReadAll(resp.Body)
 			require.NoError(t, resp.Body.Close())
@@ -38,7 +38,7 @@ func TestAskPeer(t *testing.T) {
 			require.Equal(t, http.StatusTeapot, resp.StatusCode)
 			require.Equal(t, "POST /api/v1/targets?state=active a b", string(text))
 		}
-		_, err = nodes[0].AskPeer(ctx, "nobody", http.MethodGet, "/", nil, nil)
+		_, err = nodes[0].RPC.AskPeer(ctx, "nobody", http.MethodGet, "/", nil, nil)
 		require.Error(t, err)
 	})
 }

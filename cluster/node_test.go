@@ -58,7 +58,7 @@ func TestLeaderCrash(t *testing.T) {
 		index := rest[0].mustWrite(20)
 		// Allows for two elections, in case the first is a split vote.
 		require.Less(t, time.Since(start), 8*time.Second)
-		away, err := rest[1].AwaitAll(t.Context(), index, "")
+		away, err := rest[1].Requests.AwaitAll(t.Context(), index, "")
 		require.NoError(t, err)
 		require.Equal(t, []string{leader.ID()}, away)
 	})
@@ -104,7 +104,7 @@ func TestLeaderStopsWithoutHandingOver(t *testing.T) {
 			leader.stop()
 		}()
 		rest[0].eventually("a new leader is elected", func() bool {
-			id, ok := rest[0].Leader()
+			id, ok := rest[0].Roster.Leader()
 			return ok && id != leader.ID()
 		})
 		rest[0].mustWrite(1)
@@ -125,7 +125,7 @@ func TestAllNodesWithNewAddresses(t *testing.T) {
 		for i, n := range nodes {
 			n.cfg.Peers = []string{"127.0.0.1:1"}
 			if i > 0 {
-				n.cfg.Peers = append(n.cfg.Peers, nodes[0].Address())
+				n.cfg.Peers = append(n.cfg.Peers, nodes[0].Roster.Address())
 			}
 			n.start()
 		}
@@ -147,7 +147,7 @@ func TestReplayBeginsAtTheSnapshot(t *testing.T) {
 		require.Eventually(t, func() bool { return n.fsm.Settings().OutOfOrderWindow > 0 }, 30*time.Second, 5*time.Millisecond)
 		for i := range 4 {
 			n.mustWrite(i)
-			_, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{
+			_, err := n.Requests.Propose(t.Context(), entry.EncodeDelete(entry.Delete{
 				ID: fmt.Sprint("delete-", i), Mint: 0, Maxt: 1 << 40,
 				Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")}},
 			}))
@@ -194,7 +194,7 @@ func TestProposeAfterItsDeadline(t *testing.T) {
 		fires, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		ctx := lateTimer{fires, time.Now().Add(-time.Microsecond)}
-		_, err := n.Propose(ctx, entry.EncodeNoop())
+		_, err := n.Requests.Propose(ctx, entry.EncodeNoop())
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		_, err = n.write(ctx, 1)
@@ -218,7 +218,7 @@ func TestReadyNeedsQuorum(t *testing.T) {
 		require.Eventually(t, func() bool { return leader.Ready() != nil }, 30*time.Second, 10*time.Millisecond)
 		require.ErrorIs(t, leader.Ready(), cluster.ErrNotReady)
 		require.ErrorContains(t, leader.Ready(), "1 of 3 voters are available")
-		require.Less(t, leader.Staleness(), stale)
+		require.Less(t, leader.Requests.Staleness(), stale)
 		rest[0].start()
 		leader.waitReady()
 	})
@@ -237,7 +237,7 @@ func TestPowerLoss(t *testing.T) {
 		})
 		// All nodes restart together, so they must keep their addresses to find each other.
 		for _, n := range nodes {
-			n.cfg.ListenAddress = n.Address()
+			n.cfg.ListenAddress = n.Roster.Address()
 		}
 		for round := range 3 {
 			next := make(chan int)

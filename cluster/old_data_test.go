@@ -39,7 +39,7 @@ func stopWithOldData(t *sim, change func(*cluster.Config)) []*testNode {
 	leader.mustWrite(0)
 	old := leader.fsm.Settings()
 	old.MinVersion = oldLevel
-	_, err := leader.Propose(t.Context(), entry.EncodeSettings(old))
+	_, err := leader.Requests.Propose(t.Context(), entry.EncodeSettings(old))
 	require.NoError(t, err)
 	for _, n := range nodes[:2] {
 		n.awaitLevel(oldLevel, time.Minute)
@@ -87,7 +87,7 @@ func TestQuorumRaisesTheLevelOfOldData(t *testing.T) {
 		nodes[2].waitCount(2)
 		time.Sleep(time.Minute)
 		require.EqualValues(t, previousLevel, nodes[2].clusterLevel(), "the way back to the previous release must stay open")
-		require.NotNil(t, nodes[2].HeldUpgrade())
+		require.NotNil(t, nodes[2].Levels.Held())
 	})
 }
 
@@ -99,7 +99,7 @@ func TestTermOnOldDataBeginsWithItsSettings(t *testing.T) {
 		config.set(entry.Settings{})
 		began := make(chan entry.Settings, len(nodes))
 		for _, n := range nodes {
-			n.beforeStart = func() { n.BeforeTerm(func() { began <- n.fsm.Settings() }) }
+			n.beforeStart = func() { n.Leadership.BeforeTerm(func() { began <- n.fsm.Settings() }) }
 			n.start()
 		}
 		first := receive(t, began)

@@ -64,7 +64,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshotstore.Store) (_ *Node, err error) {
 	if err := checks.CheckReleases(); err != nil {
 		return nil, err
 	}
-	n.disk.Measure()
+	n.Disk.Measure()
 	directoryID, err := raftnode.LoadDirectoryID(dir, n.logger)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshotstore.Store) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.log.DiscardIfStuck(cfg.dialer(), n.clock); err != nil {
+	if err := n.log.DiscardIfStuck(cfg.dialer(), n.Clock); err != nil {
 		return nil, err
 	}
 	if err := n.listen(); err != nil {
@@ -96,19 +96,19 @@ func Open(cfg Config, f *fsm.FSM, s *snapshotstore.Store) (_ *Node, err error) {
 // newNode returns a Node with the parts that need neither the log nor the listener.
 func newNode(cfg Config, id string, f *fsm.FSM, s *snapshotstore.Store, r *rejoin.State) *Node {
 	n := &Node{
-		cfg:        cfg,
-		id:         id,
-		started:    time.Now(),
-		logger:     cfg.Logger,
-		fsm:        f,
-		snapshots:  s,
-		disk:       disk.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
-		recovery:   r,
-		freshness:  flow.NewFreshness(f),
-		conditions: health.NewTracker(cfg.Logger, cfg.Registerer),
-		clock:      peers.NewClock(cfg.Now),
-		life:       raftnode.NewLifecycle(cfg.OnFatal, cfg.Logger, cfg.Registerer),
-		raft:       raftnode.NewRaft(id, f),
+		cfg:       cfg,
+		id:        id,
+		started:   time.Now(),
+		logger:    cfg.Logger,
+		fsm:       f,
+		snapshots: s,
+		Disk:      disk.New(cfg.Dir, cfg.MinFree, cfg.Hooks.Room, cfg.Logger),
+		recovery:  r,
+		freshness: flow.NewFreshness(f),
+		Health:    health.NewTracker(cfg.Logger, cfg.Registerer),
+		Clock:     peers.NewClock(cfg.Now),
+		Life:      raftnode.NewLifecycle(cfg.OnFatal, cfg.Logger, cfg.Registerer),
+		raft:      raftnode.NewRaft(id, f),
 	}
 	n.identity = raftnode.NewIdentity(f, n.raftDir())
 
@@ -116,7 +116,7 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshotstore.Store, r *rejoi
 	persisting, _ := progress.Track(context.Background()) // For those who wait for a snapshot.
 	persisting, cancel := context.WithCancel(persisting)
 	n.cancelPersist = cancel
-	n.machine = &raftnode.Machine{
+	n.Machine = &raftnode.Machine{
 		FSM:           f,
 		Persisting:    persisting,
 		AfterApply:    cfg.Hooks.AfterApply,

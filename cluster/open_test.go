@@ -63,7 +63,7 @@ func TestInvalidEntryAndConfig(t *testing.T) {
 	simulate(t, func(t *sim) {
 		n := startNode(t, cluster.Config{NodeID: "a", MaxInFlightBytes: 1 << 20})
 		n.waitReady()
-		_, err := n.Propose(t.Context(), make([]byte, cluster.MaxEntryBytes+1))
+		_, err := n.Requests.Propose(t.Context(), make([]byte, cluster.MaxEntryBytes+1))
 		require.ErrorIs(t, err, cluster.ErrTooLarge)
 
 		open := func(change func(*cluster.Config)) error {

@@ -87,7 +87,7 @@ func startSlowClusterWith(t *sim, size int, timeout time.Duration) *slowCluster 
 	for i := range size {
 		cfg := cluster.Config{NodeID: fmt.Sprint("n", i), BootstrapExpect: size, ElectionTimeout: timeout}
 		for _, n := range c.nodes {
-			cfg.Peers = append(cfg.Peers, n.Address())
+			cfg.Peers = append(cfg.Peers, n.Roster.Address())
 		}
 		c.nodes = append(c.nodes, startNode(t, cfg))
 	}
@@ -96,7 +96,7 @@ func startSlowClusterWith(t *sim, size int, timeout time.Duration) *slowCluster 
 	}
 	time.Sleep(2 * time.Second)
 	c.leader, c.rest = leaderOf(t, c.nodes)
-	c.term = c.leader.CurrentTerm()
+	c.term = c.leader.Roster.CurrentTerm()
 	return c
 }
 
@@ -134,7 +134,7 @@ func (n *testNode) writeLarge(ctx context.Context) error {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "large", "padding", strings.Repeat("x", 200_000)))
 	b.Add(storage.Sample{T: 1_000_000, V: 1})
-	_, err := b.Commit(ctx, n)
+	_, err := b.Commit(ctx, n.Requests)
 	return err
 }
 
@@ -149,7 +149,7 @@ func (c *slowCluster) requireReadyFor(d time.Duration, nodes ...*testNode) {
 }
 
 func memberIDs(n *testNode) (ids []string) {
-	for _, m := range n.Members() {
+	for _, m := range n.Roster.Members() {
 		if !m.Unreachable {
 			ids = append(ids, m.ID)
 		}
@@ -166,9 +166,9 @@ func TestKilledLeaderIsReplacedAtOnce(t *testing.T) {
 				require.Less(t, c.timeWrite(c.rest[1], 1), 300*time.Millisecond)
 				for _, n := range c.rest {
 					require.NotContains(t, memberIDs(n), c.leader.ID())
-					require.NotZero(t, n.CrashedAt(c.leader.ID()))
+					require.NotZero(t, n.Roster.CrashedAt(c.leader.ID()))
 				}
-				require.Equal(t, c.term+1, c.rest[1].CurrentTerm())
+				require.Equal(t, c.term+1, c.rest[1].Roster.CurrentTerm())
 			})
 		})
 	}
@@ -198,9 +198,9 @@ func TestGracefulStopIsNoCrash(t *testing.T) {
 		c.leader.stop()
 		time.Sleep(time.Second)
 		for _, n := range c.rest {
-			require.False(t, n.Alive(c.leader.ID()))
-			require.Zero(t, n.CrashedAt(c.leader.ID()))
-			require.Equal(t, c.term+1, n.CurrentTerm())
+			require.False(t, n.Roster.Alive(c.leader.ID()))
+			require.Zero(t, n.Roster.CrashedAt(c.leader.ID()))
+			require.Equal(t, c.term+1, n.Roster.CurrentTerm())
 		}
 	})
 }
@@ -213,9 +213,9 @@ func TestSlowTransferTakesOneTerm(t *testing.T) {
 				c := startSlowCluster(t, 3)
 				c.slowDisks(func() time.Duration { return delay }, c.nodes...)
 				for i, to := range []*testNode{c.rest[0], c.rest[1], c.leader} {
-					require.NoError(t, to.TransferLeadership(t.Context(), to.ID()))
+					require.NoError(t, to.Failover.TransferLeadership(t.Context(), to.ID()))
 					time.Sleep(electionTimeout)
-					require.Equal(t, c.term+uint64(i)+1, to.CurrentTerm())
+					require.Equal(t, c.term+uint64(i)+1, to.Roster.CurrentTerm())
 				}
 			})
 		})
@@ -230,7 +230,7 @@ func TestSilentLeaderIsReplacedPatiently(t *testing.T) {
 		c.requireReadyFor(electionTimeout/4, c.nodes...)
 		t.net.Cut(false)
 		c.requireReadyFor(2*electionTimeout, c.nodes...)
-		require.Equal(t, c.term, c.rest[0].CurrentTerm(), "a short silence must cause no election")
+		require.Equal(t, c.term, c.rest[0].Roster.CurrentTerm(), "a short silence must cause no election")
 
 		t.net.Cut(false, silence...)
 		took := make(chan time.Duration, 1)
@@ -239,7 +239,7 @@ func TestSilentLeaderIsReplacedPatiently(t *testing.T) {
 		require.Less(t, <-took, electionTimeout+time.Second)
 		require.Error(t, c.leader.Ready())
 		for _, n := range c.rest {
-			require.Zero(t, n.CrashedAt(c.leader.ID()), "silence is no proof of a crash")
+			require.Zero(t, n.Roster.CrashedAt(c.leader.ID()), "silence is no proof of a crash")
 			require.NotContains(t, memberIDs(n), c.leader.ID())
 		}
 		t.net.Cut(false)
@@ -255,7 +255,7 @@ func TestDeposedLeaderStaysResignedWhileItCampaigns(t *testing.T) {
 		t.net.Cut(false, flowsBetween(c.leader, c.rest)...)
 		time.Sleep(6 * electionTimeout)
 		report := c.leader.Candidacy()
-		require.Equal(t, c.term, c.leader.CurrentTerm())
+		require.Equal(t, c.term, c.leader.Roster.CurrentTerm())
 		require.True(t, report.Campaigning)
 		require.True(t, report.Resigned)
 		t.net.Cut(false)
@@ -269,12 +269,12 @@ func TestOneRefusedFollowerDeposesNoLeader(t *testing.T) {
 		c := startSlowCluster(t, 3)
 		t.net.Cut(true, flowsBetween(c.leader, c.rest[:1])...)
 		c.requireReadyFor(6*electionTimeout, c.leader, c.rest[1])
-		require.Zero(t, c.rest[0].CrashedAt(c.leader.ID()), "the third node has shown that the leader runs")
+		require.Zero(t, c.rest[0].Roster.CrashedAt(c.leader.ID()), "the third node has shown that the leader runs")
 		t.net.Cut(false)
 		c.rest[0].waitReady()
 		require.Zero(t, c.rest[0].metric("deucalion_cluster_elections_started_total"))
 		require.Equal(t, 1.0, c.leader.metric("deucalion_cluster_leadership_transfers_total"))
-		require.Equal(t, c.term+1, c.rest[0].CurrentTerm())
+		require.Equal(t, c.term+1, c.rest[0].Roster.CurrentTerm())
 	})
 }
 
@@ -288,7 +288,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 				c := startSlowClusterWith(t, 3, timeout)
 				c.slowDisks(func() time.Duration { return delay }, c.nodes...)
 				c.timeWrite(c.rest[0], 1)
-				require.Equal(t, c.term, c.rest[0].CurrentTerm())
+				require.Equal(t, c.term, c.rest[0].Roster.CurrentTerm())
 				c.kill(c.leader)
 				// One election and the first entries of its term take up to 14 writes in a row. If the
 				// candidate's three writes outlast the timeout, Raft's timer may split the vote once.
@@ -314,7 +314,7 @@ func TestSplitVoteIsRepeatedAtOnce(t *testing.T) {
 			require.True(t, n.Campaign())
 		}
 		require.Less(t, c.timeWrite(c.rest[0], 1), time.Second)
-		require.Greater(t, c.rest[0].CurrentTerm(), c.term+1, "the vote was not split, so the test proved nothing")
+		require.Greater(t, c.rest[0].Roster.CurrentTerm(), c.term+1, "the vote was not split, so the test proved nothing")
 	})
 }
 
@@ -352,8 +352,8 @@ func TestLeaderThatCannotCommitIsReplaced(t *testing.T) {
 				go func() { done <- c.rest[0].writeLarge(t.Context()) }()
 				c.requireReadyFor(35*time.Second, c.rest...)
 				require.NoError(t, <-done)
-				require.Equal(t, c.term+1, c.rest[0].CurrentTerm())
-				require.False(t, c.leader.IsLeader())
+				require.Equal(t, c.term+1, c.rest[0].Roster.CurrentTerm())
+				require.False(t, c.leader.Roster.IsLeader())
 			})
 		})
 	}
@@ -397,7 +397,7 @@ func TestClusterThatCannotCommitSaysSo(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		for _, n := range c.nodes {
 			require.ErrorIs(t, n.Ready(), cluster.ErrNotReady, n.ID())
-			require.Greater(t, time.Since(n.LastLeaderContact()), 30*time.Second, n.ID())
+			require.Greater(t, time.Since(n.Roster.LastLeaderContact()), 30*time.Second, n.ID())
 		}
 		stop()
 		writers.Wait()
@@ -416,13 +416,13 @@ func TestHalfReachableFollowerIsNoMember(t *testing.T) {
 		time.Sleep(electionTimeout + 2*time.Second)
 		for _, n := range c.nodes {
 			require.ElementsMatch(t, []string{c.leader.ID(), c.rest[1].ID()}, memberIDs(n), n.ID())
-			require.True(t, n.Alive(odd))
+			require.True(t, n.Roster.Alive(odd))
 		}
 		t.net.SetFirewall()
 		time.Sleep(2 * electionTimeout)
 		for _, n := range c.nodes {
 			require.Len(t, memberIDs(n), 3, n.ID())
-			require.Equal(t, c.term, n.CurrentTerm())
+			require.Equal(t, c.term, n.Roster.CurrentTerm())
 		}
 	})
 }
@@ -438,11 +438,11 @@ func TestDifferentElectionTimeouts(t *testing.T) {
 			}
 		})
 		nodes[0].transfer("n0")
-		term := nodes[0].CurrentTerm()
+		term := nodes[0].Roster.CurrentTerm()
 		time.Sleep(30 * time.Second)
 		for _, n := range nodes {
 			require.NoError(t, n.Ready())
-			require.Equal(t, term, n.CurrentTerm())
+			require.Equal(t, term, n.Roster.CurrentTerm())
 		}
 		require.Equal(t, 2, strings.Count(log.String(), "peer=n0 peer_timeout=1m0s timeout=1s"))
 	})

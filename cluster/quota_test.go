@@ -35,7 +35,7 @@ func TestQuotaIsReadOnlyDuringStall(t *testing.T) {
 				return time.Since(firstReading()) >= time.Second
 			}
 		}))
-		term := leader.CurrentTerm()
+		term := leader.Roster.CurrentTerm()
 		for i := range 30 {
 			time.Sleep(1100 * time.Millisecond)
 			followers[0].mustWrite(i)
@@ -51,6 +51,6 @@ func TestQuotaIsReadOnlyDuringStall(t *testing.T) {
 			time.Sleep(electionTimeout)
 		}
 		require.Positive(t, readings.Load())
-		require.Equal(t, term, followers[0].CurrentTerm())
+		require.Equal(t, term, followers[0].Roster.CurrentTerm())
 	})
 }

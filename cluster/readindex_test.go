@@ -22,7 +22,7 @@ func TestReadIndexSeesEarlierWrites(t *testing.T) {
 			nodes[i%3].mustWrite(i)
 			r := nodes[(i+1)%3]
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-			index, err := r.ReadIndex(ctx)
+			index, err := r.Requests.ReadIndex(ctx)
 			require.NoError(t, err)
 			require.NoError(t, r.fsm.Wait(ctx, index))
 			require.Equal(t, i+1, r.count())
@@ -47,7 +47,7 @@ func TestLeaderWithoutMajority(t *testing.T) {
 				_, err := leader.write(ctx, round)
 				wrote <- err
 			}()
-			_, err := leader.ReadIndex(ctx)
+			_, err := leader.Requests.ReadIndex(ctx)
 			require.ErrorIs(t, err, cluster.ErrNoLeader, "read index on partitioned leader %s", leader.ID())
 			require.ErrorIs(t, <-wrote, cluster.ErrNoLeader, "write on partitioned leader %s", leader.ID())
 			cancel()
@@ -78,11 +78,11 @@ func TestConfirmLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
 		leader, rest := leaderOf(t, nodes)
-		require.NoError(t, leader.ConfirmLeader(t.Context()))
-		require.ErrorIs(t, rest[0].ConfirmLeader(t.Context()), cluster.ErrNoLeader)
+		require.NoError(t, leader.Requests.ConfirmLeader(t.Context()))
+		require.ErrorIs(t, rest[0].Requests.ConfirmLeader(t.Context()), cluster.ErrNoLeader)
 		rest[0].stop()
-		require.NoError(t, leader.ConfirmLeader(t.Context()))
+		require.NoError(t, leader.Requests.ConfirmLeader(t.Context()))
 		rest[1].crash()
-		require.ErrorIs(t, leader.ConfirmLeader(t.Context()), cluster.ErrNoLeader, "the leader must not be confirmed, whether or not it has noticed the loss of quorum")
+		require.ErrorIs(t, leader.Requests.ConfirmLeader(t.Context()), cluster.ErrNoLeader, "the leader must not be confirmed, whether or not it has noticed the loss of quorum")
 	})
 }

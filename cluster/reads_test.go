@@ -21,7 +21,7 @@ func (n *testNode) timeRead() time.Duration {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 10*time.Second)
 	defer cancel()
-	index, err := n.ReadIndex(ctx)
+	index, err := n.Requests.ReadIndex(ctx)
 	assert.NoError(n.t, err)
 	assert.NoError(n.t, n.fsm.Wait(ctx, index))
 	return time.Since(start)
@@ -83,9 +83,9 @@ func TestFollowerDoesNotConfirmLeaderOfMinority(t *testing.T) {
 		t.net.Cut(false, append(flowsBetween(c.leader, majority), flowsBetween(follower, majority)...)...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := follower.ReadIndex(ctx)
+		_, err := follower.Requests.ReadIndex(ctx)
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
-		require.True(t, c.leader.IsLeader(), "the leader has stepped down, so the test proved nothing")
+		require.True(t, c.leader.Roster.IsLeader(), "the leader has stepped down, so the test proved nothing")
 	})
 }
 
@@ -99,12 +99,12 @@ func TestFullFollowerKnowsThatItCannotCatchUp(t *testing.T) {
 		full.eventually("the node leaves the samples to the others", full.DiskSpare)
 		index := leader.mustWrite(0)
 		time.Sleep(50 * time.Millisecond)
-		require.ErrorIs(t, full.CannotCatchUp(index), cluster.ErrDiskFull)
-		require.NoError(t, rest[1].CannotCatchUp(index+1))
+		require.ErrorIs(t, full.Requests.CannotCatchUp(index), cluster.ErrDiskFull)
+		require.NoError(t, rest[1].Requests.CannotCatchUp(index+1))
 
 		free[full.ID()].Store(2 * minFree)
 		full.waitCount(1)
-		require.NoError(t, full.CannotCatchUp(index+100))
+		require.NoError(t, full.Requests.CannotCatchUp(index+100))
 	})
 }
 
@@ -115,11 +115,11 @@ func TestLaggingFollowerKnowsThatItCannotCatchUp(t *testing.T) {
 		c.slowDisks(func() time.Duration { return time.Until(resume) }, lagging)
 		index := c.leader.mustWrite(0)
 		time.Sleep(5 * time.Second)
-		require.NoError(t, lagging.CannotCatchUp(index), "a read waits for a short stall")
+		require.NoError(t, lagging.Requests.CannotCatchUp(index), "a read waits for a short stall")
 		time.Sleep(8 * time.Second)
-		require.ErrorContains(t, lagging.CannotCatchUp(index), "behind the leader for")
+		require.ErrorContains(t, lagging.Requests.CannotCatchUp(index), "behind the leader for")
 		lagging.waitCount(1)
-		require.NoError(t, lagging.CannotCatchUp(index+100))
+		require.NoError(t, lagging.Requests.CannotCatchUp(index+100))
 	})
 }
 
@@ -142,7 +142,7 @@ func TestTransferPausesRequestsBriefly(t *testing.T) {
 					n.timeRead()
 				})
 			}
-			require.NoError(t, leader.TransferLeadership(t.Context(), to.ID()))
+			require.NoError(t, leader.Failover.TransferLeadership(t.Context(), to.ID()))
 			leader.mustWrite(2*i + 1)
 			clients.Wait()
 			require.Less(t, time.Since(start), 200*time.Millisecond)

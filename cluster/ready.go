@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
@@ -42,14 +41,14 @@ func (n *Node) Ready() error {
 // HasCaughtUp reports whether this node has completed its startup: it has caught up with a leader at
 // least once, at a log format level that serves, and has compared its clock with the other nodes'.
 func (n *Node) HasCaughtUp() bool {
-	return raftnode.HasCaughtUp(n.freshness, n.clock) && n.fsm.Settings().CanServe()
+	return raftnode.HasCaughtUp(n.freshness, n.Clock) && n.fsm.Settings().CanServe()
 }
 
 // Stopping reports whether this node is shutting down or was removed from the cluster.
-func (n *Node) Stopping() bool { return n.life.IsDraining() || n.life.Removal() != nil }
+func (n *Node) Stopping() bool { return n.Life.IsDraining() || n.Life.Removal() != nil }
 
 // Removed returns an error that says what to do if this node was removed from the cluster, or nil.
-func (n *Node) Removed() error { return n.life.Removal() }
+func (n *Node) Removed() error { return n.Life.Removal() }
 
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
@@ -62,21 +61,21 @@ func (n *Node) Recovering() error {
 }
 
 func (n *Node) checkReady() error {
-	removed := n.life.Removal()
+	removed := n.Life.Removal()
 	if removed != nil {
 		return removed
 	}
 	switch {
-	case n.life.IsDraining():
+	case n.Life.IsDraining():
 		return ErrDraining
 	case n.fsm.Err() != nil:
 		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
 	}
 	staleness, caughtUp := n.freshness.Age()
 	if !caughtUp {
-		return errors.New(n.membership.WaitingFor())
+		return errors.New(n.Membership.WaitingFor())
 	}
-	if err := n.membership.CheckLevel(); err != nil {
+	if err := n.Membership.CheckLevel(); err != nil {
 		return err
 	}
 	// Until then, a change of the membership would make this node look like a wiped voter.
@@ -86,30 +85,25 @@ func (n *Node) checkReady() error {
 	}
 	// Check the disk before the staleness, because a full disk also makes the node fall behind.
 	// If no quorum has space, no other node is better, and clients must still query and delete.
-	if err := n.disk.Err(); err != nil && n.disk.QuorumHasSpace() {
+	if err := n.Disk.Err(); err != nil && n.Disk.QuorumHasSpace() {
 		return err
 	}
-	if err := n.clock.Err(); err != nil {
+	if err := n.Clock.Err(); err != nil {
 		return err
 	}
-	if !n.clock.Ready() {
+	if !n.Clock.Ready() {
 		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
 	}
-	q := n.quorum()
+	q := n.Roster.quorum()
 	if q.Lost() {
 		return errors.New(n.network.Explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
 		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.Explain(n.progress.Cause()))
-		if n.progress.Advancing() && n.failover.LeaderPathErr() == nil {
+		if n.progress.Advancing() && n.Failover.LeaderPathErr() == nil {
 			return fmt.Errorf("%w (%w)", err, ErrLagging)
 		}
 		return err
 	}
-	return n.failover.LeaderPathErr()
+	return n.Failover.LeaderPathErr()
 }
-
-// HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.
-func (n *Node) HasQuorum() bool { return !n.quorum().Lost() }
-
-func (n *Node) quorum() peers.Quorum { return n.peers.Quorum(n.raft.Voters(), n.id) }

@@ -24,7 +24,7 @@ func TestCatchUpBesideOutdatedData(t *testing.T) {
 		n := l.behind
 		n.crash()
 		fill := labels.MustNewMatcher(labels.MatchEqual, "__name__", "fill")
-		_, err := l.leader.Propose(t.Context(), entry.EncodeDelete(entry.Delete{
+		_, err := l.leader.Requests.Propose(t.Context(), entry.EncodeDelete(entry.Delete{
 			ID: "old", Selectors: [][]*labels.Matcher{{fill}}, Maxt: 2 * partitionMillis,
 		}))
 		require.NoError(t, err)

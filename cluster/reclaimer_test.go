@@ -217,7 +217,7 @@ func TestPinnedBlocksAreNoShortage(t *testing.T) {
 		n.waitReady()
 		n.importDuplicate()
 		require.NoError(t, n.fsm.Storage().Clean(t.Context()))
-		reclaiming := func() bool { return n.RetentionVotes(t.Context())[0].Report.Reclaiming }
+		reclaiming := func() bool { return n.Settings.RetentionVotes(t.Context())[0].Report.Reclaiming }
 
 		free.Store(minFree - 1)
 		n.waitDisk("low")

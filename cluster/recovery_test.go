@@ -32,7 +32,7 @@ func (n *testNode) restart(nodes []*testNode) {
 	n.cfg.Peers = nil
 	for _, m := range nodes {
 		if m != n && !m.down {
-			n.cfg.Peers = append(n.cfg.Peers, m.Address())
+			n.cfg.Peers = append(n.cfg.Peers, m.Roster.Address())
 		}
 	}
 	n.start()
@@ -45,7 +45,7 @@ func (n *testNode) waitRecovered() {
 }
 
 func (n *testNode) recovering() string {
-	for _, s := range n.Nodes(n.t.Context()) {
+	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == n.ID() {
 			return s.Recovering
 		}
@@ -91,7 +91,7 @@ func TestRecoveryWipedVoterDoesNotElect(t *testing.T) {
 		c.restart(nodes)
 		b.restart(nodes)
 		require.Never(t, func() bool {
-			_, ok := c.Leader()
+			_, ok := c.Roster.Leader()
 			return ok || b.Ready() == nil
 		}, 6*electionTimeout, 20*time.Millisecond, "a leader was elected that lacks acknowledged writes")
 		require.NotEmpty(t, b.recovering())
@@ -154,7 +154,7 @@ func TestRecoveryOfAMajority(t *testing.T) {
 		for i := range nodes {
 			nodes[2-i].restart(nodes)
 		}
-		require.Never(t, func() bool { _, ok := nodes[2].Leader(); return ok }, 3*electionTimeout, 20*time.Millisecond)
+		require.Never(t, func() bool { _, ok := nodes[2].Roster.Leader(); return ok }, 3*electionTimeout, 20*time.Millisecond)
 		nodes[0].crash()
 		require.NoError(t, os.Remove(filepath.Join(nodes[0].cfg.Dir, "raft", "recovering")))
 		nodes[0].restart(nodes)
@@ -180,7 +180,7 @@ func TestRecoveryOfAMajorityWithEphemeralDir(t *testing.T) {
 		nodes[1].wipe()
 		nodes[2].restart(nodes)
 		nodes[0].restart(nodes)
-		require.Never(t, func() bool { _, ok := nodes[2].Leader(); return ok }, 20*time.Second, 100*time.Millisecond, "a leader was elected although the second node might still have its data")
+		require.Never(t, func() bool { _, ok := nodes[2].Roster.Leader(); return ok }, 20*time.Second, 100*time.Millisecond, "a leader was elected although the second node might still have its data")
 		nodes[1].restart(nodes)
 		for _, n := range nodes {
 			n.waitReady()
@@ -198,10 +198,10 @@ func TestRecoveryInAClusterOfTwo(t *testing.T) {
 		a := startNode(t, cluster.Config{NodeID: "a", RecoveryWait: shortWait})
 		a.waitReady()
 		a.writeMany(0, 20)
-		b := startNode(t, cluster.Config{NodeID: "b", Peers: []string{a.Address()}, RecoveryWait: shortWait})
+		b := startNode(t, cluster.Config{NodeID: "b", Peers: []string{a.Roster.Address()}, RecoveryWait: shortWait})
 		nodes := []*testNode{a, b}
 		require.Eventually(t, func() bool {
-			for _, s := range a.Nodes(t.Context()) {
+			for _, s := range a.Reporter.PollMembers(t.Context()) {
 				if s.ID == "b" {
 					return s.Voter
 				}
@@ -235,7 +235,7 @@ func TestRecoveryFormingUnderKills(t *testing.T) {
 			for i := range 3 {
 				cfg := cluster.Config{NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3, RecoveryWait: shortWait}
 				for _, n := range nodes {
-					cfg.Peers = append(cfg.Peers, n.Address())
+					cfg.Peers = append(cfg.Peers, n.Roster.Address())
 				}
 				nodes = append(nodes, startNode(t, cfg))
 			}
@@ -273,7 +273,7 @@ func TestReservationOutlivesBootstrapper(t *testing.T) {
 		for _, id := range group[1:] {
 			cfg := cluster.Config{NodeID: id, BootstrapExpect: 3, RecoveryWait: shortWait}
 			for _, n := range nodes {
-				cfg.Peers = append(cfg.Peers, n.Address())
+				cfg.Peers = append(cfg.Peers, n.Roster.Address())
 			}
 			n := startNode(t, cfg)
 			nodes = append(nodes, n)
@@ -290,7 +290,7 @@ func TestReservationOutlivesBootstrapper(t *testing.T) {
 		}
 		nodes = append(nodes, startNode(t, cluster.Config{
 			NodeID: "n0", BootstrapExpect: 3, RecoveryWait: shortWait,
-			Peers: []string{nodes[0].Address(), nodes[1].Address()},
+			Peers: []string{nodes[0].Roster.Address(), nodes[1].Roster.Address()},
 		}))
 		for i, n := range nodes {
 			n.waitReady()
@@ -391,13 +391,13 @@ func TestRecoveryGetsNoLeadership(t *testing.T) {
 		rest[0].wipe()
 		rest[0].restart(nodes)
 		rest[0].waitReady()
-		err := rest[1].TransferLeadership(t.Context(), rest[0].ID())
+		err := rest[1].Failover.TransferLeadership(t.Context(), rest[0].ID())
 		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "cannot vote: the data directory was empty")
 		for range 2 {
 			l, _ := leaderOf(t, nodes)
 			l.transfer("")
-			id, _ := l.Leader()
+			id, _ := l.Roster.Leader()
 			require.NotEqual(t, rest[0].ID(), id)
 		}
 	})

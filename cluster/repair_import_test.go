@@ -54,7 +54,7 @@ func TestSingleNodeRefusesWriteIntoCorruptBlock(t *testing.T) {
 		defer b.Release()
 		b.Series(labels.FromStrings("__name__", "m"))
 		b.Add(storage.Sample{T: 1005, V: 3})
-		_, err := b.Commit(t.Context(), n)
+		_, err := b.Commit(t.Context(), n.Requests)
 		require.ErrorContains(t, err, "checksum")
 		<-n.fsm.Corrupted()
 		time.Sleep(time.Minute)

@@ -98,7 +98,7 @@ func TestShrinkingVolumeDoesNotLowerTheSizeLimit(t *testing.T) {
 		limitAt := func(volume int64) int64 {
 			size.Store(volume)
 			time.Sleep(61 * time.Second)
-			_, limit := n.RetentionLimits()
+			_, limit := n.Settings.RetentionLimits()
 			return limit
 		}
 		small, large := limitAt(96*gib), limitAt(100*gib)

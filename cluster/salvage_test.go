@@ -75,7 +75,7 @@ func TestBothSnapshotsLostOnOneNode(t *testing.T) {
 // requireWaiting restarts all nodes, which must not form a cluster.
 func requireWaiting(t *sim, nodes []*testNode) {
 	for _, n := range nodes {
-		n.cfg.Peers = []string{nodes[0].Address(), nodes[1].Address()}
+		n.cfg.Peers = []string{nodes[0].Roster.Address(), nodes[1].Roster.Address()}
 		n.start()
 	}
 	time.Sleep(10 * time.Second) // Simulated time.

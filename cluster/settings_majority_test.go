@@ -61,7 +61,7 @@ func startConfigured(t *sim, settings ...entry.Settings) (nodes []*testNode, con
 }
 
 func (n *testNode) becomeLeader() {
-	n.eventually("the node becomes the leader", func() bool { return n.TransferLeadership(n.t.Context(), n.ID()) == nil })
+	n.eventually("the node becomes the leader", func() bool { return n.Failover.TransferLeadership(n.t.Context(), n.ID()) == nil })
 }
 
 // voted returns the node's replicated settings without the fields that no node configures.
@@ -87,7 +87,7 @@ func TestMisconfiguredLeaderChangesNoSetting(t *testing.T) {
 		for i, want := range []float64{4, 0, 0} {
 			require.Equal(t, want, nodes[i].metric("deucalion_cluster_setting_differs"), "metric of n%d", i)
 		}
-		warnings := cluster.SettingsWarnings(nodes[2].Nodes(t.Context()))
+		warnings := settings.Warnings(nodes[2].Reporter.PollMembers(t.Context()))
 		require.Len(t, warnings, 4)
 		require.Contains(t, warnings[0], "objstore.config-file is not set on node n0, but the cluster-wide value is set")
 
@@ -100,13 +100,13 @@ func TestMisconfiguredLeaderChangesNoSetting(t *testing.T) {
 		configs[0].set(good)
 		time.Sleep(10 * time.Second)
 		require.Zero(t, nodes[0].metric("deucalion_cluster_setting_differs"))
-		require.Empty(t, cluster.SettingsWarnings(nodes[0].Nodes(t.Context())))
+		require.Empty(t, settings.Warnings(nodes[0].Reporter.PollMembers(t.Context())))
 		require.Equal(t, 1, configs[0].logged("match the cluster-wide values again"))
 
 		// The second node needs no ApplySettings, just as after a restart.
 		next := entry.Settings{OutOfOrderWindow: time.Minute}
 		configs[1].set(next)
-		require.NoError(t, nodes[1].ApplySettings(t.Context()))
+		require.NoError(t, nodes[1].Settings.ApplySettings(t.Context()))
 		require.Equal(t, good, nodes[1].voted())
 		configs[2].set(next)
 		time.Sleep(2 * time.Second)
@@ -169,7 +169,7 @@ func TestWrongSettingsAfterRestartWithVoterDown(t *testing.T) {
 
 // agreedRetention returns the shortest age at which a majority of all voters would drop samples.
 func (n *testNode) agreedRetention() time.Duration {
-	votes := n.RetentionVotes(n.t.Context())
+	votes := n.Settings.RetentionVotes(n.t.Context())
 	var values []settings.Values
 	for _, v := range votes {
 		if v.Known {

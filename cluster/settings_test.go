@@ -33,9 +33,9 @@ func TestExternalLabelsOutliveTheLeader(t *testing.T) {
 		inEffect := func() labels.Labels {
 			leader, _ := leaderOf(t, nodes)
 			time.Sleep(3 * time.Second)
-			out := leader.ExternalLabels(leader.cfg.Settings().ExternalLabels)
+			out := leader.Settings.ExternalLabels(leader.cfg.Settings().ExternalLabels)
 			for _, n := range nodes {
-				require.Equal(t, out, n.ExternalLabels(labels.FromStrings("own", "x")), "the external labels must be the same on all nodes")
+				require.Equal(t, out, n.Settings.ExternalLabels(labels.FromStrings("own", "x")), "the external labels must be the same on all nodes")
 			}
 			return out
 		}
@@ -62,19 +62,19 @@ func TestSettingsOfOneNode(t *testing.T) {
 		own := labels.FromStrings("replica", "new")
 		n := startNode(t, cluster.Config{Settings: func() entry.Settings { return entry.Settings{MaxExemplars: 7} }})
 		n.waitReady()
-		machines, many := n.Machines()
+		machines, many := n.Roster.Machines()
 		require.Equal(t, map[string]string{n.ID(): "localhost"}, machines)
 		require.False(t, many)
-		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{ManyMachines: true, ExternalLabels: labels.FromStrings("replica", "old")}))
+		_, err := n.Requests.Propose(t.Context(), entry.EncodeSettings(entry.Settings{ManyMachines: true, ExternalLabels: labels.FromStrings("replica", "old")}))
 		require.NoError(t, err)
-		require.Equal(t, own, n.ExternalLabels(own))
+		require.Equal(t, own, n.Settings.ExternalLabels(own))
 		id := n.ClusterID()
 		require.Equal(t, id, n.fsm.Settings().ClusterID)
 		n.stop()
 		n.start()
 		n.waitReady()
 		require.Eventually(t, func() bool { return n.fsm.Settings().MaxExemplars == 7 }, 60*time.Second, 10*time.Millisecond)
-		_, many = n.Machines()
+		_, many = n.Roster.Machines()
 		require.True(t, many)
 		require.Equal(t, id, n.ClusterID())
 	})
@@ -99,9 +99,9 @@ func TestApplySettings(t *testing.T) {
 			want := time.Duration(i+1) * time.Minute
 			window.Store(int64(want))
 			age.Store(int64(100*time.Hour - want*2))
-			require.NoError(t, n.ApplySettings(t.Context()))
+			require.NoError(t, n.Settings.ApplySettings(t.Context()))
 			require.Equal(t, want, n.fsm.Settings().OutOfOrderWindow)
-			require.Equal(t, want.String(), n.ExternalLabels(labels.EmptyLabels()).Get("window"))
+			require.Equal(t, want.String(), n.Settings.ExternalLabels(labels.EmptyLabels()).Get("window"))
 			require.Equal(t, n.fsm.MaxTime()-age.Load()/1e6, n.queryCutoff(), "retention")
 		}
 		leader, rest := leaderOf(t, nodes)
@@ -109,7 +109,7 @@ func TestApplySettings(t *testing.T) {
 		leader.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		require.ErrorIs(t, rest[1].ApplySettings(ctx), cluster.ErrNoLeader)
+		require.ErrorIs(t, rest[1].Settings.ApplySettings(ctx), cluster.ErrNoLeader)
 	})
 }
 
@@ -128,8 +128,8 @@ func TestRetentionSizeOfAMajority(t *testing.T) {
 		}
 		lead := func(own int) {
 			n := nodes[own]
-			n.eventually("the node becomes the leader", func() bool { return n.TransferLeadership(t.Context(), n.ID()) == nil })
-			require.NoError(t, n.ApplySettings(t.Context()))
+			n.eventually("the node becomes the leader", func() bool { return n.Failover.TransferLeadership(t.Context(), n.ID()) == nil })
+			require.NoError(t, n.Settings.ApplySettings(t.Context()))
 		}
 		lead(2)
 		sizes[0].Store(1)
@@ -154,7 +154,7 @@ func TestRetentionIgnoresTheFuture(t *testing.T) {
 			b := n.fsm.NewBatch()
 			b.Series(labels.FromStrings("__name__", "m"))
 			b.Add(storage.Sample{T: at.UnixMilli(), V: 1})
-			_, err := b.Commit(t.Context(), n)
+			_, err := b.Commit(t.Context(), n.Requests)
 			require.NoError(t, err)
 			b.Release()
 		}

@@ -26,7 +26,7 @@ func TestSteadyCommitsAreNoStall(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		for i := range 500 {
 			leader.mustWrite(i)
-			require.Zero(t, followers[0].Reports()[leader.ID()].Candidacy.Stalled)
+			require.Zero(t, followers[0].Roster.Reports()[leader.ID()].Candidacy.Stalled)
 		}
 	})
 }
@@ -49,7 +49,7 @@ func TestSettledClusterKeepsContactWithLeader(t *testing.T) {
 			time.Sleep(writeInterval)
 			leader.mustWrite(i)
 			for _, n := range nodes {
-				require.Less(t, time.Since(n.LastLeaderContact()), settledDelay)
+				require.Less(t, time.Since(n.Roster.LastLeaderContact()), settledDelay)
 			}
 		}
 	})
@@ -63,7 +63,7 @@ func TestSettledPeersShareOneCheckForChanges(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, _ := leaderOf(t, startCluster(t, nil))
 		var reports atomic.Int64
-		leader.PublishAttribute("value", func() any {
+		leader.Reporter.PublishAttribute("value", func() any {
 			reports.Add(1)
 			return 0
 		})
@@ -82,16 +82,16 @@ func TestSettledClusterStaysInformed(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := leaderOf(t, startCluster(t, nil))
 		var value atomic.Int64
-		leader.PublishAttribute("value", func() any { return value.Load() })
+		leader.Reporter.PublishAttribute("value", func() any { return value.Load() })
 		time.Sleep(settledTime)
 
 		index := leader.mustWrite(0)
 		time.Sleep(settledDelay)
-		require.GreaterOrEqual(t, followers[0].Reports()[leader.ID()].CommitIndex, index)
+		require.GreaterOrEqual(t, followers[0].Roster.Reports()[leader.ID()].CommitIndex, index)
 
 		value.Store(1)
 		time.Sleep(settledDelay)
-		require.Equal(t, "1", string(followers[0].Reports()[leader.ID()].Told["value"]))
+		require.Equal(t, "1", string(followers[0].Roster.Reports()[leader.ID()].Told["value"]))
 	})
 }
 
@@ -110,7 +110,7 @@ func TestSettledClusterGrowsStaleWithoutLeader(t *testing.T) {
 		t.net.SetLatency(cut)
 		time.Sleep(silence)
 		for _, n := range nodes {
-			require.GreaterOrEqual(t, n.Staleness(), silence)
+			require.GreaterOrEqual(t, n.Requests.Staleness(), silence)
 		}
 	})
 }
@@ -143,11 +143,11 @@ func TestSettledClusterNoticesOneWayFaults(t *testing.T) {
 				from, to := c.rest[0], c.rest[1]
 				for phase := range 5 {
 					time.Sleep(settledTime + time.Duration(phase)*6200*time.Millisecond)
-					require.Empty(t, c.leader.Reports()[from.ID()].Fitness.CannotReach)
+					require.Empty(t, c.leader.Roster.Reports()[from.ID()].Fitness.CannotReach)
 					inject(t.net, simnet.Flow{From: from.ID(), To: to.ID()})
 					time.Sleep(electionTimeout + settledDelay)
-					require.Equal(t, []string{to.ID()}, c.leader.Reports()[from.ID()].Fitness.CannotReach)
-					require.Equal(t, name == "packets", len(c.leader.Reports()[to.ID()].Fitness.CannotReach) > 0)
+					require.Equal(t, []string{to.ID()}, c.leader.Roster.Reports()[from.ID()].Fitness.CannotReach)
+					require.Equal(t, name == "packets", len(c.leader.Roster.Reports()[to.ID()].Fitness.CannotReach) > 0)
 					for _, n := range c.nodes {
 						require.Len(t, memberIDs(n), 3, "the leader relays the reports to %s", n.ID())
 					}

@@ -87,7 +87,7 @@ func TestSiblings(t *testing.T) {
 		waitGone(t, nodes[:1], "n4")
 		nodes[2].stop()
 		time.Sleep(time.Minute)
-		require.ElementsMatch(t, []string{"n0", "n1", "n2"}, nodes[0].Voters())
+		require.ElementsMatch(t, []string{"n0", "n1", "n2"}, nodes[0].Roster.Voters())
 		nodes[0].mustWrite(1)
 
 		s.set(5, false)
@@ -97,7 +97,7 @@ func TestSiblings(t *testing.T) {
 		nodes[3].waitCount(nodes[0].count())
 
 		// So does a node that an operator has removed before the scale-down.
-		_, err := nodes[0].RemovePeer(t.Context(), "n3")
+		_, err := nodes[0].Membership.RemovePeer(t.Context(), "n3")
 		require.NoError(t, err)
 		s.set(3, false)
 		nodes[3].stop()

@@ -33,7 +33,7 @@ func TestErasureOutlastsSlowSnapshots(t *testing.T) {
 		n.waitReady()
 		n.writeMany(0, 5)
 		selector := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "user", "secret")}
-		deleted, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Maxt: 1}))
+		deleted, err := n.Requests.Propose(t.Context(), entry.EncodeDelete(entry.Delete{ID: "d", Selectors: [][]*labels.Matcher{selector}, Maxt: 1}))
 		require.NoError(t, err)
 		slow.Store(n)
 		defer slow.Store(nil)
@@ -42,7 +42,7 @@ func TestErasureOutlastsSlowSnapshots(t *testing.T) {
 		defer cancel()
 		shown := make(chan progress.Status, 1)
 		time.AfterFunc(5*time.Minute, func() { shown <- progress.From(ctx).Status() })
-		require.Empty(t, n.Erase(ctx, deleted.Index, nil))
+		require.Empty(t, n.Maintenance.Erase(ctx, deleted.Index, nil))
 		require.Equal(t, "Replacing the Raft snapshots on node a", (<-shown).Step)
 	})
 }

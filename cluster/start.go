@@ -20,7 +20,7 @@ func (n *Node) Start() (err error) {
 			err = errors.Join(durable.WithAdvice(err, n.cfg.Dir), n.stopErr)
 		}
 	}()
-	n.upkeep.BeforeReplay()
+	n.Maintenance.BeforeReplay()
 	hadState, err := raft.HasExistingState(n.log.Stores().Log, n.log.Stores().Stable, n.snapshots)
 	if err != nil {
 		return err
@@ -28,20 +28,20 @@ func (n *Node) Start() (err error) {
 	if err := n.startRaft(); err != nil {
 		return err
 	}
-	if err := n.membership.Discover(); err != nil {
+	if err := n.Membership.Discover(); err != nil {
 		return err
 	}
-	n.status.Start()
+	n.Reporter.Start()
 	n.registerGauges(n.cfg.Registerer)
 	n.leader.Start()
-	n.requests.Start()
-	n.settings.Start()
-	n.upkeep.Start()
-	n.failover.Start()
-	n.membership.Start()
-	n.leadership.Start(n.settings.InitCluster) // After those that add leader tasks.
-	n.network.Calls().Serve()                  // The handlers read the list of leader tasks without a lock.
-	n.logger.Info("Cluster node started", "address", n.Address(), "has_state", hadState, "recovering", n.recovery.Reason())
+	n.Requests.Start()
+	n.Settings.Start()
+	n.Maintenance.Start()
+	n.Failover.Start()
+	n.Membership.Start()
+	n.Leadership.Start(n.Settings.InitCluster) // After those that add leader tasks.
+	n.RPC.Serve()                              // The handlers read the list of leader tasks without a lock.
+	n.logger.Info("Cluster node started", "address", n.Roster.Address(), "has_state", hadState, "recovering", n.recovery.Reason())
 	if err := n.log.LostData(); err != nil {
 		n.logger.Error("This node cannot start from its own data and waits for the other nodes", "err", err)
 	}

@@ -27,7 +27,7 @@ const (
 // StopServing makes Ready return an error, so that load balancers drain this node. Everything else
 // keeps running.
 func (n *Node) StopServing() {
-	isNew := n.life.Drain()
+	isNew := n.Life.Drain()
 	if isNew && n.network.Gossip() != nil {
 		n.peers.Publish() // Otherwise the peers could take the exit for a crash.
 	}
@@ -50,9 +50,9 @@ func (n *Node) shutdown(ctx context.Context) error {
 	if n.raft.Get() == nil { // Start was not called.
 		return n.abort()
 	}
-	n.HandOver(ctx)
-	n.life.RejectRequests()
-	n.life.StopGoroutines()
+	n.Failover.HandOver(ctx)
+	n.Life.RejectRequests()
+	n.Life.StopGoroutines()
 	n.takeFinalSnapshot(ctx)
 	err := n.stopRaft(ctx)
 	leaveTimeout := gossipLeaveTimeout
@@ -68,8 +68,8 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 	// Another node that is shutting down may just have made this node the leader. It must not stay
 	// the leader during a snapshot: it accepts no more writes, and the others do not hold an
 	// election until its Raft has stopped.
-	n.HandOver(ctx)
-	if n.IsLeader() && len(n.Voters()) > 1 {
+	n.Failover.HandOver(ctx)
+	if n.Roster.IsLeader() && len(n.Roster.Voters()) > 1 {
 		n.logger.Warn("Skipping the snapshot before shutdown because this node is still the leader; the next start will replay the log")
 		return
 	}
@@ -79,10 +79,10 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
 	defer cancel()
 	index, _ := n.snapshots.Newest()
-	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.Removal() != nil {
+	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.Life.Removal() != nil {
 		return
 	}
-	err := n.upkeep.Snapshot(ctx)
+	err := n.Maintenance.Snapshot(ctx)
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		n.logger.Warn("Snapshot before shutdown failed; the next start will replay the log", "err", err)
 	}
@@ -105,8 +105,8 @@ func (n *Node) stopRaft(ctx context.Context) error {
 
 // abort releases the resources of a node that has not started, or whose Open or Start failed.
 func (n *Node) abort() error {
-	n.life.RejectRequests()
-	n.life.StopGoroutines()
+	n.Life.RejectRequests()
+	n.Life.StopGoroutines()
 	n.cancelPersist()
 	if n.raft.Get() != nil {
 		_ = n.raft.Shutdown().Error()
@@ -121,8 +121,8 @@ func (n *Node) closeResources(leaveTimeout time.Duration) error {
 	var errs []error
 	if n.network != nil { // The components are created right after it.
 		errs = append(errs, n.network.Close(leaveTimeout))
-		n.upkeep.Close()
-		n.requests.Wait()
+		n.Maintenance.Close()
+		n.Requests.Wait()
 	}
 	if n.log != nil {
 		errs = append(errs, n.log.Stores().Close())

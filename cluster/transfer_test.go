@@ -24,11 +24,11 @@ import (
 func (n *testNode) transfer(id string) {
 	n.t.Helper()
 	for end := time.Now().Add(30 * time.Second); ; {
-		err := n.TransferLeadership(n.t.Context(), id)
+		err := n.Failover.TransferLeadership(n.t.Context(), id)
 		if err == nil && id != "" {
 			return
 		}
-		leader, ok := n.Leader()
+		leader, ok := n.Roster.Leader()
 		if ok && (leader == id || id == "" && leader != n.ID()) {
 			return
 		}
@@ -44,7 +44,7 @@ func TestTransferLeadership(t *testing.T) {
 		nodes := startCluster(t, nil)
 		leader, _ := leaderOf(t, nodes)
 		leader.transfer("")
-		id, _ := leader.Leader()
+		id, _ := leader.Roster.Leader()
 		require.NotEqual(t, leader.ID(), id)
 		for i, n := range nodes {
 			n.mustWrite(i)
@@ -57,7 +57,7 @@ func TestTransferLeadership(t *testing.T) {
 			_, rest := leaderOf(t, nodes)
 			to := rest[i%2]
 			asked.transfer(to.ID())
-			id, ok := asked.Leader()
+			id, ok := asked.Roster.Leader()
 			require.True(t, ok)
 			require.Equal(t, to.ID(), id)
 			asked.transfer(to.ID()) // The target is already the leader.
@@ -74,11 +74,11 @@ func TestTransferLeadershipRejected(t *testing.T) {
 		nodes := startCluster(t, nil)
 		leader, rest := leaderOf(t, nodes)
 		for _, n := range nodes {
-			require.ErrorIs(t, n.TransferLeadership(t.Context(), "n9"), cluster.ErrUnknownNode)
+			require.ErrorIs(t, n.Failover.TransferLeadership(t.Context(), "n9"), cluster.ErrUnknownNode)
 		}
 		rest[0].crash()
 		for _, n := range []*testNode{leader, rest[1]} {
-			err := n.TransferLeadership(t.Context(), rest[0].ID())
+			err := n.Failover.TransferLeadership(t.Context(), rest[0].ID())
 			require.ErrorIs(t, err, cluster.ErrRejected)
 			require.ErrorContains(t, err, "does not respond")
 		}
@@ -89,11 +89,11 @@ func TestTransferLeadershipRejected(t *testing.T) {
 		rest[1].crash()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		require.ErrorIs(t, rest[0].TransferLeadership(ctx, ""), cluster.ErrNoLeader)
+		require.ErrorIs(t, rest[0].Failover.TransferLeadership(ctx, ""), cluster.ErrNoLeader)
 
 		alone := startNode(t, cluster.Config{})
 		alone.waitReady()
-		require.ErrorIs(t, alone.TransferLeadership(t.Context(), ""), cluster.ErrRejected)
+		require.ErrorIs(t, alone.Failover.TransferLeadership(t.Context(), ""), cluster.ErrRejected)
 		alone.mustWrite(1)
 	})
 }
@@ -105,13 +105,13 @@ func TestProposeAsLeaderAwaitsTransfer(t *testing.T) {
 		leader, followers := leaderOf(t, nodes)
 		t.net.SetLatency(linksOf(followers[0], nodes, 20*time.Millisecond))
 		transferred := make(chan error, 1)
-		go func() { transferred <- leader.TransferLeadership(t.Context(), followers[0].ID()) }()
+		go func() { transferred <- leader.Failover.TransferLeadership(t.Context(), followers[0].ID()) }()
 		require.Eventually(t, func() bool {
 			return errors.Is(leader.Offer(t.Context()), raft.ErrLeadershipTransferInProgress)
 		}, time.Second, time.Millisecond)
-		_, err := leader.ProposeAsLeader(t.Context(), entry.EncodeNoop())
+		_, err := leader.Requests.ProposeAsLeader(t.Context(), entry.EncodeNoop())
 		require.ErrorContains(t, err, "not the leader")
-		require.False(t, leader.IsLeader())
+		require.False(t, leader.Roster.IsLeader())
 		require.NoError(t, <-transferred)
 	})
 }

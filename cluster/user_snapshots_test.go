@@ -21,9 +21,9 @@ import (
 
 func (n *testNode) takeUserSnapshot(name string) (away []string) {
 	n.t.Helper()
-	res, err := n.Propose(n.t.Context(), entry.EncodeUserSnapshot(entry.UserSnapshot{ID: name, Name: name}))
+	res, err := n.Requests.Propose(n.t.Context(), entry.EncodeUserSnapshot(entry.UserSnapshot{ID: name, Name: name}))
 	require.NoError(n.t, err)
-	away, err = n.AwaitAll(n.t.Context(), res.Index, name)
+	away, err = n.Requests.AwaitAll(n.t.Context(), res.Index, name)
 	require.NoError(n.t, err)
 	return away
 }
@@ -90,18 +90,18 @@ func TestAwaitAllSkipsNodeThatIsCatchingUp(t *testing.T) {
 		l.behind.wipe()
 		l.behind.start()
 		l.behind.eventually("the download starts", func() bool { return l.behind.CatchUp() != nil })
-		res, err := l.leader.Propose(t.Context(), entry.EncodeClean("clean"))
+		res, err := l.leader.Requests.Propose(t.Context(), entry.EncodeClean("clean"))
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		away, err := l.other.AwaitAll(ctx, res.Index, "clean")
+		away, err := l.other.Requests.AwaitAll(ctx, res.Index, "clean")
 		require.NoError(t, err)
 		require.Equal(t, []string{l.behind.ID()}, away)
 		report, err := l.other.Digest(ctx, nil)
 		require.NoError(t, err)
 		require.NoError(t, ctx.Err(), "a restore must not wait for the download either")
 		require.Equal(t, consistency.Incomplete, report.Result)
-		require.True(t, l.other.Alive(l.behind.ID()))
+		require.True(t, l.other.Roster.Alive(l.behind.ID()))
 		require.NotNil(t, l.behind.CatchUp(), "the download must still be running")
 	})
 }

@@ -12,9 +12,9 @@ import (
 // startBackupSchedule returns the schedule that "deucalion backup" consults and reports to.
 func startBackupSchedule(env Env, repl *Replication, interval time.Duration, selfContained *bool) *api.BackupSchedule {
 	schedule := api.NewBackupSchedule(api.BackupScheduleOptions{
-		NodeID: repl.Cluster.ID(), Interval: interval, SelfContained: selfContained, Cluster: repl.Cluster, State: repl.FSM,
+		NodeID: repl.Cluster.ID(), Interval: interval, SelfContained: selfContained, Cluster: repl.Cluster.Requests, State: repl.FSM,
 		Now: func() time.Time {
-			now, _ := repl.Cluster.TrustedTime()
+			now, _ := repl.Cluster.Clock.TrustedTime()
 			return now
 		},
 		Logger: env.ComponentLogger("backup schedule"), Registerer: env.Registerer,

@@ -16,12 +16,12 @@ import (
 
 const pollInterval = 500 * time.Millisecond
 
-// balancedNode is the part of *cluster.Node that Wait uses.
-type balancedNode interface {
-	ID() string
-	IsLeader() bool
-	Ready() error
-	Nodes(context.Context) []peers.Status
+// balancedNode is what Wait needs to know of a cluster.Node.
+type balancedNode struct {
+	id          string
+	isLeader    func() bool
+	ready       func() error
+	pollMembers func(context.Context) []peers.Status
 }
 
 // Wait returns once the load balancers have noticed that n has failed its readiness checks since
@@ -29,9 +29,9 @@ type balancedNode interface {
 func (c *balancerChecks) Wait(ctx context.Context, n balancedNode, stoppedAt time.Time, logger *slog.Logger) {
 	for logged := false; ctx.Err() == nil; logged = true {
 		remaining := time.Until(c.noticedAt(stoppedAt))
-		isRemoved := !errors.Is(n.Ready(), cluster.ErrDraining)
+		isRemoved := !errors.Is(n.ready(), cluster.ErrDraining)
 		// A stopping leader evaluates no rules, so it must make way at once.
-		if remaining <= 0 || isRemoved || n.IsLeader() || !othersHaveQuorum(n.ID(), n.Nodes(ctx)) {
+		if remaining <= 0 || isRemoved || n.isLeader() || !othersHaveQuorum(n.id, n.pollMembers(ctx)) {
 			return
 		}
 		if !logged {

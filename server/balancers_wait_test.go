@@ -63,7 +63,7 @@ func every(interval, lastPassed float64) (times []float64) {
 }
 
 // measureWait returns the seconds for which n waits. Its checks pass from readyAt until the shutdown.
-func measureWait(t *testing.T, n balancedNode, readyAt float64, clients ...client) (seconds float64) {
+func measureWait(t *testing.T, n stoppingNode, readyAt float64, clients ...client) (seconds float64) {
 	synctest.Test(t, func(t *testing.T) {
 		var checks balancerChecks
 		stoppedAt := time.Now().Add(time.Hour)
@@ -75,7 +75,7 @@ func measureWait(t *testing.T, n balancedNode, readyAt float64, clients ...clien
 			}
 		}
 		time.Sleep(time.Until(stoppedAt))
-		checks.Wait(t.Context(), n, stoppedAt, slog.New(slog.DiscardHandler))
+		checks.Wait(t.Context(), balancedNode{n.ID(), n.IsLeader, n.Ready, n.Nodes}, stoppedAt, slog.New(slog.DiscardHandler))
 		seconds = time.Since(stoppedAt).Seconds()
 	})
 	return seconds

@@ -119,7 +119,7 @@ type StorageConfig struct {
 	RetentionSize int64
 	// RetentionPolicyFile is the path of the file with retention rules by selector, or "".
 	RetentionPolicyFile string
-	// UndoWindow is the cluster.Retention.UndoWindow of this node.
+	// UndoWindow is the settings.Retention.UndoWindow of this node.
 	UndoWindow time.Duration
 	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
 	// limit.

@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const pushPollInterval = 200 * time.Millisecond
@@ -28,9 +29,9 @@ type answer[T any] struct {
 func askAll[T any](ctx context.Context, c *cluster.Node, name string, request any) []answer[T] {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	ids := slices.Sorted(slices.Values(c.Servers()))
+	ids := slices.Sorted(slices.Values(c.Roster.Servers()))
 	return peers.AskEach(ids, func(id string) answer[T] {
-		for ; ; cluster.Sleep(ctx, pushPollInterval) {
+		for ; ; timeutil.Sleep(ctx, pushPollInterval) {
 			value, err := ask[T](ctx, c, id, name, request)
 			isFinal := err == nil || errors.Is(err, transport.ErrDead)
 			if isFinal || ctx.Err() != nil {
@@ -43,14 +44,14 @@ func askAll[T any](ctx context.Context, c *cluster.Node, name string, request an
 // ask calls one node. It fails with transport.ErrDead once the node counts as dead, because a frozen node
 // never responds.
 func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request any) (value T, err error) {
-	if !c.Alive(id) {
+	if !c.Roster.Alive(id) {
 		return value, transport.ErrDead
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		defer cancel()
-		for changed := c.MembersChanged(); c.Alive(id); changed = c.MembersChanged() {
+		for changed := c.Roster.MembersChanged(); c.Roster.Alive(id); changed = c.Roster.MembersChanged() {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -58,8 +59,8 @@ func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request a
 			}
 		}
 	}()
-	value, err = transport.CallJSON[T](ctx, c.Calls(), id, name, request)
-	if err != nil && !c.Alive(id) {
+	value, err = transport.CallJSON[T](ctx, c.RPC, id, name, request)
+	if err != nil && !c.Roster.Alive(id) {
 		err = transport.ErrDead
 	}
 	return value, err

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 type commitRequest struct {
@@ -35,7 +36,7 @@ func (s *PushService) commit(ctx context.Context, r commitRequest) (commitRespon
 	for {
 		var response commitResponse
 		err := cluster.ErrNoLeader
-		leader, known := s.cluster.Leader()
+		leader, known := s.cluster.Roster.Leader()
 		if known {
 			response, err = ask[commitResponse](ctx, s.cluster, leader, callCommit, r)
 		}
@@ -45,7 +46,7 @@ func (s *PushService) commit(ctx context.Context, r commitRequest) (commitRespon
 		case err == nil:
 			return response, nil
 		}
-		cluster.Sleep(ctx, pushPollInterval)
+		timeutil.Sleep(ctx, pushPollInterval)
 		if ctx.Err() != nil {
 			return response, fmt.Errorf("the version may or may not be stored: %w", err)
 		}
@@ -63,14 +64,14 @@ func (s *PushService) handleCommit(ctx context.Context, r commitRequest) (respon
 	case <-ctx.Done():
 		return response, fmt.Errorf("timed out behind another push: %w", ctx.Err())
 	}
-	term := s.cluster.CurrentTerm()
-	if !s.cluster.IsLeader() {
+	term := s.cluster.Roster.CurrentTerm()
+	if !s.cluster.Roster.IsLeader() {
 		return response, errors.New("this node is no longer the leader")
 	}
 	// An earlier push may have timed out with its entry in the log. It is applied before the barrier.
 	var barrier kv.Changes
 	kv.ConfigBarrier.Delete(&barrier)
-	if err := s.cluster.Put(ctx, term, barrier); err != nil {
+	if err := s.cluster.Requests.Put(ctx, term, barrier); err != nil {
 		return response, err
 	}
 	history, err := config.ReadHistory(s.state)
@@ -86,7 +87,7 @@ func (s *PushService) handleCommit(ctx context.Context, r commitRequest) (respon
 		return response, err
 	}
 	if !step.Changes.Empty() {
-		if err := s.cluster.Put(ctx, term, step.Changes); err != nil {
+		if err := s.cluster.Requests.Put(ctx, term, step.Changes); err != nil {
 			return response, err
 		}
 		s.logger.Info("Stored a new version of the configuration", "version", step.Version.Number, "caller", r.User)

@@ -47,7 +47,7 @@ func (s *PushService) handleLoad(ctx context.Context, r loadRequest) (config.Nod
 		return config.NodeResult{State: config.UsesFiles}, nil
 	}
 	err := s.awaitIndex(ctx, r.Index)
-	if err != nil && !s.cluster.HasCaughtUp() && s.cluster.DiskWarning() == "" {
+	if err != nil && !s.cluster.HasCaughtUp() && s.cluster.Maintenance.DiskWarning() == "" {
 		return config.NodeResult{State: config.Away}, nil
 	}
 	if err == nil {

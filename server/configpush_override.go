@@ -32,8 +32,8 @@ func (s *PushService) CheckOverride(ctx context.Context, files config.Bundle) (o
 		return o, errors.New("could not check the files: " + verdict.Unchecked)
 	}
 	o = config.Override{Node: s.cluster.ID(), Replaces: s.local.Newest(), Warnings: verdict.Warnings}
-	for _, id := range slices.Sorted(slices.Values(s.cluster.Servers())) {
-		o.Members = append(o.Members, config.Member{ID: id, Alive: s.cluster.Alive(id)})
+	for _, id := range slices.Sorted(slices.Values(s.cluster.Roster.Servers())) {
+		o.Members = append(o.Members, config.Member{ID: id, Alive: s.cluster.Roster.Alive(id)})
 	}
 	return o, nil
 }
@@ -43,7 +43,7 @@ func (s *PushService) canPush(ctx context.Context) bool {
 	// A canceled request must not look like a lost quorum.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
 	defer cancel()
-	_, err := s.cluster.ReadIndex(ctx)
+	_, err := s.cluster.Requests.ReadIndex(ctx)
 	return err == nil
 }
 

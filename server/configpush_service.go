@@ -73,9 +73,9 @@ type PushService struct {
 // NewPushService registers the handlers for the other nodes, so it must be called before c starts.
 func NewPushService(c *cluster.Node, state *fsm.FSM, local PushLocal, logger *slog.Logger) *PushService {
 	s := &PushService{cluster: c, state: state, local: local, logger: logger, committing: make(chan struct{}, 1)}
-	transport.HandleJSON(c.Calls(), callCheck, func(ctx context.Context, b config.Bundle) (PushVerdict, error) { return local.Check(ctx, b), nil })
-	transport.HandleJSON(c.Calls(), callCommit, s.handleCommit)
-	transport.HandleJSON(c.Calls(), callLoad, s.handleLoad)
+	transport.HandleJSON(c.RPC, callCheck, func(ctx context.Context, b config.Bundle) (PushVerdict, error) { return local.Check(ctx, b), nil })
+	transport.HandleJSON(c.RPC, callCommit, s.handleCommit)
+	transport.HandleJSON(c.RPC, callLoad, s.handleLoad)
 	return s
 }
 
@@ -83,7 +83,7 @@ func NewPushService(c *cluster.Node, state *fsm.FSM, local PushLocal, logger *sl
 func (s *PushService) History(ctx context.Context) (config.History, error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	index, err := s.cluster.ReadIndex(ctx)
+	index, err := s.cluster.Requests.ReadIndex(ctx)
 	if err == nil {
 		err = s.state.Wait(ctx, index)
 	}

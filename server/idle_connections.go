@@ -7,7 +7,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -22,6 +21,6 @@ func closeIdleWhenUnready(ctx context.Context, ready func() error, closeIdle fun
 			closeIdle()
 		}
 		wasReady = isReady
-		cluster.Sleep(ctx, timeutil.Until(time.Second))
+		timeutil.Sleep(ctx, timeutil.Until(time.Second))
 	}
 }

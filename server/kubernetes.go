@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
@@ -73,7 +74,7 @@ func syncClusterKey(env Env, key *kubernetes.Key, failures prometheus.Counter) e
 		return fmt.Errorf("read the cluster key from the Secret: %w", err)
 	}
 	env.Shutdown.Go(func(ctx context.Context) {
-		for cluster.Sleep(ctx, kubernetes.KeyRefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, kubernetes.KeyRefreshInterval) {
+		for timeutil.Sleep(ctx, kubernetes.KeyRefreshInterval); ctx.Err() == nil; timeutil.Sleep(ctx, kubernetes.KeyRefreshInterval) {
 			if err := key.Refresh(ctx); err != nil && ctx.Err() == nil {
 				failures.Inc()
 				env.Logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
@@ -118,6 +119,6 @@ func (p *probes) passSlowStart(ctx context.Context) bool {
 func (p *probes) override(c *cluster.Node) func(ctx context.Context, island bool) bool {
 	return func(ctx context.Context, island bool) bool {
 		isStartupProbe := island && p.StartAwaited(ctx) || !island && !c.HasCaughtUp() && p.passSlowStart(ctx)
-		return isStartupProbe || !c.HasQuorum() && p.UpdateAwaited(ctx)
+		return isStartupProbe || !c.Roster.HasQuorum() && p.UpdateAwaited(ctx)
 	}
 }

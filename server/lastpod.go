@@ -15,11 +15,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/logging"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -50,9 +50,9 @@ func watchLastPod(env Env, pods *kubernetes.Set, repl *Replication, ask kubernet
 		// A node that has never been ready may lack data, and may be the broken result of a rolling
 		// update, which must stop there.
 		for ctx.Err() == nil && repl.Cluster.Ready() != nil {
-			cluster.Sleep(ctx, firstReadyInterval)
+			timeutil.Sleep(ctx, firstReadyInterval)
 		}
-		for logged := ""; ctx.Err() == nil; cluster.Sleep(ctx, lastPodInterval) {
+		for logged := ""; ctx.Err() == nil; timeutil.Sleep(ctx, lastPodInterval) {
 			if repl.Island.Notice() == "" || repl.Cluster.Ready() == nil { // Islands on low disks are ready.
 				last.Reset()
 				gauge.Set(0)
@@ -60,7 +60,7 @@ func watchLastPod(env Env, pods *kubernetes.Set, repl *Replication, ask kubernet
 				continue
 			}
 			wasServing := last.Serving()
-			obstacle, err := last.Check(ctx, peers.Majority(len(repl.Cluster.Voters())))
+			obstacle, err := last.Check(ctx, peers.Majority(len(repl.Cluster.Roster.Voters())))
 			switch {
 			case err != nil && ctx.Err() == nil:
 				failures.Inc()

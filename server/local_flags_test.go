@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
 func TestWarnsAboutUnequalFlags(t *testing.T) {
@@ -25,7 +25,7 @@ func TestWarnsAboutUnequalFlags(t *testing.T) {
 	}
 	warnings := func(change func(*Config)) []string {
 		unreported := peers.Status{ID: "c", Role: peers.RoleFollower}
-		return cluster.SettingsWarnings([]peers.Status{member("a", func(*Config) {}), member("b", change), unreported})
+		return settings.Warnings([]peers.Status{member("a", func(*Config) {}), member("b", change), unreported})
 	}
 	require.Empty(t, warnings(func(c *Config) { c.Query.MaxConcurrency++ }))
 	for want, change := range map[string]func(*Config){

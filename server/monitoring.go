@@ -67,7 +67,7 @@ func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrat
 	if m.ruler, err = StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {
 		return err
 	}
-	m.repl.Cluster.WhileLeading(m.warnLocalAddresses)
+	m.repl.Cluster.Leadership.WhileLeading(m.warnLocalAddresses)
 	m.reloader.add(subscriber{name: "rules", monitors: true, prepare: func(c, _ *configuration) (applyFunc, error) {
 		return m.ruler.PrepareConfig(c.file, externalURL)
 	}})
@@ -78,10 +78,10 @@ func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrat
 // to a different machine on each node. It runs when this node becomes the leader, because the
 // nodes and their machines are known by then.
 func (m *monitoring) warnLocalAddresses(context.Context, uint64) {
-	if _, many := m.repl.Cluster.Machines(); !many {
+	if _, many := m.repl.Cluster.Roster.Machines(); !many {
 		return
 	}
-	for _, r := range scrape.LocalReceivers(m.reloader.config().file, m.repl.Cluster.SharedAddresses()) {
+	for _, r := range scrape.LocalReceivers(m.reloader.config().file, m.repl.Cluster.Roster.SharedAddresses()) {
 		if r[0] == "alertmanagers" {
 			m.env.Logger.Info("Sending alerts to the Alertmanager on each node's machine; "+
 				"these Alertmanagers must form a cluster to deduplicate their notifications", "address", r[1])

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -45,9 +45,9 @@ func ReleaseBallast(env Env) {
 func KeepBallast(env Env) {
 	env.Shutdown.Go(func(ctx context.Context) {
 		if free, _, _ := durable.DiskSpace(env.Dir); free < 2*maxBallastBytes {
-			cluster.Sleep(ctx, ballastRetryInterval)
+			timeutil.Sleep(ctx, ballastRetryInterval)
 		}
-		for ; ctx.Err() == nil; cluster.Sleep(ctx, ballastRetryInterval) {
+		for ; ctx.Err() == nil; timeutil.Sleep(ctx, ballastRetryInterval) {
 			err := growBallast(env.Dir)
 			if durable.IsNoSpace(err) {
 				continue // The node reports its full disk anyway.

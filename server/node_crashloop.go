@@ -68,7 +68,7 @@ func (a *Activity) Close() error { return a.file.Close() }
 // from crashing every node in turn.
 func StartQuarantine(env Env, c *cluster.Node, a *Activity) *quarantine.Quarantine {
 	q := quarantine.New(quarantine.Options{
-		Cluster: c, Liveness: c, Dir: env.Dir, File: a.file, Last: a.lastCrash,
+		Roster: c.Roster, RPC: c.RPC, Reporter: c.Reporter, Dir: env.Dir, File: a.file, Last: a.lastCrash,
 		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer, Memory: env.Memory,
 	})
 	q.Start()

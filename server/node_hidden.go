@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -97,7 +96,7 @@ func (l *LongTerm) watchHiddenSamples(env Env) {
 		var due time.Time
 		var logged countInputs
 		var kept partCounts
-		for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(time.Second)) {
+		for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(time.Second)) {
 			s, last := l.repl.FSM.RetentionState(), l.hidden.Load()
 			inputs := l.countInputs(s)
 			if s.Grace == nil {

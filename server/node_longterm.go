@@ -79,7 +79,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	l.samples = exact
 	env.Shutdown.Go(exact.Run)
 	uploader := &shipper.Backfiller{
-		Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir, Store: r.bucketCache,
+		Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster.Requests, Labels: l.externalLabels, Dir: r.bucketCache.Dir, Store: r.bucketCache,
 	}
 	r.Imports.SetBackfillUploader(uploader.Put)
 	r.Imports.SetStored(exact.Owned())
@@ -155,7 +155,7 @@ func (l *LongTerm) OldestStored() int64 {
 
 // externalLabels returns the external labels that are in effect in the cluster.
 func (l *LongTerm) externalLabels() labels.Labels {
-	return l.repl.Cluster.ExternalLabels(l.opts.FileLabels())
+	return l.repl.Cluster.Settings.ExternalLabels(l.opts.FileLabels())
 }
 
 // pendingSamples returns an error while old samples may still arrive, either from an island merge
@@ -167,7 +167,7 @@ func (l *LongTerm) pendingSamples(term uint64) error {
 	if _, ok := l.repl.FSM.Unchecked(); ok {
 		return errors.New("the samples of this node have not passed the consistency check after its catch-up")
 	}
-	for _, m := range l.repl.Cluster.Members() {
+	for _, m := range l.repl.Cluster.Roster.Members() {
 		if migrationAttr.Get(m).Reported() { // A stale report counts too.
 			return fmt.Errorf("node %s is migrating a Prometheus data directory", m.ID)
 		}

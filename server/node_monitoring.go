@@ -25,7 +25,7 @@ func StartScraper(env Env, r *Replication, quarantine *quarantine.Quarantine, o 
 	if o.Appendable == nil {
 		o.Appendable = r.Island
 	}
-	o.Cluster, o.Records, o.Suspects = r.Island.ScraperView(), r.FSM, quarantine
+	o.Cluster, o.Records, o.Suspects = scrape.ClusterOf(r.Cluster, r.Island.ScraperView()), r.FSM, quarantine
 	o.Memory, o.StoredLabels = env.Memory, r.FSM.StoredLabels
 	o.MaxStall = maxStall(r.Cluster)
 	o.Logger, o.Registerer = env.Logger, env.Registerer
@@ -52,7 +52,7 @@ func StartRuler(env Env, r *Replication, quarantine *quarantine.Quarantine, migr
 	})
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Appender, quarantine
 	o.LocalSource = r.Island.Source()
-	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
+	o.Peers, o.Watcher, o.Logger, o.Registerer = rules.PeersOf(r.Cluster), r.FSM, env.Logger, env.Registerer
 	o.Scraper = r.scraper
 	o.Pushes = r.FSM
 	rules, err := rules.New(o)
@@ -70,8 +70,7 @@ func StartRuler(env Env, r *Replication, quarantine *quarantine.Quarantine, migr
 // is applied. It sets the fields of o that refer to other components. Samples that are written
 // after it has stopped are sent by the next leader, which resumes from the recorded log position.
 func StartRemoteWrite(env Env, r *Replication, o remote.ShipperOptions) (*remote.Shipper, error) {
-	o.Log, o.Cluster, o.FSM, o.Dir = r.Cluster, r.Cluster, r.FSM, env.Dir
-	o.Node, o.Peers, o.Islands = r.Cluster, r.Cluster, r.Island
+	o.Cluster, o.FSM, o.Islands, o.Dir = remote.ClusterOf(r.Cluster), r.FSM, r.Island, env.Dir
 	o.Logger, o.Registerer = env.ComponentLogger("remote"), env.Registerer
 	s, err := remote.NewShipper(o)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/history/shipper"
@@ -110,18 +111,18 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	limits := func() (time.Duration, int64) {
 		own := o.Cluster.Retention()
 		if own.Percentage > 0 {
-			own.Size = cmp.Or(c.Volume().Share(own.Percentage), own.Size)
+			own.Size = cmp.Or(c.Settings.Volume().Share(own.Percentage), own.Size)
 		}
 		return own.Time, own.Size
 	}
 	notUploaded := shipper.OldestNotUploaded(f)
-	c.SetOldestNotUploaded(notUploaded)
+	c.Maintenance.SetOldestNotUploaded(notUploaded)
 	retention.Register(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
-	c.AddLeaderTask(cluster.LeaderTask{Name: "deny rules", Every: denySweepInterval, Do: func(ctx context.Context) error {
-		now, _ := c.TrustedTime()
-		return c.PutAsLeader(ctx, deny.Expired(f, now))
+	c.Leadership.AddTask(raftnode.LeaderTask{Name: "deny rules", Every: denySweepInterval, Do: func(ctx context.Context) error {
+		now, _ := c.Clock.TrustedTime()
+		return c.Requests.PutAsLeader(ctx, deny.Expired(f, now))
 	}})
-	memoryField.Publish(c, env.Memory.Report)
+	memoryField.Publish(c.Reporter, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 
 	if err := c.Start(); err != nil {
@@ -129,7 +130,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	}
 	startCapacity()
 	r.Appender = appender.New(appender.Options{
-		FSM: f, Proposer: c, Clock: c, ZeroSamples: o.ZeroSamples, Timeout: maxStall(c),
+		FSM: f, Proposer: c.Requests, Clock: c.Clock, ZeroSamples: o.ZeroSamples, Timeout: maxStall(c),
 		Logger: env.ComponentLogger("appender"), Registerer: reg,
 	})
 	r.Island = island.New(island.Options{
@@ -155,7 +156,7 @@ func (r *Replication) EnableIsland(env Env) {
 // DeferLeadershipTransfer registers a shutdown step that transfers leadership to another node.
 func (r *Replication) DeferLeadershipTransfer(env Env) {
 	env.Shutdown.DeferTimeout(transferTimeout, func(ctx context.Context) error {
-		r.Cluster.HandOver(ctx)
+		r.Cluster.Failover.HandOver(ctx)
 		return nil
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -63,15 +64,15 @@ func newPushedConfig(dataDir string, r *reloader, loadErr error, logger *slog.Lo
 func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	p.cluster, p.state = c, state
 	p.service = NewPushService(c, state, p, p.logger)
-	c.SetAbstention(func() bool { return p.reloader.config().absent })
-	config.StatusField.PublishOptional(c, func() (config.NodeStatus, bool) {
+	c.Settings.SetAbstention(func() bool { return p.reloader.config().absent })
+	config.StatusField.PublishOptional(c.Reporter, func() (config.NodeStatus, bool) {
 		status := config.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
 		if failure := p.failure.Load(); failure != nil {
 			status.Error = *failure
 		}
 		return status, !p.UsesFiles()
 	})
-	c.AddHealthCheck(health.NoConfiguration, func() health.Result {
+	c.Health.AddHealthCheck(health.NoConfiguration, func() health.Result {
 		reason, unready := p.missing()
 		switch {
 		case reason == "":
@@ -133,7 +134,7 @@ func (p *pushedConfig) startFollowing() (stop func()) {
 func (p *pushedConfig) follow(ctx context.Context) {
 	// The log that a node replays can hold versions that were rolled back.
 	for !p.cluster.HasCaughtUp() && ctx.Err() == nil {
-		cluster.Sleep(ctx, catchUpPollInterval)
+		timeutil.Sleep(ctx, catchUpPollInterval)
 	}
 	notify := replaceableNotification(p.reloader.notifications)
 	for ctx.Err() == nil {

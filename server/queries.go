@@ -153,9 +153,9 @@ func startUsage(env Env, repl *Replication) *usage.Tracker {
 		return nil
 	}
 	tracker := usage.New(usage.Options{
-		Cluster: repl.Cluster, State: repl.FSM,
+		Requests: repl.Cluster.Requests, Roster: repl.Cluster.Roster, State: repl.FSM,
 		Now: func() time.Time {
-			now, _ := repl.Cluster.TrustedTime()
+			now, _ := repl.Cluster.Clock.TrustedTime()
 			return now
 		},
 		Logger: env.ComponentLogger("metric usage"), Registerer: env.Registerer,

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -34,7 +33,7 @@ func logReadiness(ctx context.Context, node readiness, logger *slog.Logger) {
 	}
 	logger.Info("Server is ready to receive web requests.") // The wording is that of Prometheus.
 	var unreadySince time.Time
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(time.Second)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(time.Second)) {
 		reason := node.NotReady()
 		switch {
 		case node.Stopping():
@@ -59,7 +58,7 @@ func awaitFirstReady(ctx context.Context, node readiness, logger *slog.Logger) b
 			lastLogged = time.Now()
 			logger.Info("Server is not ready yet", "reason", reason)
 		}
-		cluster.Sleep(ctx, startupPollInterval)
+		timeutil.Sleep(ctx, startupPollInterval)
 	}
 	return false
 }

@@ -115,11 +115,11 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 
 // setCluster connects the reloader to the cluster. It must be called before applyInitial.
 func (r *reloader) setCluster(c *cluster.Node) {
-	r.clusterLabels, r.applySettings = c.ExternalLabels, c.ApplySettings
+	r.clusterLabels, r.applySettings = c.Settings.ExternalLabels, c.Settings.ApplySettings
 	// Islands of a disk shortage are ready, and a shorter retention must reach their leader.
-	r.isIsland = func() bool { return c.Agreement().Suspended() && c.Ready() != nil }
-	r.hasQuorum = c.HasQuorum
-	r.holdHashes = c.Agreement().Hold
+	r.isIsland = func() bool { return c.Settings.Agreement().Suspended() && c.Ready() != nil }
+	r.hasQuorum = c.Roster.HasQuorum
+	r.holdHashes = c.Settings.Agreement().Hold
 }
 
 // lastReload reports whether the most recent reload succeeded, and returns the time of the last

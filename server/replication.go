@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/admission"
@@ -50,20 +51,20 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	}
 	return ReplicationOptions{
 		Cluster: c,
-		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n) },
+		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n.Log) },
 		BeforeStart: func(n *cluster.Node) {
 			member = n
-			defaultWindowAttr.Publish(n, func() time.Duration { return defaultWindow })
-			n.BeforeTerm(s.reloader.syncExternalLabels)
+			defaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
+			n.Leadership.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
 			s.openRestartGate(n)
-			localFlagsField.Publish(n, func() map[string]string { return localFlags(cfg) })
-			configHashField.Publish(n, func() string { return s.reloader.config().hash })
-			reloadFailedField.PublishOptional(n, func() (bool, bool) {
+			localFlagsField.Publish(n.Reporter, func() map[string]string { return localFlags(cfg) })
+			configHashField.Publish(n.Reporter, func() string { return s.reloader.config().hash })
+			reloadFailedField.PublishOptional(n.Reporter, func() (bool, bool) {
 				ok, _ := s.reloader.lastReload()
 				return true, !ok
 			})
-			reloadErrorField.PublishOptional(n, func() (string, bool) {
+			reloadErrorField.PublishOptional(n.Reporter, func() (string, bool) {
 				status := s.reloader.status.Load()
 				return status.reason, !status.ok
 			})
@@ -94,16 +95,16 @@ func (s *Server) localSettings() entry.Settings {
 func (s *Server) settingsVote(n *cluster.Node) entry.Settings {
 	settings := s.localSettings()
 	if !s.reloader.config().setsWindow {
-		settings.OutOfOrderWindow = defaultWindowAmong(n.Reports())
+		settings.OutOfOrderWindow = defaultWindowAmong(n.Roster.Reports())
 	}
 	return settings
 }
 
 // localRetention returns the retention that this node is configured with.
-func (s *Server) localRetention() cluster.Retention {
+func (s *Server) localRetention() settings.Retention {
 	c := s.reloader.config()
 	limits := s.retentionLimits(c)
-	return cluster.Retention{
+	return settings.Retention{
 		Time: limits.time, Size: limits.size, Policy: c.policy.vote, UndoWindow: s.cfg.Storage.UndoWindow,
 		DefaultRule: c.policy.policy.DefaultRetention(),
 		Percentage:  c.file.StorageConfig.TSDBConfig.Retention.Percentage,

@@ -18,8 +18,8 @@ var repairAttr = attribute.NewKey[bool]("repairs")
 // so that every report of the node has maintenance.RestartField.
 func (s *Server) openRestartGate(c *cluster.Node) {
 	s.restartGate = maintenance.NewRestartGate(restartableNode{c, s.pushed}, s.cfg.Restart, s.logger)
-	maintenance.RestartField.Publish(c, s.restartGate.State)
-	c.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
+	maintenance.RestartField.Publish(c.Reporter, s.restartGate.State)
+	c.RPC.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
 }
 
 // restartableNode implements maintenance.RestartNode.
@@ -37,7 +37,7 @@ func (n restartableNode) NotReady() string {
 }
 
 func (n restartableNode) Poll(ctx context.Context) (members []maintenance.RestartMember) {
-	for _, s := range n.Nodes(ctx) {
+	for _, s := range n.Reporter.PollMembers(ctx) {
 		m := maintenance.RestartMember{
 			ID: s.ID, Role: s.Role, Voter: s.Voter, Restarting: s.Restarting, Repairing: repairAttr.Get(s).Reported(),
 			Lag: s.Lag, Hears: s.Hears, Recovering: s.Recovering, Disk: s.Disk, Err: s.Err,

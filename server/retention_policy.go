@@ -76,7 +76,7 @@ func (s *Server) retentionLimits(c *configuration) retentionLimits {
 // stand in until the leader has replicated any.
 func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
 	times := repl.FSM.RetentionState().Times
-	age, size := repl.Cluster.RetentionLimits()
+	age, size := repl.Cluster.Settings.RetentionLimits()
 	if !times.Known() {
 		times.Local = cmp.Or(age, expiry.Forever)
 		settings := s.localSettings()
@@ -89,7 +89,7 @@ func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
 
 // localLimits returns the limits that are in effect for local storage.
 func (s *Server) localLimits(repl *Replication) retentionLimits {
-	age, size := repl.Cluster.RetentionLimits()
+	age, size := repl.Cluster.Settings.RetentionLimits()
 	return retentionLimits{time: age, size: size}
 }
 
@@ -132,7 +132,7 @@ func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules exp
 
 // retentionOptions returns the API's view of the retention policy.
 func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
-	votes, policy := repl.Cluster.CachedRetentionVotes, repl.FSM.RetentionPolicy
+	votes, policy := repl.Cluster.Settings.CachedRetentionVotes, repl.FSM.RetentionPolicy
 	return api.RetentionOptions{
 		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention(repl) },
 		Paused:   func() bool { return retention.IsPaused(policy(), votes()) },

@@ -65,9 +65,9 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	s.reloader.setCluster(s.replication.Cluster)
-	s.roles.start(env, s.replication.Cluster)
+	s.roles.start(env, s.replication.Cluster.Reporter)
 	if s.files != nil {
-		config.NodeFilesField.Publish(s.replication.Cluster, s.files.Status)
+		config.NodeFilesField.Publish(s.replication.Cluster.Reporter, s.files.Status)
 	}
 	s.quarantine = StartQuarantine(env, s.replication.Cluster, s.activity)
 
@@ -96,7 +96,8 @@ func (s *Server) start() (err error) {
 	// targets of its machine, and is no longer the leader, so a supervisor may kill it without harm.
 	var stoppedAt time.Time
 	env.Shutdown.DeferTimeout(maxBalancerWait, func(ctx context.Context) error {
-		s.readyChecks.Wait(ctx, s.replication.Cluster, stoppedAt, s.logger)
+		n := s.replication.Cluster
+		s.readyChecks.Wait(ctx, balancedNode{n.ID(), n.Roster.IsLeader, n.Ready, n.Reporter.PollMembers}, stoppedAt, s.logger)
 		return nil
 	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
@@ -146,7 +147,7 @@ func (s *Server) start() (err error) {
 	})
 	// Before that, a deleted pod keeps working for as long as the quorum needs it.
 	if c := s.replication.Cluster; pods != nil {
-		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Nodes, remove: c.SuspendPeer, logger: s.logger}
+		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Reporter.PollMembers, remove: c.Membership.SuspendPeer, logger: s.logger}
 		env.Shutdown.DeferFunc(t.wait)
 	}
 	return nil

@@ -11,9 +11,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
@@ -47,7 +47,7 @@ type termination struct {
 	pods     func(context.Context) ([]corev1.Pod, error)
 	replicas func(context.Context) (int, error)
 	members  func(context.Context) []peers.Status
-	remove   func(ctx context.Context, id string) (*cluster.Removal, error)
+	remove   func(ctx context.Context, id string) (*membership.Removal, error)
 	logger   *slog.Logger
 }
 

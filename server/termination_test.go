@@ -20,8 +20,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
@@ -125,10 +125,10 @@ func TestTermination(t *testing.T) {
 					}
 					return c.replicas, nil
 				}
-				term.remove = func(_ context.Context, id string) (*cluster.Removal, error) {
+				term.remove = func(_ context.Context, id string) (*membership.Removal, error) {
 					require.Equal(t, self, id)
 					left = true
-					return &cluster.Removal{}, nil
+					return &membership.Removal{}, nil
 				}
 				term.wait()
 				require.Equal(t, c.want, time.Since(start))

@@ -60,7 +60,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 		return nil, fmt.Errorf("could not compile CORS regex string %q: %w", cfg.Web.CORSOrigin, err)
 	}
 	c := cfg.Web.API
-	c.FSM, c.Cluster = repl.FSM, repl.Cluster
+	c.FSM, c.Cluster = repl.FSM, api.ClusterOf(repl.Cluster)
 	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
 	c.PrometheusConfig = func() config.Config { return *s.reloader.config().file }
 	c.Features = s.features
@@ -97,16 +97,16 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Status.NoConfiguration = s.pushed.missing
 	c.Status.ObserveCheck = s.readyChecks.Observe
 	c.Status.Notifications = s.notifications
-	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.DiskWarning
+	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.Maintenance.DiskWarning
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
 	c.Status.LastPod = watchLastPod(env, pods, repl,
-		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
+		askQuorum(repl.Cluster.RPC, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
 	if pods != nil {
 		c.Status.PassProbe = s.probes.override(repl.Cluster)
 	}
 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine
-	c.Admin.Stored, c.Admin.Erase = s.longTerm.Stored, repl.Cluster.Erase
+	c.Admin.Stored, c.Admin.Erase = s.longTerm.Stored, repl.Cluster.Maintenance.Erase
 	c.Admin.PushedConfig = s.pushed.service
 	c.Admin.Backups = startBackupSchedule(env, repl, cfg.BackupInterval, cfg.BackupSelfContained)
 	c.Admin.ChangesFull = func() bool {
@@ -115,7 +115,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	if s.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = s.longTerm.Admin
 	}
-	c.RuleGroups.Store = rulestore.New(repl.Cluster, repl.FSM, s.monitoring.ruler.ValidateStored)
+	c.RuleGroups.Store = rulestore.New(repl.Cluster.Requests, repl.FSM, s.monitoring.ruler.ValidateStored)
 	c.RuleGroups.Store.Logger = s.logger
 	c.RuleGroups.Files = s.monitoring.ruler.FileGroups
 	c.Access = s.accessOptions()

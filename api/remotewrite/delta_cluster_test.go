@@ -48,7 +48,7 @@ func newDeltaCluster(t *testing.T, s entry.Settings, change func(*remotewrite.Co
 	c.elected.Store(new(make(chan struct{})))
 	for i := range c.nodes {
 		c.nodes[i] = newReceiver(t, func(cfg *remotewrite.Config) {
-			cfg.FSM, cfg.Proposer, cfg.Cluster = c.FSM, c, deltaPeer{c, i}
+			cfg.FSM, cfg.Proposer, cfg.RPC, cfg.Leader = c.FSM, c, deltaPeer{c, i}, deltaPeer{c, i}
 			cfg.NodeID, cfg.ConvertDelta = strconv.Itoa(i), true
 			if i == 0 && change != nil {
 				change(cfg)

@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // A request that needs the memory of the samples fits when it is retried, even if nothing else is
@@ -27,7 +28,7 @@ func TestLargeRequestStartsFlush(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, f.Close()) }()
 	log := &solo.Node{FSM: f}
-	h := New(Config{FSM: f, Proposer: log})
+	h := New(Config{FSM: f, Proposer: log, RPC: testnode.Lone("n1")})
 	write := func(from, to int64) {
 		b := f.NewBatch()
 		defer b.Release()

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
 
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -45,7 +47,7 @@ type Options struct {
 	Hold func(ctx context.Context, text string) (end func(), err error)
 }
 
-// Proposer is the part of *cluster.Node that commits requests.
+// Proposer is the part of *replication.Path that commits requests.
 type Proposer interface {
 	fsm.Proposer
 	Leaderless() error
@@ -57,8 +59,9 @@ type Config struct {
 	// FSM provides the batches that requests are decoded into, and Proposer commits them.
 	FSM      *fsm.FSM
 	Proposer Proposer
-	// Cluster takes OTLP deltas to the leader. It may be nil if this is the only node.
-	Cluster peerNetwork
+	// RPC takes OTLP deltas to the Leader.
+	RPC    transport.PeerHTTP
+	Leader cluster.LeaderWatcher
 	// NodeID is sent in the X-Deucalion-Node header of every response.
 	NodeID string
 	// Newest returns the limits for timestamps in the future. Samples up to sure are accepted, and
@@ -114,9 +117,7 @@ func New(cfg Config) *Handler {
 		return req
 	}
 	h.otlp = newOTLPHandler(h)
-	if cfg.Cluster != nil {
-		cfg.Cluster.HandlePeers(deltasPath, http.HandlerFunc(h.otlp.serveForwarded))
-	}
+	cfg.RPC.HandlePeers(deltasPath, http.HandlerFunc(h.otlp.serveForwarded))
 	return h
 }
 

@@ -31,6 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 const (
@@ -51,7 +52,7 @@ func newReceiver(tb testing.TB, change func(*remotewrite.Config)) *receiver {
 	tb.Helper()
 	n := solo.New(tb, entry.Settings{MaxExemplars: 1000}, storage.Options{})
 	cfg := remotewrite.Config{
-		FSM: n.FSM, Proposer: n, NodeID: n.ID(),
+		FSM: n.FSM, Proposer: n, NodeID: n.ID(), RPC: testnode.Lone(n.ID()), Leader: testnode.Lone(n.ID()),
 		Newest:      func() (sure, never time.Time) { return now.Add(peers.MaxAhead), now.Add(peers.MaxAhead) },
 		Options:     remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
 		Translation: func() config.OTLPConfig { return config.DefaultOTLPConfig },

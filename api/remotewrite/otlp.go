@@ -69,7 +69,7 @@ type export struct {
 
 func (o *otlpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.serve(w, r, func(e *export) error {
-		if o.cfg.ConvertDelta && markDeltas(e.metrics, &e.dropped) && o.cfg.Cluster != nil {
+		if o.cfg.ConvertDelta && markDeltas(e.metrics, &e.dropped) {
 			return o.storeOnLeader(w, r, e)
 		}
 		return o.store(w, r, e)

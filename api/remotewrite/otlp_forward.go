@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -33,13 +34,6 @@ var (
 	errNoResponse = errors.New("no response from the leader")
 )
 
-// peerNetwork is the part of *cluster.Node that forwarding needs.
-type peerNetwork interface {
-	cluster.LeaderWatcher
-	HandlePeers(pattern string, h http.Handler)
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-}
-
 // storeOnLeader is like store, but has the leader commit e. Like any other write, it waits for the
 // end of an election. Repeating an attempt is safe, because no delta is added twice.
 func (o *otlpHandler) storeOnLeader(w http.ResponseWriter, r *http.Request, e *export) error {
@@ -54,7 +48,7 @@ func (o *otlpHandler) storeOnLeader(w http.ResponseWriter, r *http.Request, e *e
 		}
 		e.finishDecoding()
 		o.limiter.release(e.request, e.reserved-decoded)
-		cluster.Sleep(ctx, leaderRetryDelay)
+		timeutil.Sleep(ctx, leaderRetryDelay)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -70,7 +64,7 @@ func leaderChanged(err error) bool {
 
 // tryLeader is one attempt of storeOnLeader.
 func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *export) error {
-	leader, ok := o.cfg.Cluster.Leader()
+	leader, ok := o.cfg.Leader.Leader()
 	if !ok {
 		return errNotLeader
 	}
@@ -91,14 +85,14 @@ func (o *otlpHandler) tryLeader(w http.ResponseWriter, r *http.Request, e *expor
 func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export, leader string) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	stopWatching := cluster.OnDeposed(o.cfg.Cluster, leader, cancel)
+	stopWatching := cluster.OnDeposed(o.cfg.Leader, leader, cancel)
 	defer stopWatching()
 	// Crash-loop protection identifies a request by its body and user agent.
 	header := http.Header{"Content-Type": {e.enc.contentType}, "User-Agent": {r.UserAgent()}}
 	header.Set(headerCaller, encodeCaller(callerOf(r)))
 	// The transport may still read the body after the buffer has returned to the pool.
 	body := bytes.Clone(e.compressed.Bytes())
-	resp, err := o.cfg.Cluster.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
+	resp, err := o.cfg.RPC.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", errNoResponse, leader, err)
 	}
@@ -152,6 +146,6 @@ func callerOf(r *http.Request) querystats.Caller {
 }
 
 func (o *otlpHandler) isLeader(id string) bool {
-	leader, ok := o.cfg.Cluster.Leader()
+	leader, ok := o.cfg.Leader.Leader()
 	return ok && leader == id
 }

@@ -13,12 +13,12 @@
 // is present from one that is not reported, stale or undecodable.
 package attribute
 
-// Publisher publishes node attributes. It is implemented by *cluster.Node.
+// Publisher publishes node attributes. It is implemented by *raftnode.Reporter.
 type Publisher interface {
 	PublishAttribute(name string, value func() any)
 }
 
-// FieldPublisher publishes status fields. It is implemented by *cluster.Node.
+// FieldPublisher publishes status fields. It is implemented by *raftnode.Reporter.
 type FieldPublisher interface {
 	AddStatusField(name string, value func() any)
 }
@@ -52,7 +52,7 @@ func (k Key[T]) PublishOptional(p Publisher, value func() (T, bool)) {
 func (k Key[T]) Get(node Source) Result[T] { return read(node.Attributes(), k.name, k.cache) }
 
 // Lookup reads the attribute of node id from a map that holds only the nodes that have responded
-// recently, such as the result of cluster.Node.Reports. The result is Stale for any other node.
+// recently, such as the result of cluster.Roster.Reports. The result is Stale for any other node.
 func Lookup[T any, S Source](k Key[T], recent map[string]S, id string) Result[T] {
 	node, ok := recent[id]
 	if !ok {
@@ -83,7 +83,7 @@ func (f Field[T]) PublishOptional(p FieldPublisher, value func() (T, bool)) {
 	p.AddStatusField(f.name, nilIfAbsent(value))
 }
 
-// Get reads the status field of one node. Only the results of cluster.Node.Nodes include status
+// Get reads the status field of one node. Only the results of raftnode.Reporter.PollMembers include status
 // fields; polled reports do not.
 func (f Field[T]) Get(node Source) Result[T] { return read[T](node.Attributes(), f.name, nil) }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -37,16 +38,20 @@ const (
 	downGrace = 30 * time.Second
 )
 
-// node is the part of *cluster.Node that this package uses.
-type node interface {
-	kv.Writer
-	ID() string
-	Reports() map[string]peers.Report
-	Machines() (machines map[string]string, many bool)
-	Staleness() time.Duration
-	FirstLogIndex() uint64
-	Newest() (sure, never time.Time)
-	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
+// node holds the components of a cluster.Node that this package uses.
+type node struct {
+	Roster interface {
+		ID() string
+		Reports() map[string]peers.Report
+		Machines() (machines map[string]string, many bool)
+	}
+	Requests interface {
+		kv.Writer
+		Staleness() time.Duration
+		ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
+	}
+	FirstLogIndex func() uint64
+	Newest        func() (sure, never time.Time)
 }
 
 // limiter keeps the FSM's series limit in line with the members' capacities.
@@ -77,17 +82,18 @@ func newLimiter(n node, f *fsm.FSM, maxSeries int64) *limiter {
 // n.Start. The returned function must be called after n.Start, and keeps the limit up to date as
 // the members change.
 func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Registerer) (follow func()) {
-	lim := newLimiter(n, f, series)
+	used := node{Roster: n.Roster, Requests: n.Requests, FirstLogIndex: n.Log.FirstLogIndex, Newest: n.Clock.Newest}
+	lim := newLimiter(used, f, series)
 	lim.update()
 	lim.registerMetrics(reg)
-	capacityAttr.Publish(n, func() NodeCapacity { return *lim.own.Load() })
-	n.AddHealthCheck(health.SeriesCapacity, lim.checkHealth)
-	offendersAttr.PublishOptional(n, func() ([]fsm.Offender, bool) {
+	capacityAttr.Publish(n.Reporter, func() NodeCapacity { return *lim.own.Load() })
+	n.Health.AddHealthCheck(health.SeriesCapacity, lim.checkHealth)
+	offendersAttr.PublishOptional(n.Reporter, func() ([]fsm.Offender, bool) {
 		offenders := f.Offenders()
 		return offenders, len(offenders) > 0
 	})
-	n.AddLeaderTask(cluster.LeaderTask{Name: "forget_series", Every: forgetInterval, Do: newForgetter(n, f).run})
-	return func() { n.Go(lim.run) }
+	n.Leadership.AddTask(raftnode.LeaderTask{Name: "forget_series", Every: forgetInterval, Do: newForgetter(used, f).run})
+	return func() { n.Life.Go(lim.run) }
 }
 
 func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
@@ -129,31 +135,31 @@ func (lim *limiter) run(ctx context.Context) {
 			interval = steadyInterval
 		}
 		series = lim.fsm.SeriesCount()
-		cluster.Sleep(ctx, timeutil.Until(interval))
+		timeutil.Sleep(ctx, timeutil.Until(interval))
 	}
 }
 
 // update sets the series limit to the lowest capacity among the members that are up.
 func (lim *limiter) update() {
 	now := time.Now()
-	for id, latest := range lim.cluster.Reports() {
+	for id, latest := range lim.cluster.Roster.Reports() {
 		if r := capacityAttr.Get(latest); r.State == attribute.Present {
 			lim.members[id] = memberCapacity{r.Value, now}
 		}
 	}
-	machines, _ := lim.cluster.Machines()
+	machines, _ := lim.cluster.Roster.Machines()
 	maps.DeleteFunc(lim.members, func(id string, m memberCapacity) bool {
 		_, member := machines[id]
 		return !member || now.Sub(m.at) > downGrace
 	})
-	delete(machines, lim.cluster.ID())
+	delete(machines, lim.cluster.Roster.ID())
 	lim.local.update(len(machines) == 0)
 	size := tableSize{lim.fsm.SeriesCount(), lim.fsm.LabelBytes()}
-	own := lim.own.Load().next(lim.local.get(), size, lim.cluster.Staleness() > downGrace)
+	own := lim.own.Load().next(lim.local.get(), size, lim.cluster.Requests.Staleness() > downGrace)
 	lim.own.Store(&own)
-	lim.members[lim.cluster.ID()] = memberCapacity{own, now}
+	lim.members[lim.cluster.Roster.ID()] = memberCapacity{own, now}
 	ignored := ignoredMembers(lim.members, len(machines)+1, size)
-	lim.ignored.Store(slices.Contains(ignored, lim.cluster.ID()))
+	lim.ignored.Store(slices.Contains(ignored, lim.cluster.Roster.ID()))
 
 	var l fsm.SeriesLimit
 	for _, id := range slices.Sorted(maps.Keys(lim.members)) {

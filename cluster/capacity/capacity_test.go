@@ -48,6 +48,10 @@ func newFakeNode(t *testing.T, memoryLimit int64) *fakeNode {
 	return c
 }
 
+func (c *fakeNode) components() node {
+	return node{Roster: c, Requests: c, FirstLogIndex: c.FirstLogIndex, Newest: c.Newest}
+}
+
 func (c *fakeNode) apply(entry []byte) fsm.Result {
 	c.index++
 	r := c.f.Apply(c.index, 1, entry)
@@ -105,7 +109,7 @@ func (c *fakeNode) writeAt(t *testing.T, job string, n int, at time.Time) int {
 func TestSmallestNodeCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeNode(t, memory.Unlimited)
-		lim := newLimiter(c, c.f, 90)
+		lim := newLimiter(c.components(), c.f, 90)
 		limitWith := func(reported map[string]NodeCapacity) fsm.SeriesLimit {
 			time.Sleep(updateInterval)
 			c.reported = reported
@@ -132,7 +136,7 @@ func TestSmallestNodeCounts(t *testing.T) {
 func TestOutgrownNodeDoesNotBlockOtherJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large, small := newFakeNode(t, memory.Unlimited), newFakeNode(t, memory.Unlimited)
-		ofLarge, ofSmall := newLimiter(large, large.f, 1000), newLimiter(small, small.f, 100)
+		ofLarge, ofSmall := newLimiter(large.components(), large.f, 1000), newLimiter(small.components(), small.f, 100)
 		roomy := NodeCapacity{Series: 1000}
 		small.reported = map[string]NodeCapacity{"n2": roomy, "n3": roomy}
 		exchange := func() {
@@ -214,7 +218,7 @@ func TestReserveSurvivesOtherConsumers(t *testing.T) {
 	c := newFakeNode(t, memory.LimitFor(8<<20))
 	var exemplars atomic.Int64
 	c.f.Memory().Track(memory.Exemplars, exemplars.Load)
-	lim := newLimiter(c, c.f, Auto)
+	lim := newLimiter(c.components(), c.f, Auto)
 	for range 3 {
 		lim.update()
 		require.Less(t, c.write(t, "noisy", 15_000), 15_000)
@@ -232,7 +236,7 @@ func TestReserveSurvivesOtherConsumers(t *testing.T) {
 func TestIdleSeriesAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeNode(t, memory.Unlimited)
-		fg := newForgetter(c, c.f)
+		fg := newForgetter(c.components(), c.f)
 		after := func(d time.Duration) int64 {
 			time.Sleep(d)
 			c.write(t, "active", 1)
@@ -257,7 +261,7 @@ func TestStoppedOffenderIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeNode(t, memory.Unlimited)
 		c.f.LimitSeries(fsm.SeriesLimit{Series: 1000})
-		fg := newForgetter(c, c.f)
+		fg := newForgetter(c.components(), c.f)
 		after := func(d time.Duration) int64 {
 			for range d / forgetInterval {
 				require.NoError(t, fg.run(t.Context()))
@@ -308,7 +312,7 @@ func TestSeriesOfBacklog(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeNode(t, memory.Unlimited)
 				c.f.LimitSeries(fsm.SeriesLimit{Series: 1000})
-				fg := newForgetter(c, c.f)
+				fg := newForgetter(c.components(), c.f)
 				markSent(c, c.index)
 				c.write(t, "ended", 100)
 				time.Sleep(2 * time.Hour)

@@ -102,7 +102,7 @@ func (fg *forgetter) planIdle(now int64) {
 // more. While it is still being rejected, it would only fill the room again.
 func (fg *forgetter) planReclaims(now int64) {
 	active := fg.fsm.Offenders()
-	for _, report := range fg.cluster.Reports() {
+	for _, report := range fg.cluster.Roster.Reports() {
 		active = append(active, offendersAttr.Get(report).Or(nil)...)
 	}
 	for _, o := range active {
@@ -156,7 +156,7 @@ func (fg *forgetter) propose(ctx context.Context) (err error) {
 		if waits && sent >= p.index {
 			p.Forget = p.narrowed()
 		}
-		_, err = fg.cluster.ProposeAsLeader(ctx, entry.EncodeForget(p.Forget))
+		_, err = fg.cluster.Requests.ProposeAsLeader(ctx, entry.EncodeForget(p.Forget))
 		return err == nil
 	})
 	return err

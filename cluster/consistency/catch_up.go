@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // A catch-up combines a node's own blocks with those of the leader, and verifies neither the kept
@@ -43,7 +43,7 @@ func (c *Comparer) checkCatchUps(ctx context.Context) {
 		}
 		// The others would hash long before a node that is still behind.
 		if !c.Cluster.HasCaughtUp() || c.Cluster.Ready() != nil {
-			cluster.Sleep(ctx, readyPollInterval)
+			timeutil.Sleep(ctx, readyPollInterval)
 			continue
 		}
 		err := c.checkNewest(ctx, unchecked)
@@ -53,7 +53,7 @@ func (c *Comparer) checkCatchUps(ctx context.Context) {
 		}
 		c.Logger.Warn("The consistency check after a catch-up is inconclusive; will retry, and this node uploads no samples until it passes",
 			"in", retry, "err", err)
-		cluster.Sleep(ctx, retry)
+		timeutil.Sleep(ctx, retry)
 		retry = min(2*retry, maxCatchUpRetry)
 	}
 }
@@ -61,7 +61,7 @@ func (c *Comparer) checkCatchUps(ctx context.Context) {
 // checkNewest compares as much of the end of the unchecked range as one scheduled check would. It
 // returns an error if that proves this node neither right nor wrong.
 func (c *Comparer) checkNewest(ctx context.Context, unchecked entry.TimeRange) error {
-	if len(c.Cluster.Servers()) == 1 { // As after a forced recovery. There is nobody to compare with.
+	if len(c.Cluster.Roster.Servers()) == 1 { // As after a forced recovery. There is nobody to compare with.
 		c.FSM.SetChecked(unchecked, unchecked.Mint)
 		return nil
 	}
@@ -71,7 +71,7 @@ func (c *Comparer) checkNewest(ctx context.Context, unchecked entry.TimeRange) e
 	if err != nil {
 		return err
 	}
-	leader, _ := c.Cluster.Leader()
+	leader, _ := c.Cluster.Roster.Leader()
 	differs, err := r.judge(c.Cluster.ID(), leader)
 	switch {
 	case err != nil:

@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -145,12 +146,12 @@ func New(o Options) *Comparer {
 		Name: "deucalion_cluster_digest_backlog_seconds",
 		Help: "Total length of the new or changed time ranges that await a consistency check, including the one after a catch-up of this node.",
 	}, c.backlogSeconds)
-	transport.HandleLongPoll(o.Cluster.Calls(), callCompute, c.compute)
-	transport.HandleJSON(o.Cluster.Calls(), callOutcome, c.handleOutcome)
-	statusField.Publish(o.Cluster, c.outcomes.status)
-	o.Cluster.Go(c.checkCatchUps)
+	transport.HandleLongPoll(o.Cluster.RPC, callCompute, c.compute)
+	transport.HandleJSON(o.Cluster.RPC, callOutcome, c.handleOutcome)
+	statusField.Publish(o.Cluster.Reporter, c.outcomes.status)
+	o.Cluster.Life.Go(c.checkCatchUps)
 	if c.Interval > 0 {
-		o.Cluster.AddLeaderTask(cluster.LeaderTask{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})
+		o.Cluster.Leadership.AddTask(raftnode.LeaderTask{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})
 	}
 	return c
 }
@@ -181,9 +182,9 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why tri
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: why == onSchedule}
-	propose := c.Cluster.Propose
+	propose := c.Cluster.Requests.Propose
 	if r.Scheduled {
-		propose = c.Cluster.ProposeAsLeader
+		propose = c.Cluster.Requests.ProposeAsLeader
 	}
 	pctx, stop := context.WithTimeout(ctx, proposeTimeout)
 	defer stop()
@@ -211,12 +212,12 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why tri
 // node to apply the entry. If that fails, it compares the members that the node knows of.
 func (c *Comparer) collect(ctx context.Context, r *Report) {
 	wctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	_ = c.Cluster.AwaitLocal(wctx, r.Index, "")
+	_ = c.Cluster.Requests.AwaitLocal(wctx, r.Index, "")
 	cancel()
-	r.Nodes = peers.AskEach(c.Cluster.Servers(), func(id string) Node {
+	r.Nodes = peers.AskEach(c.Cluster.Roster.Servers(), func(id string) Node {
 		// LongPoll gives up on a dead or unreachable member. After a restart, that member would skip
 		// the digest anyway.
-		res, err := transport.LongPoll[fsm.DigestResult](ctx, c.Cluster.Calls(), c.Cluster.Alive, id, callCompute,
+		res, err := transport.LongPoll[fsm.DigestResult](ctx, c.Cluster.RPC, c.Cluster.Roster.Alive, id, callCompute,
 			computeRequest{r.Index, r.ID})
 		if err != nil {
 			return Node{ID: id, Missing: err.Error()}
@@ -241,7 +242,7 @@ func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestRes
 	if c.isFarBehind(ctx, q.Index) {
 		return fsm.DigestResult{}, errCatchingUp
 	}
-	if err := c.Cluster.AwaitLocal(ctx, q.Index, ""); err != nil {
+	if err := c.Cluster.Requests.AwaitLocal(ctx, q.Index, ""); err != nil {
 		return fsm.DigestResult{}, err
 	}
 	res, err := c.FSM.WaitDigest(ctx, q.ID)
@@ -258,12 +259,12 @@ func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestRes
 // isFarBehind reports whether this node is catching up, and is not about to apply index. A download
 // can take hours, and the snapshot then usually takes the place of the entry.
 func (c *Comparer) isFarBehind(ctx context.Context, index uint64) bool {
-	if c.Cluster.Staleness() <= maxStaleness {
+	if c.Cluster.Requests.Staleness() <= maxStaleness {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, staleWait)
 	defer cancel()
-	return errors.Is(c.Cluster.AwaitLocal(ctx, index, ""), context.DeadlineExceeded)
+	return errors.Is(c.Cluster.Requests.AwaitLocal(ctx, index, ""), context.DeadlineExceeded)
 }
 
 // log logs the outcome, with each member's hashes unless all are equal.
@@ -296,7 +297,7 @@ func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 	var wg sync.WaitGroup
 	for _, d := range r.Nodes {
 		wg.Go(func() {
-			if _, err := transport.CallJSON[struct{}](ctx, c.Cluster.Calls(), d.ID, callOutcome, r); err != nil {
+			if _, err := transport.CallJSON[struct{}](ctx, c.Cluster.RPC, d.ID, callOutcome, r); err != nil {
 				c.Logger.Debug("Failed to send the outcome of a consistency check to a member", "member", d.ID, "err", err)
 			}
 		})
@@ -310,7 +311,7 @@ func (c *Comparer) handleOutcome(ctx context.Context, r Report) (none struct{}, 
 		c.Logger.Error("This node's data differs from that of the other members, or cannot be read",
 			"index", r.Index, "result", r.Result)
 	}
-	if c.Cluster.IsLeader() {
+	if c.Cluster.Roster.IsLeader() {
 		return none, c.storeFindings(ctx) // After an error, the leader task tries again.
 	}
 	return none, nil

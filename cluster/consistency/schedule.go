@@ -52,7 +52,7 @@ func (c *Comparer) schedule(ctx context.Context) error {
 	return nil
 }
 
-func (c *Comparer) isScheduled() bool { return c.Interval > 0 && len(c.Cluster.Servers()) > 1 }
+func (c *Comparer) isScheduled() bool { return c.Interval > 0 && len(c.Cluster.Roster.Servers()) > 1 }
 
 // isDue reports whether a leader that is running since nodeStart should start a check.
 func (p *checkState) isDue(now, nodeStart time.Time, interval time.Duration) bool {
@@ -123,7 +123,7 @@ func (c *Comparer) backlogSeconds() (total float64) {
 func store[T any](ctx context.Context, c *Comparer, key kv.Key[T], value T) error {
 	var changes kv.Changes
 	key.Set(&changes, value)
-	if err := c.Cluster.PutAsLeader(ctx, changes); err != nil {
+	if err := c.Cluster.Requests.PutAsLeader(ctx, changes); err != nil {
 		return fmt.Errorf("write %s: %w", key.Name(), err)
 	}
 	return nil

@@ -107,7 +107,14 @@ func (m *Manager) Start() {
 	m.leadership.WhileLeading(m.fitness.remeasureWhileLeading)
 }
 
-// TransferLeadership implements cluster.Node.TransferLeadership.
+// TransferLeadership moves the leadership to the voter id, or to the fittest voter if id is empty.
+// It can be called on any node, and returns when this node knows the new leader. It succeeds if id
+// is already the leader. A degraded node passes the leadership on again if a fitter voter exists.
+// The default timeout is 10 s.
+//
+// After ErrUnknownNode or ErrRejected, nothing was changed. After ErrTransfer, a transfer was
+// attempted and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader,
+// ErrStopped and ErrFSMFailed.
 func (m *Manager) TransferLeadership(ctx context.Context, id string) error {
 	return m.transferrer.transfer(ctx, id)
 }
@@ -117,7 +124,9 @@ func (m *Manager) TransferToBest(ctx context.Context) error {
 	return m.transferrer.transferToBest(ctx)
 }
 
-// HandOver implements cluster.Node.HandOver.
+// HandOver transfers the leadership to another voter, if this node is the leader and there is
+// another voter. It takes at most 3 s. A failure is only logged, because the other nodes hold an
+// election once this node stops.
 func (m *Manager) HandOver(ctx context.Context) {
 	if !m.raft.IsLeader() || len(m.raft.Voters()) < 2 {
 		return

@@ -46,7 +46,7 @@ type transferrer struct {
 	transfers  *prometheus.CounterVec
 }
 
-// transfer implements cluster.Node.TransferLeadership.
+// transfer implements Manager.TransferLeadership.
 func (t *transferrer) transfer(ctx context.Context, id string) error {
 	previous, _, err := raftnode.RunOnLeader(ctx, t.leader, callTransfer, raftnode.AdminRequest{Target: id}, t.transferAsLeader)
 	if err != nil {

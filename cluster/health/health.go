@@ -4,7 +4,7 @@
 // Package health describes the conditions under which a node is running but degraded, and decides
 // when a degraded leader transfers its leadership (fitness*.go).
 //
-// A feature registers a Check for a Reason with cluster.Node.AddHealthCheck. The node runs its
+// A feature registers a Check for a Reason with Tracker.AddHealthCheck. The node runs its
 // checks periodically, publishes the results to its peers, and shows each degraded condition in its
 // status, its metrics and its log. Some reasons also make a node unfit to lead.
 package health
@@ -105,7 +105,7 @@ func Degradedf(format string, args ...any) Result {
 // times a second, so it must be cheap and must not block.
 type Check func() Result
 
-// Registry is implemented by cluster.Node.
+// Registry is implemented by *Tracker.
 type Registry interface {
 	AddHealthCheck(Reason, Check)
 }

@@ -55,7 +55,7 @@ func (m *Importer) uploadBoundary(ctx context.Context) (int64, error) {
 func (m *Importer) catchUp(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	index, err := m.cluster.ReadIndex(ctx)
+	index, err := m.cluster.Requests.ReadIndex(ctx)
 	if err == nil {
 		err = m.fsm.Wait(ctx, index)
 	}

@@ -10,13 +10,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // cleanupLoop periodically deletes the imports that are no longer needed, until ctx is done.
 func (m *Importer) cleanupLoop(ctx context.Context) {
-	for cluster.Sleep(ctx, cleanupInterval); ctx.Err() == nil; cluster.Sleep(ctx, cleanupInterval) {
+	for timeutil.Sleep(ctx, cleanupInterval); ctx.Err() == nil; timeutil.Sleep(ctx, cleanupInterval) {
 		m.cleanup()
 	}
 }
@@ -63,12 +63,12 @@ const (
 // retry would otherwise leave another copy there. A member that misses the call deletes its copy
 // after orphanRetention.
 func (m *Importer) abort(id string) {
-	ctx, cancel := context.WithTimeout(m.cluster.Context(), abortTimeout)
+	ctx, cancel := context.WithTimeout(m.cluster.Life.Context(), abortTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, member := range m.cluster.Servers() {
-		if member != m.cluster.ID() && m.cluster.Alive(member) {
-			wg.Go(func() { _, _ = transport.CallJSON[struct{}](ctx, m.cluster.Calls(), member, callAbort, id) })
+	for _, member := range m.cluster.Roster.Servers() {
+		if member != m.cluster.ID() && m.cluster.Roster.Alive(member) {
+			wg.Go(func() { _, _ = transport.CallJSON[struct{}](ctx, m.cluster.RPC, member, callAbort, id) })
 		}
 	}
 	wg.Wait()
@@ -95,7 +95,7 @@ func (m *Importer) obsolete(id string) bool {
 	}
 	busy := m.busyLocked(id)
 	m.mu.Unlock()
-	if busy || m.cluster.RecentlyFetched(filesKind, id) {
+	if busy || m.cluster.Maintenance.RecentlyFetched(filesKind, id) {
 		return false
 	}
 	index, ok := m.logIndex(id)
@@ -105,5 +105,5 @@ func (m *Importer) obsolete(id string) bool {
 		abandoned := known && time.Since(used) > orphanRetention
 		return abandoned && m.cluster.AllApplied()
 	}
-	return m.cluster.IsCompacted(index)
+	return m.cluster.Log.IsCompacted(index)
 }

@@ -46,7 +46,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 	m.touch(x.ID)
 	defer m.waiting.Set(0)
 	firstAttempt := true
-	err := progress.RetryLoop(m.cluster.Context(), progress.Doubling(retryMin, retryMax), func() error {
+	err := progress.RetryLoop(m.cluster.Life.Context(), progress.Doubling(retryMin, retryMax), func() error {
 		present, err := m.hasFiles(x)
 		if err == nil && !present {
 			m.waiting.Set(1)
@@ -69,7 +69,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 	switch {
 	case err == nil:
 		return m.recordIndex(x, index), nil
-	case ctx.Err() != nil || m.cluster.Context().Err() != nil:
+	case ctx.Err() != nil || m.cluster.Life.Context().Err() != nil:
 		return "", errors.Join(err, cluster.ErrStopped)
 	}
 	return "", fmt.Errorf("%w: %w", errFilesGone, errors.Join(err, m.repairIfSuperseded(ctx, index)))
@@ -79,7 +79,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 // that this node does not serve the import until it is complete.
 func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 	var from []string
-	for _, id := range m.cluster.Servers() {
+	for _, id := range m.cluster.Roster.Servers() {
 		if id != m.cluster.ID() {
 			from = append(from, id)
 		}
@@ -100,7 +100,7 @@ func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 		return f.err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-m.cluster.Context().Done():
+	case <-m.cluster.Life.Context().Done():
 		return cluster.ErrStopped
 	}
 }
@@ -113,7 +113,7 @@ func (m *Importer) recordIndex(x entry.Import, index uint64) string {
 	m.mu.Lock()
 	m.applied[id] = disk.Import{ID: id, Index: index, Blocks: x.Blocks}
 	m.mu.Unlock()
-	m.cluster.Go(func(ctx context.Context) { m.persistIndex(ctx, id, index) })
+	m.cluster.Life.Go(func(ctx context.Context) { m.persistIndex(ctx, id, index) })
 	return m.path(id)
 }
 

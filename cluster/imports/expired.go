@@ -77,7 +77,7 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 
 // sizeCutoff returns Report.ExpectedCutoff.
 func (m *Importer) sizeCutoff() int64 {
-	age, size := m.cluster.RetentionLimits()
+	age, size := m.cluster.Settings.RetentionLimits()
 	if size == 0 || m.uploadOld != nil || m.fsm.Settings().Bucket {
 		return 0
 	}

@@ -38,16 +38,16 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	if len(x.Blocks) == 0 {
 		return nil
 	}
-	ids, voters := m.cluster.Servers(), m.cluster.Voters()
+	ids, voters := m.cluster.Roster.Servers(), m.cluster.Roster.Voters()
 	_, errs := peers.AskAll(ids, func(id string) (struct{}, error) {
 		if id == m.cluster.ID() {
 			return struct{}{}, nil
 		}
-		return transport.LongPoll[struct{}](ctx, m.cluster.Calls(), m.cluster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
+		return transport.LongPoll[struct{}](ctx, m.cluster.RPC, m.cluster.Roster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
 	})
 	have := 0
 	var failed, full []error
-	reports := m.cluster.Reports()
+	reports := m.cluster.Roster.Reports()
 	for i, id := range ids {
 		switch {
 		case errs[i] == nil && slices.Contains(voters, id):
@@ -114,7 +114,7 @@ func (m *Importer) startFetch(x entry.Import, from []string, blocksLog bool) (f 
 	}
 	f = &fetch{done: make(chan struct{})}
 	m.fetches[x.ID] = f
-	m.cluster.Go(func(ctx context.Context) {
+	m.cluster.Life.Go(func(ctx context.Context) {
 		ctx = progress.With(ctx, &f.tracker)
 		if f.err = m.fetchFrom(ctx, x, from, blocksLog); f.err == nil {
 			m.lookAhead(ctx, x)
@@ -138,9 +138,9 @@ func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
 
 // fetchFrom tries the nodes in order. The error wraps transport.ErrGone if none of them has the files.
 func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string, blocksLog bool) error {
-	reserve := m.cluster.DiskBudget().Reserve
+	reserve := m.fsm.Storage().DiskBudget().Reserve
 	if blocksLog { // The waiting entries include those that free space.
-		reserve = m.cluster.DiskBudget().ReserveToCatchUp
+		reserve = m.fsm.Storage().DiskBudget().ReserveToCatchUp
 	}
 	space, err := reserve(diskbudget.Import, x.Bytes()-durable.Size(m.path(x.ID)))
 	if err != nil {
@@ -169,7 +169,7 @@ func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string,
 
 func (m *Importer) fetchAll(ctx context.Context, x entry.Import, from string) error {
 	source := transport.FileSource{
-		From: m.cluster.Calls(), Node: from, Kind: filesKind, ID: x.ID, Patience: fetchStallTimeout,
+		From: m.cluster.RPC, Node: from, Kind: filesKind, ID: x.ID, Patience: fetchStallTimeout,
 		Failed: func(err error, wait time.Duration) {
 			m.logger.Warn("Failed to fetch a file of an import; will retry", "id", x.ID, "from", from, "err", err, "wait", wait)
 		},

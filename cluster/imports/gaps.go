@@ -29,7 +29,7 @@ type Choice struct {
 // Limits returns the limits that are in effect, or that the first configuration brings by default.
 func (m *Importer) Limits(choice Choice) Limits {
 	settings, policy := m.fsm.Settings(), m.fsm.RetentionState().Hiding()
-	age, size := m.cluster.RetentionLimits()
+	age, size := m.cluster.Settings.RetentionLimits()
 	if choice.Pending && !m.fsm.RetentionState().Times.Known() {
 		age = DefaultRetention
 	}

@@ -157,15 +157,15 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	}
 	// The previous process may have been killed before it synced an import that is in the log.
 	err = errors.Join(err, durable.SyncTree(m.dir), m.loadApplied())
-	n.SetImports(appliedImports{m})
+	n.Maintenance.SetImports(appliedImports{m})
 	f.SetImportFiles(m)
-	n.ServeFiles(filesKind, m.files())
-	n.CheckEntries(m.checkEntry)
-	transport.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
-	transport.HandleJSON(n.Calls(), callTurn, m.handleTurn)
-	transport.HandleJSON(n.Calls(), callAbort, m.handleAbort)
-	transport.HandleJSON(n.Calls(), callSuperseded, m.handleSuperseded)
-	n.Go(m.cleanupLoop)
+	n.Maintenance.ServeFiles(filesKind, m.files())
+	n.Requests.CheckEntries(m.checkEntry)
+	transport.HandleLongPoll(n.RPC, callFetch, m.handleFetch)
+	transport.HandleJSON(n.RPC, callTurn, m.handleTurn)
+	transport.HandleJSON(n.RPC, callAbort, m.handleAbort)
+	transport.HandleJSON(n.RPC, callSuperseded, m.handleSuperseded)
+	n.Life.Go(m.cleanupLoop)
 	return m, err
 }
 
@@ -232,7 +232,7 @@ func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, er
 	report := job.report
 	if len(x.Blocks) == 0 { // All blocks are older than the cutoff, or redundant.
 		if report.Index, err = m.catchUp(ctx); err == nil {
-			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
+			_, err = m.cluster.Requests.AwaitAll(ctx, report.Index, "")
 		}
 		report.ExpectedCutoff = m.sizeCutoff()
 		return report, job.explainPartial(err)
@@ -240,7 +240,7 @@ func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, er
 	m.lookAhead(ctx, x)
 	pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	res, err := m.cluster.Propose(pctx, entry.EncodeImport(x))
+	res, err := m.cluster.Requests.Propose(pctx, entry.EncodeImport(x))
 	if err != nil {
 		return nil, job.explainPartial(err) // The entry may still commit, so keep the files.
 	}
@@ -250,7 +250,7 @@ func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, er
 	}
 	report.Index = res.Index
 	// A node that is down fetches the blocks before it applies later entries.
-	_, err = m.cluster.AwaitAll(ctx, res.Index, "")
+	_, err = m.cluster.Requests.AwaitAll(ctx, res.Index, "")
 	if err == nil {
 		err = job.uploadRemainder(ctx, before)
 	}

@@ -114,7 +114,7 @@ type preparation struct {
 	opts               Options
 	uploadDir          string
 	before             int64
-	safeUntil, maxTime time.Time // See cluster.Node.Newest.
+	safeUntil, maxTime time.Time // See peers.Clock.Newest.
 	limits             Limits
 	// compareWith has the samples with which the blocks can conflict. It is nil if the caller compares them.
 	compareWith promstorage.Queryable
@@ -128,7 +128,7 @@ type preparation struct {
 
 func (m *Importer) newPreparation(x *entry.Import, from source, o Options, before int64) *preparation {
 	j := &preparation{Importer: m, entry: x, from: from, opts: o, before: before, uploadDir: m.path(x.ID) + uploadSuffix, report: &Report{}}
-	j.safeUntil, j.maxTime = m.cluster.Newest()
+	j.safeUntil, j.maxTime = m.cluster.Clock.Newest()
 	j.limits = m.Limits(*cmp.Or(o.RefuseGaps, &Choice{}))
 	batch := cmp.Or(o.Batch, &Batch{})
 	if batch.SecondReplica {

@@ -29,7 +29,7 @@ func (m *Importer) Retention() Retention {
 	cutoff := m.fsm.Cutoff()
 	r := Retention{Cutoff: cutoff, Agreed: cutoff, Expected: cutoff, Uploads: m.uploadOld != nil}
 	r.Known = m.fsm.RetentionState().Times.Known()
-	age, size := m.cluster.RetentionLimits()
+	age, size := m.cluster.Settings.RetentionLimits()
 	if age > 0 {
 		r.Expected = max(cutoff, time.Now().Add(-age).UnixMilli())
 	}

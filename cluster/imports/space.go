@@ -17,7 +17,7 @@ import (
 
 // reserve reserves disk space for writing bytes to a file or directory.
 func (m *Importer) reserve(path string, bytes int64) (*diskbudget.Reservation, error) {
-	space, err := m.cluster.DiskBudget().Reserve(diskbudget.Import, bytes)
+	space, err := m.fsm.Storage().DiskBudget().Reserve(diskbudget.Import, bytes)
 	space.Track(path)
 	return space, err
 }

@@ -23,13 +23,13 @@ const (
 // snapshot. Raft only sends one to a node that lacks entries, so the node discards its log and
 // restarts, like a node that has diverged.
 func (m *Importer) repairIfSuperseded(ctx context.Context, index uint64) error {
-	superseded := slices.ContainsFunc(m.cluster.Servers(), func(id string) bool {
+	superseded := slices.ContainsFunc(m.cluster.Roster.Servers(), func(id string) bool {
 		if id == m.cluster.ID() {
 			return false
 		}
 		ctx, cancel := context.WithTimeout(ctx, supersededTimeout)
 		defer cancel()
-		yes, err := transport.CallJSON[bool](ctx, m.cluster.Calls(), id, callSuperseded, index)
+		yes, err := transport.CallJSON[bool](ctx, m.cluster.RPC, id, callSuperseded, index)
 		return err == nil && yes
 	})
 	if !superseded {
@@ -45,5 +45,5 @@ func (m *Importer) repairIfSuperseded(ctx context.Context, index uint64) error {
 
 // handleSuperseded reports whether this node would send a snapshot instead of the entry at index.
 func (m *Importer) handleSuperseded(_ context.Context, index uint64) (bool, error) {
-	return m.cluster.IsCompacted(index - 1), nil
+	return m.cluster.Log.IsCompacted(index - 1), nil
 }

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -48,7 +48,7 @@ func (m *Importer) acquireTurn(ctx context.Context, id string) error {
 		}
 		// The import ID is random, so two nodes that collide pause for different times.
 		jitter := crc32.ChecksumIEEE(fmt.Append(nil, attempt, id))
-		if cluster.Sleep(ctx, turnBackoff/2+time.Duration(jitter)%turnBackoff); ctx.Err() != nil {
+		if timeutil.Sleep(ctx, turnBackoff/2+time.Duration(jitter)%turnBackoff); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -58,12 +58,12 @@ func (m *Importer) acquireTurn(ctx context.Context, id string) error {
 func (m *Importer) otherClaim(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, turnCallTimeout)
 	defer cancel()
-	ids := m.cluster.Servers()
+	ids := m.cluster.Roster.Servers()
 	claims, _ := peers.AskAll(ids, func(id string) (bool, error) {
-		if id == m.cluster.ID() || !m.cluster.Alive(id) {
+		if id == m.cluster.ID() || !m.cluster.Roster.Alive(id) {
 			return false, nil
 		}
-		return transport.CallJSON[bool](ctx, m.cluster.Calls(), id, callTurn, struct{}{})
+		return transport.CallJSON[bool](ctx, m.cluster.RPC, id, callTurn, struct{}{})
 	})
 	if i := slices.Index(claims, true); i >= 0 {
 		return ids[i]

@@ -19,7 +19,13 @@ const (
 	callAwaitErasure = "await-erasure"
 )
 
-// Erase implements cluster.Node.Erase.
+// Erase completes the tombstone cleanup at the log index cleanup, for which AwaitAll has returned
+// away. It makes the cluster forget the earlier deletes, and waits until each member has removed them
+// and the deleted series from its snapshots and its log. Without such deletes, it only waits.
+//
+// The deletes are kept while a member holds them (see fsm.FSM.HoldDeletes), or is away and might. The
+// result lists the reasons why something is left. Another cleanup resolves them once their causes are
+// gone.
 func (m *Manager) Erase(ctx context.Context, cleanup uint64, away []string) (unfinished []error) {
 	index := m.eraser.requested()
 	erased, _, _ := kv.ErasedDeletes.Get(m.fsm)

@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// DiskWarning implements cluster.Node.DiskWarning.
+// DiskWarning returns a sentence that names what occupies this node's disk, or "" unless it is low.
 func (m *Manager) DiskWarning() string {
 	if m.disk.Level() == disk.OK {
 		return ""

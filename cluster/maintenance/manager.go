@@ -129,7 +129,7 @@ func New(c Config) *Manager {
 	transport.HandleLongPoll(calls, callHoldsDeletes, m.handleHoldsDeletes)
 	transport.HandleLongPoll(calls, callAwaitErasure, m.handleAwaitErasure)
 	transport.HandleLongPoll(calls, callSnapshotAfter, target.handleSnapshotAfter)
-	calls.HandleHTTP(transport.FilePath, m.files)
+	calls.HandlePeers(transport.FilePath, m.files)
 	m.publishAttributes(c)
 	return m
 }
@@ -196,16 +196,20 @@ func (m *Manager) Usage() prometheus.Collector { return m.reclaimer.usage }
 // PinnedBytes returns the size of the blocks that only Raft snapshots and imports keep on disk.
 func (m *Manager) PinnedBytes() int64 { return m.reclaimer.pins().Bytes }
 
-// ServeFiles implements cluster.Node.ServeFiles.
+// ServeFiles lets other nodes fetch files of the given kind; see package transport. It must be called
+// before Start.
 func (m *Manager) ServeFiles(name string, k transport.FileKind) { m.fileKinds[name] = k }
 
-// RecentlyFetched implements cluster.Node.RecentlyFetched.
+// RecentlyFetched reports whether another node is fetching the given set of files, or did so
+// recently.
 func (m *Manager) RecentlyFetched(kind, id string) bool { return m.files.InUse(kind, id) }
 
-// SetImports implements cluster.Node.SetImports.
+// SetImports lets the node delete the files of imports whose blocks have been replaced. Package
+// imports calls it before Start.
 func (m *Manager) SetImports(imports disk.Imports) { m.reclaimer.imports = imports }
 
-// SetOldestNotUploaded implements cluster.Node.SetOldestNotUploaded.
+// SetOldestNotUploaded lets the node report the disk space of the blocks that await upload. oldest
+// returns math.MaxInt64 without a bucket. It must be called before Start.
 func (m *Manager) SetOldestNotUploaded(oldest func() int64) {
 	m.reclaimer.usage.oldestNotUploaded = oldest
 }

@@ -36,7 +36,8 @@ var (
 	sharedAddressesKey = kv.BindJSON[[]netip.Addr](kv.SharedAddresses)
 )
 
-// SharedAddresses implements cluster.Node.SharedAddresses.
+// SharedAddresses returns the sorted IP addresses that several of the machines have on an interface,
+// such as that of Docker's bridge. It does not change while a node is down.
 func (m *Manager) SharedAddresses() []netip.Addr {
 	shared, _, _ := sharedAddressesKey.Get(m.fsm) // The leader replaces an undecodable list.
 	return shared

@@ -41,17 +41,26 @@ type Removal struct {
 	Released []string `json:"released,omitempty"`
 }
 
-// RemovePeer implements cluster.Node.RemovePeer.
+// RemovePeer removes node id from the Raft configuration and returns when the change is committed.
+// It can be called on any node, and can shrink the cluster down to a single node. The node to
+// remove may be up or down. If it is the leader, it transfers the leadership first. A removed node
+// is added again only with an empty data directory. The default timeout is 10 s.
+//
+// The error wraps ErrRejected if id is the only voter, if the remaining voters would lack a quorum,
+// or if none of them has a setting that is in effect. The other errors are ErrUnknownNode,
+// ErrNoLeader and ErrStopped.
 func (m *Manager) RemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true})
 }
 
-// ForceRemovePeer implements cluster.Node.ForceRemovePeer.
+// ForceRemovePeer is like RemovePeer, but also removes the last voter that has a setting. The values
+// of the remaining voters then take effect, even if they delete samples.
 func (m *Manager) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true, Force: true})
 }
 
-// SuspendPeer implements cluster.Node.SuspendPeer.
+// SuspendPeer is like RemovePeer, but for a node that an orchestrator stops. The node is added again
+// when it restarts, and its settings do not prevent the removal.
 func (m *Manager) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id})
 }

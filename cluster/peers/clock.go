@@ -231,3 +231,10 @@ func (c *Clock) Ready() bool {
 	defer c.mu.Unlock()
 	return c.compared
 }
+
+// TrustedTime returns the time that the nodes agree on, and reports whether this node's wall clock
+// is too far from it.
+func (c *Clock) TrustedTime() (now time.Time, clockOff bool) {
+	_, now, clockOff = c.Now()
+	return now, clockOff
+}

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -101,9 +101,9 @@ func (q *Quarantine) saveLoop() {
 			return
 		case <-q.saveNeeded:
 		}
-		cluster.Sleep(q.ctx, survivalTime)
+		timeutil.Sleep(q.ctx, survivalTime)
 		for q.ctx.Err() == nil && q.saveCrashes() != nil {
-			cluster.Sleep(q.ctx, saveRetryInterval)
+			timeutil.Sleep(q.ctx, saveRetryInterval)
 		}
 	}
 }

@@ -111,7 +111,7 @@ func (q *Quarantine) Lift(ctx context.Context, id string) ([]QuarantinedWork, er
 
 	ctx, cancel := context.WithTimeout(ctx, liftTimeout)
 	defer cancel()
-	nodes := slices.Sorted(slices.Values(q.opts.Cluster.Servers()))
+	nodes := slices.Sorted(slices.Values(q.opts.Roster.Servers()))
 	failures := make([]string, len(nodes))
 	var all sync.WaitGroup
 	for i, node := range nodes {

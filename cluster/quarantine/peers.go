@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -91,7 +90,7 @@ func (q *Quarantine) Start() {
 				return
 			case <-q.announceNeeded:
 			}
-			cluster.Sleep(q.ctx, updateDelay)
+			timeutil.Sleep(q.ctx, updateDelay)
 			_, _ = q.announcer.Do(q.ctx) // Fails only when stopping.
 		}
 	})
@@ -112,7 +111,7 @@ func (q *Quarantine) Stop() error {
 }
 
 func (q *Quarantine) heartbeatLoop() {
-	for ; q.ctx.Err() == nil; cluster.Sleep(q.ctx, timeutil.Until(heartbeatInterval)) {
+	for ; q.ctx.Err() == nil; timeutil.Sleep(q.ctx, timeutil.Until(heartbeatInterval)) {
 		q.opts.File.Beat(memoryUsage(q.opts.Memory))
 	}
 }
@@ -142,7 +141,7 @@ func (q *Quarantine) peerLocked(id string) *peer {
 func (q *Quarantine) awaitFirstContact(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, firstContactTimeout)
 	defer cancel()
-	for _, id := range q.opts.Cluster.Servers() {
+	for _, id := range q.opts.Roster.Servers() {
 		if p := q.peer(id); p != nil {
 			select {
 			case <-p.contacted:
@@ -156,7 +155,7 @@ func (q *Quarantine) awaitFirstContact(ctx context.Context) {
 // are slow or down, until Stop is called.
 func (q *Quarantine) followMembers() {
 	for retry := timeutil.Next(retryInterval); ; {
-		changed, members := q.opts.Cluster.MembersChanged(), q.opts.Cluster.Servers()
+		changed, members := q.opts.Roster.MembersChanged(), q.opts.Roster.Servers()
 		q.mu.Lock()
 		for _, id := range members {
 			q.peerLocked(id)
@@ -241,7 +240,7 @@ func (q *Quarantine) send(ctx context.Context, id string) (response message, err
 }
 
 func (q *Quarantine) client() transport.JSONClient {
-	return transport.JSONClient{AskPeer: q.opts.Cluster.AskPeer, MaxBytes: maxMessage}
+	return transport.JSONClient{AskPeer: q.opts.RPC.AskPeer, MaxBytes: maxMessage}
 }
 
 // awaitCrash waits until the deadline for proof that a peer whose connection has just broken has
@@ -249,8 +248,8 @@ func (q *Quarantine) client() transport.JSONClient {
 func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	for q.opts.Liveness != nil && ctx.Err() == nil {
-		changed := q.opts.Cluster.MembersChanged()
+	for ctx.Err() == nil {
+		changed := q.opts.Roster.MembersChanged()
 		q.mu.Lock()
 		q.checkCrashLocked(id, p)
 		pending := p.synced && !p.hasCrashed()
@@ -366,10 +365,7 @@ func (q *Quarantine) markReplacedLocked(m *message) {
 // checkCrashLocked records the crash of a peer if the member table has proof of one, and withdraws it
 // if the table has since heard of the same run. A firewall can refuse connections, too.
 func (q *Quarantine) checkCrashLocked(id string, p *peer) {
-	if q.opts.Liveness == nil {
-		return
-	}
-	at := q.opts.Liveness.CrashedAt(id)
+	at := q.opts.Roster.CrashedAt(id)
 	if at.Equal(p.crashedAt) {
 		return
 	}

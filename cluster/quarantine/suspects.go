@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -31,11 +30,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Kind is a kind of work.
@@ -75,27 +75,20 @@ var (
 	quarantinedField = attribute.NewField[[]QuarantinedWork]("held_back")
 )
 
-// Cluster is the part of *cluster.Node that this package uses.
-type Cluster interface {
+// Roster is implemented by *cluster.Roster.
+type Roster interface {
 	ID() string
 	// Servers returns the IDs of all members, including those that appear to be down.
 	Servers() []string
 	MembersChanged() <-chan struct{}
-	HandlePeers(pattern string, h http.Handler)
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-	attribute.FieldPublisher
-}
-
-// Liveness is the part of *cluster.Node that has proof of crashes.
-type Liveness interface {
 	CrashedAt(id string) time.Time
 }
 
 // Options configures Quarantine.
 type Options struct {
-	Cluster Cluster
-	// Liveness is optional. Without it, a crash only becomes known when the node has restarted.
-	Liveness Liveness
+	Roster   Roster
+	RPC      transport.PeerHTTP
+	Reporter attribute.FieldPublisher
 	// Dir is the directory for this node's crash history.
 	Dir string
 	// File records this node's running work and may be nil. Last is the content that the previous
@@ -157,7 +150,7 @@ type trial struct {
 // Start.
 func New(o Options) *Quarantine {
 	s := &Quarantine{
-		opts: o, id: o.Cluster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
+		opts: o, id: o.Roster.ID(), rejected: newMetric(o.Registerer), announceNeeded: make(chan struct{}, 1),
 		successes: map[uint64]success{}, trials: map[uint64]*trial{}, peers: map[string]*peer{}, crashes: map[string]Crash{},
 		started: time.Now(), saveNeeded: make(chan struct{}, 1), marks: noMarks, unlogged: map[string]time.Time{},
 	}
@@ -168,10 +161,10 @@ func New(o Options) *Quarantine {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
 	s.loadCrashes()
-	o.Cluster.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
-	o.Cluster.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
-	lastCrashField.Publish(o.Cluster, func() *InflightCrash { return o.Last })
-	quarantinedField.Publish(o.Cluster, s.List)
+	o.RPC.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
+	o.RPC.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
+	lastCrashField.Publish(o.Reporter, func() *InflightCrash { return o.Last })
+	quarantinedField.Publish(o.Reporter, s.List)
 	return s
 }
 
@@ -291,7 +284,7 @@ func (q *Quarantine) awaitTurn(ctx context.Context, t *trial) (alone bool) {
 		if alone {
 			return true
 		}
-		cluster.Sleep(ctx, pollInterval)
+		timeutil.Sleep(ctx, pollInterval)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // testCluster is a cluster whose nodes communicate in memory.
@@ -67,6 +67,8 @@ type testNode struct {
 	file    *InflightFile
 }
 
+func (n *testNode) CrashedAt(id string) time.Time { return n.cluster.CrashedAt(id) }
+
 func (n *testNode) ID() string                           { return n.id }
 func (n *testNode) AddStatusField(string, func() any)    {}
 func (n *testNode) HandlePeers(p string, h http.Handler) { n.mux.Handle(p, h) }
@@ -83,7 +85,7 @@ func (n *testNode) AskPeer(ctx context.Context, id, method, uri string, _ http.H
 	n.cluster.mu.Lock()
 	to, delay := n.cluster.up[id], n.cluster.delay
 	n.cluster.mu.Unlock()
-	if cluster.Sleep(ctx, delay); ctx.Err() != nil {
+	if timeutil.Sleep(ctx, delay); ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if to == nil || to.exited.Err() != nil || n.exited.Err() != nil {
@@ -142,7 +144,7 @@ func (w *testCluster) start(id string) *testNode {
 	file, last := OpenInflight(filepath.Join(n.dir, "work.active"), func(err error) { require.NoError(w.t, err) })
 	n.file = file
 	n.Quarantine = New(Options{
-		Cluster: n, Liveness: w, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
+		Roster: n, RPC: n, Reporter: n, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry(),
 	})
 	w.mu.Lock()

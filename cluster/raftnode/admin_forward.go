@@ -23,7 +23,7 @@ type AdminRequest struct {
 	// Permanent marks a removal that an operator has asked for, unlike one that lets a pod stop. Older
 	// releases do not tell the two apart, and never set it.
 	Permanent bool `json:"permanent,omitempty"`
-	Force     bool `json:"force,omitempty"` // See cluster.Node.ForceRemovePeer.
+	Force     bool `json:"force,omitempty"` // See membership.Manager.ForceRemovePeer.
 }
 
 // adminHandler carries out an AdminRequest on the leader.

@@ -27,12 +27,20 @@ type attributeRegistry struct {
 	values []publishedValue // Append-only, so a copy of the slice can be read without mu.
 }
 
-// PublishAttribute implements attribute.Publisher.
+// PublishAttribute implements attribute.Publisher. The other nodes see the JSON encoding of value's
+// result within a second. A nil result is not reported. The attribute is checked for changes once or
+// twice a second, so value must be cheap and safe for concurrent use. A change of the result wakes all
+// callers that wait on cluster.Roster.MembersChanged.
 func (s *Reporter) PublishAttribute(name string, value func() any) {
 	s.attributes.add(publishedValue{name: name, value: value})
 }
 
-// AddStatusField implements attribute.FieldPublisher.
+// AttributesChanged publishes the attributes now, instead of at the next check. It does not block.
+func (s *Reporter) AttributesChanged() { s.peers.NotifyChanged() }
+
+// AddStatusField implements attribute.FieldPublisher. It adds a field to this node's entry in
+// /api/v1/cluster. Unlike an attribute, the field is computed on request and is not polled by peers.
+// A nil result is not reported.
 func (s *Reporter) AddStatusField(name string, value func() any) {
 	s.attributes.add(publishedValue{name: name, value: value, statusOnly: true})
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// RunLeaderTask implements cluster.Node.RunLeaderTask.
+// RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be
+// canceled when this node loses the leadership, as the context of WhileLeading is. An error is
+// discarded, but a regular run follows immediately, and its error is logged and counted.
 func (l *Leadership) RunLeaderTask(ctx context.Context, name string) {
 	for _, task := range l.tasks {
 		if task.spec.Name != name {
@@ -38,7 +40,7 @@ type LeaderTask struct {
 	// Unlike a function passed to WhileLeading, Do gets no fencing term.
 	Do func(ctx context.Context) error
 	// OnReload makes the task also run right after a configuration reload. See
-	// cluster.Node.ApplySettings.
+	// settings.Manager.ApplySettings.
 	OnReload bool
 }
 

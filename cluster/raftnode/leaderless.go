@@ -9,7 +9,9 @@ import (
 	"time"
 )
 
-// Leaderless implements cluster.Node.Leaderless.
+// Leaderless returns an error that wraps ErrNoLeader if this node has been without a leader for
+// longer than an election takes. A request that waited for a leader would then most likely time
+// out, and would keep its client from trying another node meanwhile.
 func (c *LeaderClient) Leaderless() error {
 	contact := c.lastContact()
 	age, patience := time.Since(contact), c.timeouts.Request()

@@ -67,10 +67,16 @@ func (l *Leadership) Start(initCluster func(context.Context) bool) {
 	l.life.Go(func(ctx context.Context) { l.run(ctx, initCluster) })
 }
 
-// BeforeTerm implements cluster.Node.BeforeTerm.
+// BeforeTerm registers fn to run whenever this node becomes the leader, before any leader task and
+// any function passed to WhileLeading. It must be called before Start.
 func (l *Leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
 
-// WhileLeading implements cluster.Node.WhileLeading.
+// WhileLeading runs fn once for every term in which this node is the leader, until Shutdown. It
+// starts fn when the local state includes every write that earlier leaders acknowledged.
+//
+// The context is canceled when the leadership is lost, and fn must then return. fn never runs
+// concurrently on one node. It can run on two nodes at once only until the former leader notices that
+// it was deposed, so its writes pass term to replication.Path.Put as their fencing term.
 func (l *Leadership) WhileLeading(fn func(ctx context.Context, term uint64)) {
 	l.life.Go(func(ctx context.Context) {
 		for {

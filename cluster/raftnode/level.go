@@ -73,7 +73,7 @@ func (l *Levels) Members() HoldMembers {
 	return all
 }
 
-// Held implements cluster.Node.HeldUpgrade.
+// Held returns nil unless all members support a higher level than the cluster uses.
 func (l *Levels) Held() *HeldUpgrade {
 	level, members := l.fsm.Settings().MinVersion, l.Members()
 	if !HoldApplies(level, members) {

@@ -49,7 +49,8 @@ func NewLifecycle(onFatal func(error), logger *slog.Logger, reg prometheus.Regis
 // Context returns the context of all background goroutines.
 func (l *Lifecycle) Context() context.Context { return l.ctx }
 
-// Go implements cluster.Node.Go.
+// Go runs fn in a goroutine. The context is canceled when the node shuts down, and Shutdown waits
+// for fn to return. Go does nothing once the node has begun to stop its goroutines.
 func (l *Lifecycle) Go(fn func(ctx context.Context)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

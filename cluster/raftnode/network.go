@@ -113,7 +113,7 @@ func (nw *Network) Explain(reason string) string {
 // first machine of a host has the empty tag, which is not stored.
 var MachineTags = kv.BindJSON[map[string]string](kv.MachineTags)
 
-// Machines is like cluster.Node.Machines, but many only describes the current configuration.
+// Machines is like cluster.Roster.Machines, but many only describes the current configuration.
 func (nw *Network) Machines() (machines map[string]string, many bool) {
 	machines = nw.Hosts()
 	tags, _, _ := MachineTags.Get(nw.state) // Without tags, the hosts decide.

@@ -126,7 +126,9 @@ func (s *Reporter) Report(req peers.PollRequest) peers.Report {
 	return r
 }
 
-// PollMembers implements cluster.Node.Nodes.
+// PollMembers returns the status of every member of the Raft configuration, in the order of the
+// configuration. Before there is a configuration, it returns only this node. It polls the members
+// concurrently for at most a second, and the results include their status fields.
 func (s *Reporter) PollMembers(ctx context.Context) []peers.Status {
 	servers := s.raft.Servers()
 	if len(servers) == 0 {

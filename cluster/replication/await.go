@@ -35,7 +35,16 @@ type awaitResponse struct {
 	CatchingUp bool `json:"catching_up,omitempty"`
 }
 
-// AwaitAll implements cluster.Node.AwaitAll.
+// AwaitAll waits until every live member has applied index and has finished the local work for
+// task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
+//
+// Members that are down, are catching up, or have stopped replicating because of a full disk, are not
+// waited for and are listed in away. None of them serves reads with bounded staleness. Such a member
+// does the work when it applies the entry. If it catches up from a snapshot instead, it cleans up the
+// blocks that it kept. It may never create a user snapshot.
+//
+// The error names the members that failed or had not finished when ctx was done. The wait also
+// ends once no member has made progress for 10 minutes.
 func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
@@ -86,7 +95,7 @@ func (p *Path) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, 
 	return awaitResponse{}, err
 }
 
-// AwaitLocal implements cluster.Node.AwaitLocal.
+// AwaitLocal waits until this node has applied index and has finished task. See AwaitAll.
 func (p *Path) AwaitLocal(ctx context.Context, index uint64, task string) error {
 	if p.fsm.Err() != nil {
 		return fmt.Errorf("%w: %w", raftnode.ErrFSMFailed, p.fsm.Err())

@@ -93,7 +93,13 @@ func (p *Path) SetMajorityBehind(behind bool) {
 	p.proposer.backpressure.majorityBehind.Store(behind)
 }
 
-// Propose implements cluster.Node.Propose.
+// Propose replicates entry and returns when it is committed and applied on the leader. It can be
+// called on any node. The caller must not modify entry afterward, because Raft's caches keep it.
+//
+// Elections, lost connections and other transient errors are retried until ctx is done, or for 10 s
+// if it has no deadline. The error then wraps ErrNoLeader, and the entry may or may not be in the
+// log. After ErrOverloaded or ErrDiskFull, the entry was not proposed. The other errors are
+// ErrTooLarge, ErrBadEntry, ErrStopped and ErrFSMFailed.
 func (p *Path) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	start := time.Now()
 	res, err := p.proposer.propose(ctx, entry)
@@ -102,22 +108,31 @@ func (p *Path) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return res, err
 }
 
-// ProposeAsLeader implements cluster.Node.ProposeAsLeader.
+// ProposeAsLeader is like Propose, but fails unless this node is the leader, and retries only after
+// a failed leadership transfer. Use it for a leader's decisions, which must not be forwarded to its
+// successor. If the FSM rejects the entry, ProposeAsLeader returns that as an error.
 func (p *Path) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return p.proposer.proposeAsLeader(ctx, entry)
 }
 
-// CheckEntries implements cluster.Node.CheckEntries.
+// CheckEntries registers a check that the leader runs on each entry before it proposes the entry.
+// An error keeps the entry out of the log. CheckEntries must be called before Start.
 func (p *Path) CheckEntries(check func(ctx context.Context, entry []byte) error) {
 	p.proposer.checks = append(p.proposer.checks, check)
 }
 
-// Put implements cluster.Node.Put.
+// Put atomically commits changes to the replicated key-value store. It implements kv.Writer.
+//
+// Put works on any node: like Propose, it forwards the entry to the leader and retries across
+// elections, for at most 10 seconds. Code that runs under WhileLeading passes its term as the
+// fencing term, so that the write fails with fsm.ErrTermOver under a later leader. A LeaderTask
+// gets no term, so it uses PutAsLeader. All other callers pass kv.Unfenced.
 func (p *Path) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 	return fsm.KVWriter{Proposer: p}.Put(ctx, term, changes)
 }
 
-// PutAsLeader implements cluster.Node.PutAsLeader.
+// PutAsLeader is like Put, but fails unless this node is the leader. As with ProposeAsLeader, the entry
+// is never forwarded or retried, and needs no fencing term.
 func (p *Path) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data == nil {
@@ -127,7 +142,10 @@ func (p *Path) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	return err
 }
 
-// ReadIndex implements cluster.Node.ReadIndex.
+// ReadIndex returns an index that covers every write that any node acknowledged before the call.
+// For a linearizable read, wait for that index with fsm.Wait and then read. It can be called on any
+// node, and concurrent callers share a round. It retries until ctx is done, or for 10 s if ctx has
+// no deadline. The error then wraps ErrNoLeader.
 func (p *Path) ReadIndex(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	defer func() { p.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
@@ -137,7 +155,9 @@ func (p *Path) ReadIndex(ctx context.Context) (uint64, error) {
 	return index, err
 }
 
-// CannotCatchUp implements cluster.Node.CannotCatchUp.
+// CannotCatchUp returns an error if a read need not wait for this node to apply index: the node has
+// no leader, its disk is too full for the missing entries, or it has been trying to catch up for
+// longer than a read waits. It does not block.
 func (p *Path) CannotCatchUp(index uint64) error {
 	if p.raft.Transport().RejectsEntries() && p.raft.Get().LastIndex() < index {
 		return fmt.Errorf("%w: this node has stopped replicating", raftnode.ErrDiskFull)
@@ -149,7 +169,13 @@ func (p *Path) CannotCatchUp(index uint64) error {
 	return p.leader.Leaderless()
 }
 
-// ConfirmLeader implements cluster.Node.ConfirmLeader.
+// ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed
+// that after the call began. The local state then includes every write that was acknowledged before
+// the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
+// retry, and fails as soon as this node loses the leadership. The error wraps ErrNoLeader.
+//
+// ConfirmLeader also commits the scrapes that wait for a beat on any node, and waits up to 2 s for
+// them, so that a rule evaluation sees every scrape that has finished.
 func (p *Path) ConfirmLeader(ctx context.Context) error {
 	err := p.leader.CheckLeader()
 	if err == nil {
@@ -161,3 +187,10 @@ func (p *Path) ConfirmLeader(ctx context.Context) error {
 	p.proposer.flushScrapes(ctx)
 	return nil
 }
+
+// Leaderless is raftnode.LeaderClient.Leaderless: it returns an error if a request would most likely
+// wait in vain.
+func (p *Path) Leaderless() error { return p.leader.Leaderless() }
+
+// Staleness is Progress.Staleness: an upper bound on how far a local read is behind.
+func (p *Path) Staleness() time.Duration { return p.progress.Staleness() }

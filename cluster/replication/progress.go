@@ -88,7 +88,9 @@ func (p *Progress) Commits() *raftnode.StallTimer { return &p.commits }
 // ForwardStall returns how long the leader has answered none of the entries that this node has sent.
 func (p *Progress) ForwardStall() time.Duration { return p.forwards.Stall() }
 
-// Staleness implements cluster.Node.Staleness.
+// Staleness returns an upper bound on how far this node's state is behind the writes that the
+// cluster has been given, or math.MaxInt64 if it is unknown. It grows while the node has no contact
+// with a leader, while it lags, and while the leader does not commit. It does not block.
 func (p *Progress) Staleness() time.Duration {
 	age, known := p.freshness.Age()
 	if !known {
@@ -156,7 +158,8 @@ func (p *Progress) record(start, end time.Time, index uint64) {
 	}
 }
 
-// LastSeen implements cluster.Node.LastLeaderContact.
+// LastSeen returns the last time at which this node knew of a leader that had a quorum and
+// committed its entries, or the zero time if it has not since it started. It does not block.
 func (p *Progress) LastSeen() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

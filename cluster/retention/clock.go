@@ -30,6 +30,6 @@ func (rc *controller) checkClock(ctx context.Context) error {
 	}
 	rc.logger.Warn("Node clocks were ahead and have been corrected; series continue at the current time, and samples with later timestamps are kept",
 		"by", ahead.Round(time.Second))
-	_, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeClockBack(now.UnixMilli()))
+	_, err := rc.cluster.Requests.ProposeAsLeader(ctx, entry.EncodeClockBack(now.UnixMilli()))
 	return err
 }

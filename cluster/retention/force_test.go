@@ -10,17 +10,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
-func lowOnSpace(v cluster.RetentionVote) cluster.RetentionVote {
+func lowOnSpace(v settings.RetentionVote) settings.RetentionVote {
 	v.Report.Disk = "low"
 	return v
 }
 
 // asking makes a voter, whose blocks each span a day, ask for a cutoff to free its disk.
-func (c *fakeCluster) asking(v cluster.RetentionVote, cutoff time.Duration) cluster.RetentionVote {
+func (c *fakeCluster) asking(v settings.RetentionVote, cutoff time.Duration) settings.RetentionVote {
 	r := disk.Request{Cutoff: c.ago(cutoff)}
 	for d := 10 * day; d >= 0; d -= day {
 		r.BlockEnds = append(r.BlockEnds, c.ago(d))

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -60,7 +60,7 @@ func simulate(t *testing.T, test func(*fakeCluster)) {
 	})
 }
 
-func (c *fakeCluster) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }
+func (c *fakeCluster) RetentionVotes(context.Context) []settings.RetentionVote { return c.votes }
 
 func (c *fakeCluster) FirstLogIndex() uint64 { return c.index }
 
@@ -93,7 +93,8 @@ func (c *fakeCluster) ReadIndex(context.Context) (uint64, error) { return c.inde
 // elect replaces the leader with one that knows only the replicated state.
 func (c *fakeCluster) elect() {
 	c.leader = &controller{
-		cluster: c, fsm: c.f, needed: func() int64 { return c.needed() }, fetchPolicy: c.fetchPolicy,
+		cluster: node{Requests: c, RetentionVotes: c.RetentionVotes, Newest: c.Newest, FirstLogIndex: c.FirstLogIndex},
+		fsm:     c.f, needed: func() int64 { return c.needed() }, fetchPolicy: c.fetchPolicy,
 		logger: slog.New(slog.DiscardHandler), lost: c.lost, lastEntry: time.Now(),
 	}
 	c.leader.beginTerm()
@@ -153,22 +154,22 @@ func (c *fakeCluster) lostTime() time.Duration {
 }
 
 // absent is a voter that does not respond.
-var absent cluster.RetentionVote
+var absent settings.RetentionVote
 
 // voter returns a vote with the given limits, and an undo window of one day.
-func voter(age time.Duration, size int64) cluster.RetentionVote {
-	return cluster.RetentionVote{Responded: true, Known: true, Retention: cluster.Retention{Time: age, Size: size, UndoWindow: day}}
+func voter(age time.Duration, size int64) settings.RetentionVote {
+	return settings.RetentionVote{Responded: true, Known: true, Retention: settings.Retention{Time: age, Size: size, UndoWindow: day}}
 }
 
-func withBucket(v cluster.RetentionVote) cluster.RetentionVote {
+func withBucket(v settings.RetentionVote) settings.RetentionVote {
 	v.Bucket = true
 	return v
 }
 
 // exceeding makes a voter ask for a cutoff because of its size limit.
-func exceeding(v cluster.RetentionVote, cutoff int64) cluster.RetentionVote {
+func exceeding(v settings.RetentionVote, cutoff int64) settings.RetentionVote {
 	v.Report.Told = map[string]json.RawMessage{sizeCutoffAttr.Name(): fmt.Append(nil, cutoff)}
 	return v
 }
 
-func three(v cluster.RetentionVote) votes { return votes{v, v, v} }
+func three(v settings.RetentionVote) votes { return votes{v, v, v} }

@@ -91,7 +91,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 	if recorded && size.binds(have, v.settings().Size.AtLeast) {
 		return nil
 	}
-	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeLowerCutoff(want)); err != nil {
+	if _, err := rc.cluster.Requests.ProposeAsLeader(ctx, entry.EncodeLowerCutoff(want)); err != nil {
 		return err
 	}
 	rc.logger.Info("Lowered the retention cutoff because the retention was raised; older blocks can be imported again",

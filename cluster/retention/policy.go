@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -24,17 +25,17 @@ type policyFetcher func(ctx context.Context, hash string) (expiry.Policy, error)
 
 // sharePolicy serves this node's policy to the leader, whose own file may be in the minority.
 func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
-	transport.HandleJSON(n.Calls(), callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
+	transport.HandleJSON(n.RPC, callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
 	return func(ctx context.Context, hash string) (_ expiry.Policy, failed error) {
 		if p := own(); p.Hash() == hash {
 			return p, nil
 		}
-		for _, id := range n.Servers() {
+		for _, id := range n.Roster.Servers() {
 			if id == n.ID() {
 				continue
 			}
 			call, cancel := context.WithTimeout(ctx, policyCallTimeout)
-			p, err := transport.CallJSON[expiry.Policy](call, n.Calls(), id, callPolicy, struct{}{})
+			p, err := transport.CallJSON[expiry.Policy](call, n.RPC, id, callPolicy, struct{}{})
 			cancel()
 			if err == nil && p.Hash() == hash {
 				return p, nil
@@ -47,15 +48,15 @@ func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
 
 // IsPaused reports whether the policy in effect lacks a majority among the votes, so that no more
 // samples expire under it.
-func IsPaused(inEffect expiry.Policy, all []cluster.RetentionVote) bool {
+func IsPaused(inEffect expiry.Policy, all []settings.RetentionVote) bool {
 	agreed := votes(all).settings()
 	return len(inEffect) > 0 && (!agreed.PolicyAgreed || agreed.Policy != inEffect.Hash())
 }
 
 // HasQuorum reports whether a majority of the voters has responded. Otherwise the policy is paused
 // even if all nodes have the same file.
-func HasQuorum(all []cluster.RetentionVote) bool {
-	return votes(all).tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Responded })
+func HasQuorum(all []settings.RetentionVote) bool {
+	return votes(all).tally().Holds(func(vote settings.RetentionVote) bool { return vote.Responded })
 }
 
 func (rc *controller) logPause(v votes, have expiry.Policy, active bool) {

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -26,7 +26,7 @@ const (
 )
 
 // withPolicy returns the vote of a node with a retention time of 10 days and a policy file.
-func (c *fakeCluster) withPolicy(text string) cluster.RetentionVote {
+func (c *fakeCluster) withPolicy(text string) settings.RetentionVote {
 	p, err := expiry.Parse([]byte(text))
 	require.NoError(c, err)
 	p = p.WithDefault(10 * day)

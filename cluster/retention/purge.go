@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
@@ -37,7 +37,7 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 		rc.logKeptBlock(s)
 		return bySize, nil
 	}
-	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodePurge(before)); err != nil {
+	if _, err := rc.cluster.Requests.ProposeAsLeader(ctx, entry.EncodePurge(before)); err != nil {
 		return storage.NoTime, fmt.Errorf("remove expired samples: %w", err)
 	}
 	rc.lastPurge = time.Now()
@@ -119,13 +119,13 @@ func (v votes) afterPurge(index uint64) (cutoff int64, finished bool) {
 	if index == 0 {
 		return v.sizeCutoff(), true
 	}
-	of := func(vote cluster.RetentionVote) purged { return purgedAttr.Get(vote.Report).Or(purged{}) }
-	cutoff = v.atLeast(func(vote cluster.RetentionVote) int64 {
+	of := func(vote settings.RetentionVote) purged { return purgedAttr.Get(vote.Report).Or(purged{}) }
+	cutoff = v.atLeast(func(vote settings.RetentionVote) int64 {
 		p := of(vote)
 		if p.Index == index {
 			return p.SizeCutoff
 		}
 		return storage.NoTime
 	})
-	return cutoff, v.tally().Holds(func(vote cluster.RetentionVote) bool { return of(vote).Index == index })
+	return cutoff, v.tally().Holds(func(vote settings.RetentionVote) bool { return of(vote).Index == index })
 }

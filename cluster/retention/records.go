@@ -35,7 +35,7 @@ func store[T any](ctx context.Context, rc *controller, key kv.Key[T], record *T)
 	}
 	changes.DropUnchanged(rc.fsm)
 	// A reload must not fail because full disks reject a record. The next run of the task retries.
-	if err := rc.cluster.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
+	if err := rc.cluster.Requests.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
 		return fmt.Errorf("record %s: %w", key.Name(), err)
 	}
 	return nil

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -39,13 +41,15 @@ type Limits func() (age time.Duration, bytes int64)
 // space, or the samples have expired in the bucket too.
 type OldestNotUploaded func() int64
 
-// node is the part of *cluster.Node that the leader tasks use.
-type node interface {
-	RetentionVotes(ctx context.Context) []cluster.RetentionVote
-	Newest() (sure, never time.Time)
-	FirstLogIndex() uint64
-	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
-	PutAsLeader(ctx context.Context, changes kv.Changes) error
+// node holds the components of a cluster.Node that the leader tasks use.
+type node struct {
+	Requests interface {
+		ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
+		PutAsLeader(ctx context.Context, changes kv.Changes) error
+	}
+	RetentionVotes func(ctx context.Context) []settings.RetentionVote
+	Newest         func() (sure, never time.Time)
+	FirstLogIndex  func() uint64
 }
 
 // controller implements the retention leader tasks.
@@ -85,8 +89,9 @@ func Register(
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
-	size := &fittedSize{limits: limits, volume: n.Volume, logger: logger}
-	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, size.bytes), lastEntry: time.Now()}
+	size := &fittedSize{limits: limits, volume: n.Settings.Volume, logger: logger}
+	used := node{Requests: n.Requests, RetentionVotes: n.Settings.RetentionVotes, Newest: n.Clock.Newest, FirstLogIndex: n.Log.FirstLogIndex}
+	rc := &controller{cluster: used, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, size.bytes), lastEntry: time.Now()}
 	rc.fetchPolicy = sharePolicy(n, policy)
 	f.Storage().SetRetentionSize(size.bytes)
 	f.Storage().SetRetentionTime(func() time.Duration {
@@ -108,18 +113,18 @@ func Register(
 		}
 		return cutoff, true
 	}
-	sizeCutoffAttr.PublishOptional(n, sizeCutoff)
-	purgedAttr.PublishOptional(n, func() (p purged, finished bool) {
+	sizeCutoffAttr.PublishOptional(n.Reporter, sizeCutoff)
+	purgedAttr.PublishOptional(n.Reporter, func() (p purged, finished bool) {
 		p.Index, finished = f.FinishedPurge()
 		if finished {
 			p.SizeCutoff, _ = sizeCutoff()
 		}
 		return p, finished
 	})
-	n.BeforeTerm(rc.beginTerm)
-	n.AddLeaderTask(cluster.LeaderTask{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
-	n.AddLeaderTask(cluster.LeaderTask{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
-	n.WhileLeading(func(term context.Context, _ uint64) { watchVotes(term, n, f) })
+	n.Leadership.BeforeTerm(rc.beginTerm)
+	n.Leadership.AddTask(raftnode.LeaderTask{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
+	n.Leadership.AddTask(raftnode.LeaderTask{Name: "clock", Every: clockCheckInterval, Do: rc.checkClock})
+	n.Leadership.WhileLeading(func(term context.Context, _ uint64) { watchVotes(term, n, f) })
 }
 
 // beginTerm continues the previous leader's stall timer.
@@ -203,7 +208,7 @@ func (rc *controller) raise(ctx context.Context, to int64, u uploads) error {
 }
 
 func (rc *controller) proposeCutoff(ctx context.Context, cutoff []byte) error {
-	_, err := rc.cluster.ProposeAsLeader(ctx, cutoff)
+	_, err := rc.cluster.Requests.ProposeAsLeader(ctx, cutoff)
 	if err == nil {
 		rc.lastEntry = time.Now()
 	}

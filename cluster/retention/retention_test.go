@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -123,7 +123,7 @@ func TestLeaderWithoutBucket(t *testing.T) {
 			c.run(time.Minute)
 			c.requireCutoff(20*day, "all samples stay")
 		}
-		olderRelease := cluster.RetentionVote{Responded: true, Report: without.Report}
+		olderRelease := settings.RetentionVote{Responded: true, Report: without.Report}
 		c.votes = votes{without, withBucket(without), olderRelease}
 		c.run(0)
 		c.requireCutoff(day, "a majority has no bucket")

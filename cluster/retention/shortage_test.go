@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -100,7 +100,7 @@ func TestSizeLimitFollowsTheVolume(t *testing.T) {
 }
 
 // withLargeBlocks stores 12 days, and compacts them. It returns the age of each block's start.
-func (c *fakeCluster) withLargeBlocks(v cluster.RetentionVote) (starts []time.Duration) {
+func (c *fakeCluster) withLargeBlocks(v settings.RetentionVote) (starts []time.Duration) {
 	c.configure(v)
 	c.pass(day) // A new policy has an undo window.
 	c.write(12*day, 0)
@@ -127,7 +127,7 @@ func TestShortageKeepsAPartlyHiddenBlock(t *testing.T) {
 	} {
 		for _, hasPolicy := range []bool{false, true} {
 			simulate(t, func(c *fakeCluster) {
-				retention := func(age time.Duration) cluster.RetentionVote {
+				retention := func(age time.Duration) settings.RetentionVote {
 					v := voter(age, 0)
 					if hasPolicy {
 						v.Retention.Policy = c.withPolicy(otherSeries).Retention.Policy

@@ -10,19 +10,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // configure gives all nodes the same settings, and runs the leader and all compactions.
-func (c *fakeCluster) configure(v cluster.RetentionVote) {
+func (c *fakeCluster) configure(v settings.RetentionVote) {
 	c.votes = three(v)
 	c.pass(0)
 }
 
 // withHistory stores one sample per day for 12 days.
-func (c *fakeCluster) withHistory(v cluster.RetentionVote) {
+func (c *fakeCluster) withHistory(v settings.RetentionVote) {
 	c.configure(v)
 	for d := 12 * day; d >= 0; d -= day {
 		c.write(d, d)
@@ -31,12 +31,12 @@ func (c *fakeCluster) withHistory(v cluster.RetentionVote) {
 	c.compact()
 }
 
-func withUndoWindow(v cluster.RetentionVote, window time.Duration) cluster.RetentionVote {
+func withUndoWindow(v settings.RetentionVote, window time.Duration) settings.RetentionVote {
 	v.Retention.UndoWindow = window
 	return v
 }
 
-func archiving(local, bucket time.Duration) cluster.RetentionVote {
+func archiving(local, bucket time.Duration) settings.RetentionVote {
 	v := withBucket(voter(local, 0))
 	v.BucketRetention = bucket
 	return v
@@ -75,7 +75,7 @@ func TestRevertRetentionTime(t *testing.T) {
 		}, 5 * day},
 		"a size limit takes the oldest": {func(c *fakeCluster) { c.finishPurge(c.ago(11 * day)) }, 11 * day},
 	} {
-		for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40)} {
+		for _, right := range []settings.RetentionVote{voter(20*day, 0), voter(0, 1<<40)} {
 			simulate(t, func(c *fakeCluster) {
 				c.withHistory(right)
 				c.configure(short)
@@ -107,7 +107,7 @@ func TestRestartsBesideAnOddNodeOpenNoWindow(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		usual := archiving(5*day, 9*day)
 		c.withHistory(usual)
-		for _, odd := range []cluster.RetentionVote{voter(0, 0), archiving(0, 0), withUndoWindow(archiving(day, day), -1), absent} {
+		for _, odd := range []settings.RetentionVote{voter(0, 0), archiving(0, 0), withUndoWindow(archiving(day, day), -1), absent} {
 			for _, c.votes = range []votes{{usual, odd, absent}, {usual, odd, usual}} {
 				c.pass(time.Hour)
 			}
@@ -118,7 +118,7 @@ func TestRestartsBesideAnOddNodeOpenNoWindow(t *testing.T) {
 
 func TestShorterRetentionWithBucket(t *testing.T) {
 	for name, x := range map[string]struct {
-		before, after          cluster.RetentionVote
+		before, after          settings.RetentionVote
 		cutoff, served, bucket time.Duration
 	}{
 		"the bucket has the samples": {archiving(10*day, 0), archiving(2*day, 0), 2 * day, 2 * day, expiry.Forever},
@@ -163,7 +163,7 @@ func (c *fakeCluster) withUnrecordedHistory(kept time.Duration) {
 }
 
 func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
-	for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40), voter(5*day, 0)} {
+	for _, right := range []settings.RetentionVote{voter(20*day, 0), voter(0, 1<<40), voter(5*day, 0)} {
 		simulate(t, func(c *fakeCluster) {
 			c.withUnrecordedHistory(right.Retention.Time)
 			c.elect()
@@ -214,7 +214,7 @@ func TestOutageInTheUpgradeIsNoChange(t *testing.T) {
 
 // The nodes never report a finished purge, as if a rewrite did not fit on their disks.
 func TestLowDisksEndTheWindowInSteps(t *testing.T) {
-	for _, x := range [][2]cluster.RetentionVote{{voter(20*day, 0), voter(2*day, 0)}, {archiving(20*day, 4*day), archiving(2*day, 4*day)}} {
+	for _, x := range [][2]settings.RetentionVote{{voter(20*day, 0), voter(2*day, 0)}, {archiving(20*day, 4*day), archiving(2*day, 4*day)}} {
 		simulate(t, func(c *fakeCluster) {
 			c.uploadedTo(c.ago(0))
 			c.withHistory(x[0])
@@ -229,7 +229,7 @@ func TestLowDisksEndTheWindowInSteps(t *testing.T) {
 }
 
 func TestBucketIsShortenedInTheUpgrade(t *testing.T) {
-	for want, v := range map[string]cluster.RetentionVote{
+	for want, v := range map[string]settings.RetentionVote{
 		"removed objstore.config-file":                voter(2*day, 0),
 		"shortened objstore.retention from 30d to 3d": archiving(2*day, 3*day),
 		"": archiving(2*day, 30*day),

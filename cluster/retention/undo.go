@@ -135,7 +135,7 @@ func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.
 		}
 	}
 	continues := !changed && next.Grace != nil
-	_, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeRetention(entry.Retention{State: next, Continues: continues}))
+	_, err := rc.cluster.Requests.ProposeAsLeader(ctx, entry.EncodeRetention(entry.Retention{State: next, Continues: continues}))
 	return err
 }
 

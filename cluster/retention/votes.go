@@ -27,7 +27,7 @@ var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
 const watchInterval = time.Second
 
 // votes has one element per voter. An absent voter supports no change in either direction.
-type votes []cluster.RetentionVote
+type votes []settings.RetentionVote
 
 // settings returns the tally of the voters' settings. The other methods count their measurements.
 func (v votes) settings() settings.RetentionTally {
@@ -45,8 +45,8 @@ func (v votes) settings() settings.RetentionTally {
 	return settings.TallyRetention(len(v), values)
 }
 
-func (v votes) tally() peers.Tally[cluster.RetentionVote] {
-	return peers.Tally[cluster.RetentionVote]{Voters: len(v), Votes: v}
+func (v votes) tally() peers.Tally[settings.RetentionVote] {
+	return peers.Tally[settings.RetentionVote]{Voters: len(v), Votes: v}
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
@@ -55,12 +55,12 @@ func (v votes) tally() peers.Tally[cluster.RetentionVote] {
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
-		cluster.Sleep(term, timeutil.Until(watchInterval))
+		timeutil.Sleep(term, timeutil.Until(watchInterval))
 		now := fmt.Sprint(f.Settings().Bucket, len(f.RetentionState().Previous()))
 		if len(f.RetentionState().Hiding()) > 0 { // The cutoffs follow the newest sample, which an import can move.
 			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
 		}
-		cached := votes(n.CachedRetentionVotes())
+		cached := votes(n.Settings.CachedRetentionVotes())
 		now += fmt.Sprintln("", cached.sizeCutoff())
 		for _, r := range cached.requesters() {
 			now += fmt.Sprintln(r.Cutoff, r.Purged)
@@ -71,14 +71,14 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		}
 		if now != last {
 			last = now
-			n.RunLeaderTask(term, taskName)
+			n.Leadership.RunLeaderTask(term, taskName)
 		}
 	}
 }
 
 // atLeast returns the highest value that a majority of the voters reaches or exceeds.
-func (v votes) atLeast(value func(cluster.RetentionVote) int64) int64 {
-	vote, ok := v.tally().Quantile(func(a, b cluster.RetentionVote) int { return cmp.Compare(value(b), value(a)) })
+func (v votes) atLeast(value func(settings.RetentionVote) int64) int64 {
+	vote, ok := v.tally().Quantile(func(a, b settings.RetentionVote) int { return cmp.Compare(value(b), value(a)) })
 	if !ok {
 		return math.MinInt64
 	}
@@ -89,7 +89,7 @@ func (v votes) atLeast(value func(cluster.RetentionVote) int64) int64 {
 // storage.NoTime. The same samples take more space on a node that cannot compact its blocks, and
 // that is no reason to drop them everywhere.
 func (v votes) sizeCutoff() int64 {
-	return v.atLeast(func(vote cluster.RetentionVote) int64 {
+	return v.atLeast(func(vote settings.RetentionVote) int64 {
 		// A voter without a usable value does not support any cutoff.
 		return sizeCutoffAttr.Get(vote.Report).Or(storage.NoTime)
 	})
@@ -99,7 +99,7 @@ func (v votes) sizeCutoff() int64 {
 // storage.NoTime. A low voter makes no request if even all of its blocks would free too little, but
 // also just before and after one. So it only supports the whole limit if it staysLow.
 func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
-	return v.atLeast(func(vote cluster.RetentionVote) int64 {
+	return v.atLeast(func(vote settings.RetentionVote) int64 {
 		request := disk.RequestAttr.Get(vote.Report)
 		switch {
 		case request.State == attribute.Present:
@@ -135,13 +135,13 @@ func (v votes) requesters() (all []requester) {
 // disksLow reports whether a majority has less free space than --storage.min-free. The cluster
 // then rejects writes. Nodes that are about to free enough space by themselves do not count.
 func (v votes) disksLow() bool {
-	return v.tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" && !vote.Report.Reclaiming })
+	return v.tally().Holds(func(vote settings.RetentionVote) bool { return vote.Report.Disk != "" && !vote.Report.Reclaiming })
 }
 
 // noBucket reports whether a majority confirms that it has no bucket. A voter that abstains does not
 // report that, but a leader creates the bucket catalog as soon as it has one.
 func (v votes) noBucket(hasCatalog bool) bool {
-	return v.tally().Holds(func(vote cluster.RetentionVote) bool {
+	return v.tally().Holds(func(vote settings.RetentionVote) bool {
 		if vote.Known {
 			return !vote.Bucket
 		}

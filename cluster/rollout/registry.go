@@ -30,9 +30,6 @@ func NewRegistry(self string) *Registry {
 	return r
 }
 
-// Provider is a cluster whose nodes agree on their configuration.
-type Provider interface{ Agreement() *Registry }
-
 // Set replaces the hashes of a section with those of the files that the node has loaded.
 func (r *Registry) Set(section Section, hashes Hashes) {
 	r.modify(func() { r.pending.Loaded = r.pending.Loaded.with(section, hashes) })

@@ -30,7 +30,8 @@ const callConfig = "configuration"
 // configAttr identifies the report that callConfig returns.
 var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
-// Agreement implements cluster.Node.Agreement.
+// Agreement returns the registry through which the features of this node agree on their
+// configuration with the other nodes.
 func (m *Manager) Agreement() *rollout.Registry { return m.config.registry }
 
 // configRollout connects a rollout.Registry to the other nodes and to the key-value store.

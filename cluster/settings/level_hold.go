@@ -26,7 +26,8 @@ type Confirmation struct {
 	Index  uint64 `json:"index"`  // A log index at which the level is in effect.
 }
 
-// ConfirmUpgrade implements cluster.Node.ConfirmUpgrade.
+// ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
+// log format level. The error wraps ErrRejected if a member is down or is not upgraded.
 func (m *Manager) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()

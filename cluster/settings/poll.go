@@ -25,7 +25,8 @@ var (
 	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
-// SetAbstention implements cluster.Node.SetAbstention.
+// SetAbstention makes this node cast no vote on the cluster-wide settings while abstains returns true,
+// because it has no configuration yet. It must be called before Start.
 func (m *Manager) SetAbstention(abstains func() bool) { m.poller.abstention = abstains }
 
 // poller collects the voters' votes on the cluster-wide settings. A node's vote is the

@@ -26,7 +26,10 @@ const (
 	callReload   = "reload"
 )
 
-// ApplySettings implements cluster.Node.ApplySettings.
+// ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
+// configuration (LeaderTask.OnReload). It returns when the resulting changes are in effect on this
+// node; a value that has no majority yet is not an error. Call it on any node after the result of
+// Config.Settings or Config.Retention has changed. The default timeout is 10 s.
 func (m *Manager) ApplySettings(ctx context.Context) error {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
@@ -61,7 +64,8 @@ func (m *Manager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRequest) (
 	return m.raft.CommitIndex(), nil
 }
 
-// ExternalLabels implements cluster.Node.ExternalLabels.
+// ExternalLabels returns the external labels in effect, given those of this node's configuration
+// file. They are the same on all nodes; a single-node cluster uses its own file.
 func (m *Manager) ExternalLabels(own labels.Labels) labels.Labels {
 	inEffect := m.fsm.Settings()
 	if inEffect.ClusterID == "" || len(m.raft.Servers()) == 1 {

@@ -18,7 +18,9 @@ import (
 
 const volumeSizeInterval = time.Minute
 
-// RetentionLimits implements cluster.Node.RetentionLimits.
+// RetentionLimits returns the retention time and the size limit that the leader has replicated. The
+// size is the one that fits this node's volume, and 0 means no limit. This node's own values stand in
+// until the leader has recorded any.
 func (m *Manager) RetentionLimits() (age time.Duration, bytes int64) {
 	limits := WithFlags(m.poller.ownValues(), m.poller.inheritance.get().Flags)
 	age, bytes = limits.RetentionTime, limits.RetentionSize
@@ -37,7 +39,8 @@ func (m *Manager) RetentionLimits() (age time.Duration, bytes int64) {
 	return age, bytes
 }
 
-// Volume implements cluster.Node.Volume.
+// Volume describes the file system of the data directory, at the largest size that it has had. It is
+// only for use within this module.
 func (m *Manager) Volume() disk.Volume { return m.volume.largest() }
 
 // dataVolume measures the file system of the data directory. Safe for concurrent use.

@@ -43,14 +43,15 @@ type RetentionVote struct {
 	BucketRetention time.Duration
 }
 
-// RetentionVotes implements cluster.Node.RetentionVotes.
+// RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (m *Manager) RetentionVotes(ctx context.Context) []RetentionVote {
 	reports := m.peers.Poll(ctx, m.raft.OtherVoters()...)
 	reports[m.id] = m.status.Report(peers.PollRequest{})
 	return m.poller.retentionVotes(m.raft.Voters(), reports)
 }
 
-// CachedRetentionVotes implements cluster.Node.CachedRetentionVotes.
+// CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
+// polling.
 func (m *Manager) CachedRetentionVotes() []RetentionVote {
 	voters := m.raft.Voters()
 	return m.poller.retentionVotes(voters, m.peers.Fresh(voters))

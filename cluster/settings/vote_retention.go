@@ -82,7 +82,7 @@ func (b ballot) count(voters int, values []Values) Limit {
 }
 
 // RetentionTally is the tally of the retention settings. The leader acts on it and replicates the result.
-// Other code reads that result, through cluster.Node.RetentionLimits or expiry.State.
+// Other code reads that result, through Manager.RetentionLimits or expiry.State.
 type RetentionTally struct {
 	Time, Size, BucketTime, UndoWindow Limit
 	// WithBucket and WithoutBucket report whether a majority has a bucket, or has none.

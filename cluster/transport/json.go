@@ -28,7 +28,7 @@ var ErrUnknownPath error = &StatusError{Status: "404 Not Found"}
 
 // JSONClient calls other nodes. The caller sets the deadline of each call.
 type JSONClient struct {
-	// AskPeer is cluster.Node.AskPeer.
+	// AskPeer is RPC.AskPeer.
 	AskPeer  func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 	MaxBytes int64 // A longer response is truncated.
 }

@@ -143,9 +143,15 @@ func HandleJSON[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, er
 	})
 }
 
-// HandleHTTP registers h for requests that peers send with Do. The pattern is an http.ServeMux
+// PeerHTTP is the part of *RPC that serves and sends HTTP requests.
+type PeerHTTP interface {
+	HandlePeers(pattern string, h http.Handler)
+	AskPeer(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
+}
+
+// HandlePeers registers h for requests that peers send with AskPeer. The pattern is an http.ServeMux
 // pattern without a method. Unlike Handle, it may be called after Serve.
-func (c *RPC) HandleHTTP(pattern string, h http.Handler) {
+func (c *RPC) HandlePeers(pattern string, h http.Handler) {
 	c.mux.Handle(pathPrefix+pattern, http.StripPrefix(pathPrefix, h))
 }
 

@@ -160,10 +160,10 @@ func CallJSONAt[A any](ctx context.Context, c *RPC, node, address, name string, 
 	return result, err
 }
 
-// Do sends an HTTP request to a handler that node registered with HandleHTTP. The node may be the
+// AskPeer sends an HTTP request to a handler that node registered with HandlePeers. The node may be the
 // local one. uri holds the path and query and must begin with a slash. body may be nil. The caller
 // must close the response body. The only time limit is that of ctx.
-func (c *RPC) Do(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
+func (c *RPC) AskPeer(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := c.request(ctx, method, node, "", pathPrefix+uri, body)
 	if err != nil {
 		return nil, err

@@ -141,7 +141,7 @@ func Start(o Options) *Migrator {
 		a.incomplete.WithLabelValues(reason).Set(0)
 	}
 	_, tracker := progress.Track(context.Background())
-	progressAttr.PublishOptional(o.Cluster, func() (Progress, bool) {
+	progressAttr.PublishOptional(o.Cluster.Reporter, func() (Progress, bool) {
 		running := a.progress.Load()
 		if running == nil {
 			return Progress{}, false
@@ -158,8 +158,8 @@ func Start(o Options) *Migrator {
 	} else if !hasState {
 		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See Warner.Warnings.
 	}
-	o.Cluster.Go(func(ctx context.Context) { a.run(progress.With(ctx, tracker), d) })
-	o.Cluster.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
+	o.Cluster.Life.Go(func(ctx context.Context) { a.run(progress.With(ctx, tracker), d) })
+	o.Cluster.Life.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
 	return a
 }
 
@@ -177,10 +177,10 @@ func (mg *Migrator) AwaitNewest(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		own := mg.progress.Load()
-		if (own == nil || own.Newest) && !slices.ContainsFunc(mg.opts.Cluster.Members(), behind) {
+		if (own == nil || own.Newest) && !slices.ContainsFunc(mg.opts.Cluster.Roster.Members(), behind) {
 			return
 		}
-		cluster.Sleep(ctx, readyPollInterval)
+		timeutil.Sleep(ctx, readyPollInterval)
 	}
 }
 
@@ -198,7 +198,7 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 		mg.announce(d)
 		close(mg.known)
 	}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(watchInterval)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(watchInterval)) {
 		d = mg.refresh(d)
 		mg.warnAboutMisplaced()
 		// The files may have been deleted while the node was down, which must end the warnings.
@@ -288,7 +288,7 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 		changed := p.Standby != mg.state.standby()
 		p.Standby = mg.state.standby()
 		if mg.publish(p); changed {
-			cluster.Sleep(ctx, watchInterval) // The nodes learn each other's progress by polling.
+			timeutil.Sleep(ctx, watchInterval) // The nodes learn each other's progress by polling.
 		}
 		if p.Standby && name != walName {
 			mg.awaitPrimary(ctx)

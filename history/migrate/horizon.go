@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
@@ -91,7 +91,7 @@ type cutoffObservation struct {
 func (mg *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) {
 	last := cutoffObservation{cutoff: math.MinInt64}
 	notReadyAt := time.Now()
-	for done := false; !done && ctx.Err() == nil; cluster.Sleep(ctx, replayPoll) {
+	for done := false; !done && ctx.Err() == nil; timeutil.Sleep(ctx, replayPoll) {
 		if mg.opts.Cluster.Ready() != nil {
 			notReadyAt = time.Now()
 		} else {

@@ -120,7 +120,7 @@ func (mg *Migrator) reportOutcome(d Directory) {
 // limitedByVolume reports whether the retention time keeps the samples since oldest, and the size
 // limit is as high as the volume allows.
 func (mg *Migrator) limitedByVolume(oldest int64) bool {
-	age, size := mg.opts.Cluster.RetentionLimits()
+	age, size := mg.opts.Cluster.Settings.RetentionLimits()
 	withinTime := age == 0 || oldest >= time.Now().Add(-age).UnixMilli()
-	return withinTime && mg.opts.Cluster.Volume().Caps(size)
+	return withinTime && mg.opts.Cluster.Settings.Volume().Caps(size)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // maxPrimaryWait is how long a standby waits for another node's migration to make progress.
@@ -59,10 +60,10 @@ func (mg *Migrator) awaitPrimary(ctx context.Context) {
 	since := time.Now()
 	for logged := false; ctx.Err() == nil; logged = true {
 		var p Progress
-		members := mg.opts.Cluster.Members()
+		members := mg.opts.Cluster.Roster.Members()
 		i := slices.IndexFunc(members, func(m cluster.Member) bool {
 			p, _ = progressAttr.Get(m).LastKnown()
-			return m.ID != self && mg.opts.Cluster.Alive(m.ID) && p.Done < p.Blocks && (!p.Standby || m.ID < self)
+			return m.ID != self && mg.opts.Cluster.Roster.Alive(m.ID) && p.Done < p.Blocks && (!p.Standby || m.ID < self)
 		})
 		if i < 0 {
 			return
@@ -78,6 +79,6 @@ func (mg *Migrator) awaitPrimary(ctx context.Context) {
 		if !logged {
 			mg.logger.Info("Waiting for the migration of another HA replica to finish", "node", members[i].ID)
 		}
-		cluster.Sleep(ctx, watchInterval)
+		timeutil.Sleep(ctx, watchInterval)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -38,7 +39,7 @@ func (mg *Migrator) retry(ctx context.Context, name string, try func() error) er
 			mg.failures.Inc()
 			mg.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
 		}
-		cluster.Sleep(ctx, retryInterval)
+		timeutil.Sleep(ctx, retryInterval)
 	}
 }
 

@@ -47,7 +47,7 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 		s.dirs, s.corruption = early.Blocks, early.Corruption
 	} else if name == walName {
 		err = mg.retrySource(ctx, name, func() error {
-			return mg.opts.Cluster.DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+			return mg.opts.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
 				h, err := replayGuarded(ctx, mg.opts.Dir, false)
 				s.dirs, s.corruption = h.Blocks, h.Corruption
 				return err

@@ -27,7 +27,7 @@ func (mg *Migrator) checkSpaceToCopy(name string) error {
 	for _, pending := range mg.pending(Scan(mg.opts.Dir)) {
 		needed += durable.Size(filepath.Join(mg.opts.Dir, pending))
 	}
-	available := mg.opts.Cluster.DiskBudget().Available()
+	available := mg.opts.FSM.Storage().DiskBudget().Available()
 	if needed <= available {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (mg *Migrator) warnAboutSpace(d Directory) {
 	for _, block := range d.Blocks {
 		bytes += durable.Size(block)
 	}
-	available := mg.opts.Cluster.DiskBudget().Available()
+	available := mg.opts.FSM.Storage().DiskBudget().Available()
 	if bytes > available {
 		mg.logger.Warn("The old Prometheus files will fill the disk, because retention cannot free their space",
 			"dir", mg.opts.Dir, "bytes", bytes, "available", available,

@@ -153,7 +153,7 @@ func (mg *Migrator) save(ctx context.Context) {
 		mg.state.Index, _ = mg.opts.FSM.Applied()
 		var changes kv.Changes
 		migrations.Set(&changes, mg.opts.Cluster.ID(), mg.state)
-		if err := mg.opts.Cluster.Put(ctx, kv.Unfenced, changes); err != nil {
+		if err := mg.opts.Cluster.Requests.Put(ctx, kv.Unfenced, changes); err != nil {
 			return fmt.Errorf("record the progress of the migration: %w", err)
 		}
 		mg.savedHorizon, mg.unsaved = mg.state.Horizon, false

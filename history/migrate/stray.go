@@ -14,7 +14,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -34,7 +33,7 @@ type stray struct{ path, found, remedy string }
 // warnAboutStrays logs each stray in dir once, until ctx is canceled.
 func warnAboutStrays(ctx context.Context, dir string, logger *slog.Logger) {
 	var logged []stray
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(scanInterval)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(scanInterval)) {
 		strays := findStrays(dir)
 		for _, s := range strays {
 			if !slices.Contains(logged, s) {

@@ -69,13 +69,13 @@ func (w *Warner) Warnings(mint, maxt int64) (texts []string) {
 		for _, m := range missing {
 			format, known := warningFormats[m.Reason]
 			// Nobody updates the state of a node that was removed.
-			if known && m.From <= maxt && mint <= m.To && slices.Contains(w.cluster.Servers(), id) {
+			if known && m.From <= maxt && mint <= m.To && slices.Contains(w.cluster.Roster.Servers(), id) {
 				texts = append(texts, fmt.Sprintf(format, id))
 			}
 		}
 	}
 	// A new cluster answers queries before a migration can save its first state.
-	for _, m := range w.cluster.Members() {
+	for _, m := range w.cluster.Roster.Members() {
 		if _, ok := recorded[m.ID]; !ok && progressAttr.Get(m).Reported() {
 			texts = append(texts, fmt.Sprintf(warningFormats[reasonPending], m.ID))
 		}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Only the leader uploads, so a leader that cannot use the bucket must step down in favor of a node
@@ -136,7 +136,7 @@ func (s *shipper) usesOtherBucket() bool {
 
 // leaderLacksAccess reports whether another node leads and cannot use the bucket.
 func (s *shipper) leaderLacksAccess() bool {
-	for _, r := range s.opts.Cluster.Reports() {
+	for _, r := range s.opts.Cluster.Roster.Reports() {
 		if r.Leader && r.Fitness.IsUnfit(health.BucketAccess) {
 			return true
 		}
@@ -148,7 +148,7 @@ func (s *shipper) leaderLacksAccess() bool {
 // whether this node could do better. It returns when ctx is canceled.
 func (s *shipper) watchWrites(ctx context.Context) {
 	var last time.Time
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, pollInterval) {
 		if time.Since(last) < accessInterval || !s.access.writesInDoubt() && !s.leaderLacksAccess() {
 			continue
 		}

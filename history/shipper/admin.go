@@ -13,10 +13,10 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // ErrInvalid is wrapped by the errors of Admin that a retry cannot resolve.
@@ -32,7 +32,7 @@ func NewAdmin(o Options) *Admin { return &Admin{o} }
 func (a *Admin) open(ctx context.Context) (c bucket.Catalog, store bucket.TimeoutBucket, err error) {
 	wait, cancel := context.WithTimeout(ctx, retryInterval)
 	defer cancel()
-	index, err := a.opts.Cluster.ReadIndex(wait)
+	index, err := a.opts.Cluster.Requests.ReadIndex(wait)
 	if err == nil {
 		err = a.opts.FSM.Wait(wait, index)
 	}
@@ -74,7 +74,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*VerifyResult, error)
 		return nil, fmt.Errorf("block %s: %w", id, err)
 	}
 	if b, listed := c.Find(id); listed && (b.Health == bucket.Healthy) != (v.Fault == "") {
-		err = put(ctx, a.opts.Cluster, kv.Unfenced, requestVerification(id))
+		err = put(ctx, a.opts.Cluster.Requests, kv.Unfenced, requestVerification(id))
 	}
 	return &v, err
 }
@@ -104,7 +104,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	info := s.describe(id)
 	// The leader must notice the loss first, because it then repairs the block if it can.
-	if err := put(ctx, a.opts.Cluster, kv.Unfenced, requestVerification(id)); err != nil {
+	if err := put(ctx, a.opts.Cluster.Requests, kv.Unfenced, requestVerification(id)); err != nil {
 		return nil, err
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c bucket.Catalog) bool {
@@ -119,7 +119,7 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	b.Owner = bucket.Foreign // The leader drops a foreign block that is gone.
 	changes := requestVerification(id)
 	bucket.AddBlocks(&changes, ulid.Make(), b)
-	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster.Requests, kv.Unfenced, changes); err != nil {
 		return nil, err
 	}
 	return &info, a.await(ctx, "the leader has not removed the block yet", func(c bucket.Catalog) bool {
@@ -144,7 +144,7 @@ func (a *Admin) forgetGroup(ctx context.Context, s *survey, id ulid.ULID) (*Bloc
 	info.Labels = s.identity.writerLabels(m.Thanos.Labels).String()
 	var changes kv.Changes
 	bucket.SetForgotten(&changes, append(slices.Clone(s.catalog.Forgotten), gaps[0].Group))
-	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster.Requests, kv.Unfenced, changes); err != nil {
 		return nil, err
 	}
 	a.opts.Logger.Info("Queries no longer warn of excluded blocks in object storage", "labels", info.Labels, "downsampled", gaps[0].Downsampled)
@@ -163,7 +163,7 @@ func (a *Admin) await(ctx context.Context, unmet string, ok func(bucket.Catalog)
 	defer step.End()
 	// Only a new maximum is progress, because a listing that fails starts again.
 	most, asked := int64(0), time.Now()
-	for reader := bucket.NewCatalogReader(a.opts.FSM); ctx.Err() == nil; cluster.Sleep(ctx, pollInterval/4) {
+	for reader := bucket.NewCatalogReader(a.opts.FSM); ctx.Err() == nil; timeutil.Sleep(ctx, pollInterval/4) {
 		if c, err := reader.Get(); err != nil || ok(c) {
 			return err
 		}
@@ -171,7 +171,7 @@ func (a *Admin) await(ctx context.Context, unmet string, ok func(bucket.Catalog)
 			continue
 		}
 		asked = time.Now()
-		for _, node := range a.opts.Cluster.Nodes(ctx) {
+		for _, node := range a.opts.Cluster.Reporter.PollMembers(ctx) {
 			examined := statusField.Get(node).Value.Examined
 			if examined > most {
 				step.Add(examined - most)

@@ -118,7 +118,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if r.DryRun || changes.Empty() {
 		return plan, nil
 	}
-	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster.Requests, kv.Unfenced, changes); err != nil {
 		return nil, err
 	}
 	a.opts.Logger.Info("Adopted blocks in object storage",

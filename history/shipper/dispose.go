@@ -189,7 +189,7 @@ func (l *leader) intact(ctx context.Context, blocks []bucket.Block, examine bool
 func (l *leader) mark(ctx context.Context, c bucket.Catalog, b bucket.Block, m *bucket.Meta) error {
 	// Use the later of the local and the cluster's time, so that a slow clock cannot shorten the
 	// delay.
-	_, later := l.opts.Cluster.Newest()
+	_, later := l.opts.Cluster.Clock.Newest()
 	mark := bucket.DeletionMark{
 		ID: b.ULID, DeletionTime: later.Add(-peers.MaxAhead).Unix(), Details: b.Proof.String(),
 		Proof: &bucket.Proof{Cluster: l.opts.FSM.Settings().ClusterID, Reason: b.Proof.String()},

@@ -125,7 +125,7 @@ func (a *Admin) InheritDeletes(ctx context.Context, source string, deletes []buc
 	}
 	var changes kv.Changes
 	bucket.SetInheritedMasks(&changes, slices.Concat(c.InheritedMasks, missing))
-	if err := put(ctx, a.opts.Cluster, kv.Unfenced, changes); err != nil {
+	if err := put(ctx, a.opts.Cluster.Requests, kv.Unfenced, changes); err != nil {
 		return 0, err
 	}
 	a.opts.Logger.Info("Inherited deletes from a backup, because the owner record of its cluster lacks them",

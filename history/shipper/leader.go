@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // diskFullLogInterval spaces the log messages about a full disk, which fails every task at every retry.
@@ -89,7 +89,7 @@ func (s *shipper) lead(term context.Context, number uint64) {
 			busy, backlog = busy || more, backlog || more && !failed
 		}
 		if !busy {
-			cluster.Sleep(term, pollInterval)
+			timeutil.Sleep(term, pollInterval)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // A leader with the wrong bucket, such as an unmounted directory, would upload blocks where no
@@ -56,7 +56,7 @@ func (s *shipper) watchRecord(ctx context.Context) {
 	var token string
 	var checked time.Time
 	warning := rate.Sometimes{Interval: retryInterval}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, pollInterval) {
 		c, err := s.catalog.Get()
 		if err != nil || c.RecordToken == token && time.Since(checked) < s.recordInterval(c) {
 			continue
@@ -87,7 +87,7 @@ func (s *shipper) watchRecord(ctx context.Context) {
 // recordInterval returns the time between two searches for the owner record.
 func (s *shipper) recordInterval(c bucket.Catalog) time.Duration {
 	missing := c.Record != "" && !s.lastRecordCheck().Found
-	if missing || s.opts.Cluster.IsLeader() || s.checkAccess().State != health.Healthy || s.leaderLacksAccess() {
+	if missing || s.opts.Cluster.Roster.IsLeader() || s.checkAccess().State != health.Healthy || s.leaderLacksAccess() {
 		return accessInterval
 	}
 	return recordCheckInterval
@@ -120,8 +120,8 @@ type voterCheck struct {
 // nodes that have never had the cluster's bucket do not count as voters, so that they can neither
 // stop the uploads nor move them to another bucket.
 func (s *shipper) voterRecordChecks() (checks peers.Tally[voterCheck]) {
-	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Reports(), s.opts.Cluster.Agreement().View()
-	for _, id := range s.opts.Cluster.Voters() {
+	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Roster.Reports(), s.opts.Cluster.Settings.Agreement().View()
+	for _, id := range s.opts.Cluster.Roster.Voters() {
 		check, known := own, true
 		if id != s.opts.Cluster.ID() {
 			r := attribute.Lookup(recordCheckAttr, reports, id)

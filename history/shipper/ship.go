@@ -74,18 +74,18 @@ type shipper struct {
 // Start starts the background tasks, which run until the node stops. It returns an error if the
 // configuration is invalid, but not if the bucket is unreachable.
 func Start(o Options) error {
-	s := &shipper{opts: o, writer: o.Cluster, catalog: bucket.NewCatalogReader(o.FSM), errs: map[string]error{}}
+	s := &shipper{opts: o, writer: o.Cluster.Requests, catalog: bucket.NewCatalogReader(o.FSM), errs: map[string]error{}}
 	s.metrics = newMetrics(s)
 	var unreachable net.Error
 	if _, err := s.open(); err != nil && !errors.As(err, &unreachable) {
 		return err
 	}
-	statusField.Publish(o.Cluster, s.status)
-	recordCheckAttr.Publish(o.Cluster, s.lastRecordCheck)
-	o.Cluster.AddHealthCheck(health.BucketAccess, s.checkAccess)
-	o.Cluster.Go(s.watchRecord)
-	o.Cluster.Go(s.watchWrites)
-	o.Cluster.WhileLeading(s.lead)
+	statusField.Publish(o.Cluster.Reporter, s.status)
+	recordCheckAttr.Publish(o.Cluster.Reporter, s.lastRecordCheck)
+	o.Cluster.Health.AddHealthCheck(health.BucketAccess, s.checkAccess)
+	o.Cluster.Life.Go(s.watchRecord)
+	o.Cluster.Life.Go(s.watchWrites)
+	o.Cluster.Leadership.WhileLeading(s.lead)
 	return nil
 }
 
@@ -114,6 +114,6 @@ func (s *shipper) open() (objstore.Bucket, error) {
 // now returns the earlier of this node's clock and the cluster's, so that one clock that is ahead
 // can neither expire a block nor shorten its deletion delay.
 func now(n *cluster.Node) time.Time {
-	sure, _ := n.Newest()
+	sure, _ := n.Clock.Newest()
 	return sure.Add(-peers.MaxAhead)
 }

@@ -30,7 +30,7 @@ import (
 type Backfiller struct {
 	Open func() (objstore.Bucket, error)
 	FSM  *fsm.FSM
-	// Appendable commits changes to the catalog. It is usually the *cluster.Node.
+	// Appendable commits changes to the catalog. It is usually the *replication.Path.
 	Appendable kv.Writer
 	Labels     func() labels.Labels // Returns the external labels in effect.
 	Dir        string               // A scratch directory on the disk of FSM.

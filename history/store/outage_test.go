@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // outageBucket fails every request after failAfter, unless that is zero.
@@ -29,7 +29,7 @@ type outageBucket struct {
 
 func (b *outageBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	if d := b.failAfter.Load(); d > 0 {
-		cluster.Sleep(ctx, time.Duration(d))
+		timeutil.Sleep(ctx, time.Duration(d))
 		return nil, io.ErrUnexpectedEOF
 	}
 	return b.Bucket.GetRange(ctx, name, off, length)

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
@@ -67,7 +67,7 @@ func (s *Samples) only(keep func(bucket.Block) bool) *Samples {
 
 // Run periodically removes unneeded cache files of the Store until ctx is canceled.
 func (s *Samples) Run(ctx context.Context) {
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, tidyInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, tidyInterval) {
 		if c, err := s.Catalog(); err == nil {
 			s.Store.Tidy(c)
 		}

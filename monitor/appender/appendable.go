@@ -31,7 +31,7 @@ type Options struct {
 	// FSM is this node's state machine, and Proposer submits entries to the Raft log.
 	FSM      *fsm.FSM
 	Proposer fsm.Proposer
-	// Clock limits the timestamps that are accepted. If it is nil, there is no limit.
+	// Clock limits the timestamps that are accepted.
 	Clock Clock
 	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
 	// feature created-timestamp-zero-ingestion.
@@ -96,12 +96,10 @@ func (a *Appendable) AppenderWithFallback(
 	}
 	claim := ParamsOf(ctx).Claim
 	b.fromRule, b.fromScrape = claim.Owner != "", claim.Slot.Target != 0
-	if a.opts.Clock != nil {
-		oldest, newest := a.opts.Clock.OwnTimes()
-		b.newest = newest.UnixMilli()
-		if !oldest.IsZero() {
-			b.oldest = oldest.UnixMilli()
-		}
+	oldest, newest := a.opts.Clock.OwnTimes()
+	b.newest = newest.UnixMilli()
+	if !oldest.IsZero() {
+		b.oldest = oldest.UnixMilli()
 	}
 	return b
 }

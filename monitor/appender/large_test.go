@@ -46,7 +46,7 @@ func TestLargeScrapeCommit(t *testing.T) {
 		log := &slowLog{Solo: testnode.NewSolo(t)}
 		_, err := log.Solo.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 		require.NoError(t, err)
-		a, padding := New(Options{FSM: log.FSM, Proposer: log}), strings.Repeat("x", 2000)
+		a, padding := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log}), strings.Repeat("x", 2000)
 		scrape := func(series int, entries int64) (stored int, err error) {
 			log.remaining.Store(entries)
 			app, now := a.AppenderV2(t.Context()), time.Now().UnixMilli()

@@ -26,7 +26,7 @@ func TestAppenderSeriesLimit(t *testing.T) {
 	log := testnode.NewSolo(t)
 	registry := prometheus.NewRegistry()
 	var lines bytes.Buffer
-	a := New(Options{FSM: log.FSM, Proposer: log, Registerer: registry, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
+	a := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log, Registerer: registry, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
 	now := int64(1_700_000_000_000)
 	write := func(ctx context.Context, o promstorage.AppendV2Options, ids ...string) (refs []promstorage.SeriesRef, errs []error) {
 		now += 15_000

@@ -27,7 +27,7 @@ import (
 // the whole scrape.
 func TestAppendErrors(t *testing.T) {
 	log := testnode.NewSolo(t)
-	a := New(Options{FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
+	a := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
 	now := int64(1_700_000_000_000)
 	appendTo := func(name string, ts int64, v float64) error {
 		app := a.AppenderV2(t.Context())
@@ -49,7 +49,7 @@ func TestAppendErrors(t *testing.T) {
 // Oversized labels cause an error that names the metric. An oversized exemplar is dropped.
 func TestAppenderLargeLabels(t *testing.T) {
 	log := testnode.NewSolo(t)
-	a := New(Options{FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
+	a := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log, Registerer: prometheus.NewRegistry()})
 	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10}))
 	require.NoError(t, err)
 	const now = 1_700_000_000_000
@@ -87,7 +87,7 @@ func TestRejectionsAtApplyTime(t *testing.T) {
 	var lines bytes.Buffer
 	registry := prometheus.NewRegistry()
 	lagging := New(Options{
-		FSM: testnode.NewSolo(t).FSM, Proposer: log, Registerer: registry, Logger: slog.New(slog.NewTextHandler(&lines, nil)), ZeroSamples: true,
+		Clock: testnode.Lone("n1"), FSM: testnode.NewSolo(t).FSM, Proposer: log, Registerer: registry, Logger: slog.New(slog.NewTextHandler(&lines, nil)), ZeroSamples: true,
 	})
 	app := lagging.AppenderV2(t.Context())
 	for name, ts := range map[string]int64{"a": now, "b": now - 1, "c": now} {
@@ -109,7 +109,7 @@ func TestRejectionsAtApplyTime(t *testing.T) {
 func TestCollidingReportsAreNotLogged(t *testing.T) {
 	log := testnode.NewSolo(t)
 	var lines bytes.Buffer
-	a := New(Options{FSM: log.FSM, Proposer: log, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
+	a := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
 	jobs := []promstorage.AppenderV2{a.AppenderV2(t.Context()), a.AppenderV2(t.Context())}
 	for i, app := range jobs {
 		const name = "scrape_duration_seconds"
@@ -137,7 +137,7 @@ func TestInvalidExemplarsAreNotForwarded(t *testing.T) {
 	log := &lastEntry{Solo: testnode.NewSolo(t)}
 	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10}))
 	require.NoError(t, err)
-	app := New(Options{FSM: log.FSM, Proposer: log}).AppenderV2(t.Context())
+	app := New(Options{Clock: testnode.Lone("n1"), FSM: log.FSM, Proposer: log}).AppenderV2(t.Context())
 	_, err = app.Append(0, labels.FromStrings("__name__", "m"), 0, 1000, 1, nil, nil, promstorage.AOptions{Exemplars: []exemplar.Exemplar{
 		{Labels: labels.FromStrings("id", strings.Repeat("ä", 126), "empty", ""), Ts: 1},
 		{Labels: labels.FromStrings("id", strings.Repeat("a", 127)), Ts: 2},

@@ -17,9 +17,9 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/admission"
@@ -137,7 +137,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 // harmless, because queries and the merge skip duplicates.
 func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
-		cluster.Sleep(i.ctx, checkInterval)
+		timeutil.Sleep(i.ctx, checkInterval)
 	}
 	app := i.localScrape(appender.WithParams(i.ctx, appender.Params{Claim: claim}))
 	if app == nil {
@@ -187,7 +187,7 @@ func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, 
 // expectsIsland reports whether the cluster has stalled, and island mode is not overdue. It limits the
 // wait of a scrape, because a reload may have to wait for that scrape.
 func (i *Island) expectsIsland() bool {
-	stall, timeout := time.Since(i.opts.Cluster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
+	stall, timeout := time.Since(i.opts.Cluster.Roster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
 	overdue := min(i.opts.After, time.Minute) + electionTimeouts*timeout + MinAfter
 	return i.opts.After > 0 && stall >= timeout && stall < overdue
 }

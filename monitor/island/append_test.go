@@ -23,7 +23,7 @@ import (
 // The ruler's key-value writes stay local in island mode, and go to the Raft log otherwise.
 func TestRulePutFollowsIslandMode(t *testing.T) {
 	log, local := testnode.NewSolo(t), openTestStore(t)
-	i := &Island{opts: Options{Appendable: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}}
+	i := &Island{opts: Options{Appendable: appender.New(appender.Options{FSM: log.FSM, Clock: testnode.Lone("n1"), Proposer: log})}}
 	put := func(to storage.AppendableV2, id string) {
 		var changes kv.Changes
 		kv.RuleAlerts.Set(&changes, id, []byte{1})

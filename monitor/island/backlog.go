@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // A former leader often wins the election after a quorum loss, because its log is the longest. As
@@ -28,13 +29,13 @@ func (i *Island) handOverIfBacklogged(term context.Context) {
 	if s == nil {
 		return
 	}
-	successor := awaitSuccessor(term, s.cpus.Waiting, i.opts.Cluster.Members)
+	successor := awaitSuccessor(term, s.cpus.Waiting, i.opts.Cluster.Roster.Members)
 	if successor == "" {
 		return
 	}
 	i.logger.Info("Transferring leadership because this node is busy with the scrapes of island mode", "to", successor)
 	// A successful transfer ends the term before the call returns.
-	err := i.opts.Cluster.TransferLeadership(term, successor)
+	err := i.opts.Cluster.Failover.TransferLeadership(term, successor)
 	i.reportFailure(term, "Cannot transfer leadership after island mode; rules may lag until the island merge ends", err)
 }
 
@@ -43,7 +44,7 @@ func (i *Island) handOverIfBacklogged(term context.Context) {
 func awaitSuccessor(ctx context.Context, backlog func() int, members func() []cluster.Member) string {
 	ctx, cancel := context.WithTimeout(ctx, backlogWindow)
 	defer cancel()
-	for largest := 0; ctx.Err() == nil; cluster.Sleep(ctx, checkInterval) {
+	for largest := 0; ctx.Err() == nil; timeutil.Sleep(ctx, checkInterval) {
 		largest = max(largest, backlog())
 		for _, m := range members() {
 			status := statusAttribute.Get(m).Value

@@ -56,7 +56,7 @@ func fillCluster(t *testing.T, f *fsm.FSM, cacheBytes *int64) (pods int) {
 	log := &testnode.Solo{FSM: f}
 	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 	require.NoError(t, err)
-	cluster := appender.New(appender.Options{FSM: f, Proposer: log})
+	cluster := appender.New(appender.Options{FSM: f, Clock: testnode.Lone("n1"), Proposer: log})
 	for ; ; pods++ {
 		limit := float64(f.SeriesCapacity(f.Memory().Allowance(memory.Series))) / (1 + fsm.SeriesReserve)
 		if float64(fsm.NominalBytes(f.SeriesCount(), f.LabelBytes())) >= limit {

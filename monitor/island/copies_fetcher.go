@@ -18,8 +18,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -35,7 +35,7 @@ var errMissed = errors.New("some were dropped before this node fetched them")
 type CopyFetcher struct {
 	// Peers returns the IDs of the other live nodes. It returns none while no copies are needed.
 	Peers func() []string
-	// Ask is cluster.Node.AskPeer.
+	// Ask is transport.RPC.AskPeer.
 	Ask func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 	// Store is called with the scrapes of each node in order.
 	Store func(*CopiedScrape)
@@ -56,7 +56,7 @@ func (f *CopyFetcher) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	stops := map[string]context.CancelFunc{}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, peerInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, peerInterval) {
 		peers := f.Peers()
 		for id, stop := range stops {
 			if !slices.Contains(peers, id) {
@@ -80,7 +80,7 @@ func (f *CopyFetcher) follow(ctx context.Context, id string) {
 	var failing int32
 	defer func() { f.failing.Add(-failing) }()
 	succeeded := time.Now()
-	for wait := time.Duration(0); ctx.Err() == nil; cluster.Sleep(ctx, wait) {
+	for wait := time.Duration(0); ctx.Err() == nil; timeutil.Sleep(ctx, wait) {
 		err := f.fetch(ctx, id, &position)
 		f.failing.Add(-failing)
 		failing, wait = 0, pause

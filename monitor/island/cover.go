@@ -6,7 +6,6 @@ package island
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
@@ -14,11 +13,11 @@ import (
 // watchCover copies the rule state of the island that covers for this node, because it may crash.
 func (i *Island) watchCover() {
 	every, _ := i.opts.heartbeatTiming()
-	for ctx := i.ctx; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(every)) {
-		if time.Since(i.opts.Cluster.LastLeaderContact()) < every && !i.shortage() {
+	for ctx := i.ctx; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(every)) {
+		if time.Since(i.opts.Cluster.Roster.LastLeaderContact()) < every && !i.shortage() {
 			i.peerState.Store(nil)
 		} else if i.active.Load() == nil {
-			state, err := i.fetchRuleState(ctx, peersWhere(i.opts.Cluster.Members(), nodeStatus.isIsland))
+			state, err := i.fetchRuleState(ctx, peersWhere(i.opts.Cluster.Roster.Members(), nodeStatus.isIsland))
 			i.reportFailure(ctx, "Cannot copy the rule state of an island, will retry", err)
 			if len(state) > 0 {
 				i.peerState.Store(&state)

@@ -43,7 +43,7 @@ type gap struct {
 	islands []unmerged // Empty if there is no gap.
 	cache   *gapCache
 
-	changed <-chan struct{} // See cluster.Node.MembersChanged.
+	changed <-chan struct{} // See cluster.Roster.MembersChanged.
 	expires time.Time       // Zero if all nodes are live, and none has a store.
 }
 
@@ -107,11 +107,11 @@ func (i *Island) currentGap() *gap {
 	if old != nil && old.isCurrent() {
 		return old
 	}
-	g := &gap{changed: i.opts.Cluster.MembersChanged()}
+	g := &gap{changed: i.opts.Cluster.Roster.MembersChanged()}
 	defer i.gap.Store(g)
-	members := i.opts.Cluster.Members()
+	members := i.opts.Cluster.Roster.Members()
 	stores := peersWhere(members, func(s nodeStatus) bool { return s.Store })
-	if len(stores) == 0 && len(members) == len(i.opts.Cluster.Servers()) {
+	if len(stores) == 0 && len(members) == len(i.opts.Cluster.Roster.Servers()) {
 		return g
 	}
 	r, _ := i.currentRecord() // The leader reports a record that cannot be decoded.

@@ -43,7 +43,7 @@ type gapTest struct {
 
 func newGapTest(t *testing.T, o outage) *gapTest {
 	log := testnode.NewSolo(t)
-	g := &gapTest{T: t, log: log, former: activeIsland(t, 1<<30), cluster: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}
+	g := &gapTest{T: t, log: log, former: activeIsland(t, 1<<30), cluster: appender.New(appender.Options{FSM: log.FSM, Clock: testnode.Lone("n1"), Proposer: log})}
 	var changes kv.Changes
 	recordKey.Set(&changes, outageRecord{Alive: time.Now(), Outages: []outage{o}})
 	require.NoError(t, g.cluster.Put(t.Context(), 0, changes))

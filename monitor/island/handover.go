@@ -139,7 +139,7 @@ func (i *Island) commitScrape(ctx context.Context, term uint64, slot entry.Scrap
 		}
 		b.Add(x.Sample)
 	}
-	_, err := b.Commit(ctx, i.opts.Cluster)
+	_, err := b.Commit(ctx, i.opts.Cluster.Requests)
 	return err
 }
 
@@ -213,7 +213,7 @@ func (i *Island) handOverRuleSeries(ctx context.Context, term uint64, s *store, 
 				b.Add(x.Sample)
 			}
 		}
-		_, commitErr := b.Commit(ctx, i.opts.Cluster)
+		_, commitErr := b.Commit(ctx, i.opts.Cluster.Requests)
 		err = cmp.Or(err, commitErr)
 		b.Release()
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
@@ -58,8 +59,8 @@ type Island struct {
 	mergedSamples prometheus.Counter
 	failures      prometheus.Counter
 	dropped       prometheus.Counter
-	shortage      func() bool // See cluster.Node.DiskShortage.
-	freeze        func()      // See cluster.Node.FreezeMemtable.
+	shortage      func() bool // See disk.Monitor.Shortage.
+	freeze        func()      // See raftnode.Machine.FreezeMemtable.
 	logLimiter    logging.Limiter
 	running       sync.WaitGroup
 	ctx           context.Context // Canceled by Stop.
@@ -120,7 +121,7 @@ type episode struct {
 func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
-		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage, freeze: o.Cluster.FreezeMemtable,
+		opts: o, logger: o.Logger, askPeer: o.Cluster.RPC.AskPeer, shortage: o.Cluster.Disk.Shortage, freeze: o.Cluster.Machine.FreezeMemtable,
 		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1), clientReads: gate.New(maxClientReads),
 		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
@@ -151,14 +152,14 @@ func New(o Options) *Island {
 	i.untilIsland.Store(newProgress())
 	i.lastStall.Store(time.Now().UnixMilli())
 	i.fetcher = i.newFetcher()
-	o.Cluster.HandlePeers(CopiesPath, &i.outbox)
-	o.Cluster.HandlePeers(peerPath, i)
-	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
+	o.Cluster.RPC.HandlePeers(CopiesPath, &i.outbox)
+	o.Cluster.RPC.HandlePeers(peerPath, i)
+	o.Cluster.RPC.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	if _, err := os.Stat(i.dir()); err == nil {
 		i.holdDeletes()
 		i.unopened.Store(true)
 	}
-	statusAttribute.Publish(o.Cluster, i.status)
+	statusAttribute.Publish(o.Cluster.Reporter, i.status)
 	return i
 }
 
@@ -166,7 +167,7 @@ func (i *Island) dir() string { return filepath.Join(i.opts.Dir, "island") }
 
 // Start starts watching for a loss of quorum.
 func (i *Island) Start() {
-	i.opts.Cluster.WhileLeading(i.lead)
+	i.opts.Cluster.Leadership.WhileLeading(i.lead)
 	i.running.Go(i.watch)
 	i.running.Go(i.watchCover)
 	i.running.Go(i.runUpkeep)
@@ -226,7 +227,7 @@ func (i *Island) enter(t *trigger) {
 	start := time.Now()
 	replayErr := i.opts.Cluster.ReplayApplied(i.ctx)
 	// A large node may have made no progress only because it was still replaying its log.
-	if replayErr == nil && time.Since(start) > checkInterval && i.opts.Cluster.HasQuorum() {
+	if replayErr == nil && time.Since(start) > checkInterval && i.opts.Cluster.Roster.HasQuorum() {
 		return
 	}
 	i.releaseMemtable()
@@ -258,7 +259,7 @@ func (i *Island) enter(t *trigger) {
 	}
 	e.recordArrivals(ctx, newest)
 	e.lowDisks.Store(i.onlyLacksSpace())
-	i.opts.Cluster.Agreement().SetSuspended(true)
+	i.opts.Cluster.Settings.Agreement().SetSuspended(true)
 	i.active.Store(e)
 	i.untilIsland.Swap(newProgress()).cancel()
 	e.running.Go(func() { i.fetcher.Run(ctx) })
@@ -288,7 +289,7 @@ func (i *Island) leave() {
 	}
 	e.cancel() // First, so that no rule completes a query without the local store.
 	i.active.Store(nil)
-	i.opts.Cluster.Agreement().SetSuspended(false)
+	i.opts.Cluster.Settings.Agreement().SetSuspended(false)
 	e.running.Wait()
 	if i.ctx.Err() == nil { // Otherwise the node is shutting down.
 		msg := "Quorum restored, leaving island mode"
@@ -305,7 +306,7 @@ func (i *Island) leave() {
 // saveLoop persists s periodically, and once more when ctx is done.
 func (i *Island) saveLoop(ctx context.Context, s *store) {
 	for ctx.Err() == nil {
-		cluster.Sleep(ctx, saveInterval)
+		timeutil.Sleep(ctx, saveInterval)
 		i.reportFailure(context.WithoutCancel(ctx), "Cannot persist the samples or the rule state in island mode, will retry", s.save())
 	}
 }

@@ -62,7 +62,7 @@ type DBOptions struct {
 	Dir             string
 	FSM             *fsm.FSM    // Has the labels, the deletes, the disk budget and the memory limits.
 	StartTimestamps bool        // See fsm.Options.
-	Shortage        func() bool // See cluster.Node.DiskShortage.
+	Shortage        func() bool // See disk.Monitor.Shortage.
 	HasCaughtUp     func() bool // See cluster.Node.HasCaughtUp.
 	IsGrowing       func() bool // Reports whether the node is in island mode.
 	// Failed reports an error that does not stop the DB. err may be nil.

@@ -194,7 +194,7 @@ func (i *Island) importMissing(ctx context.Context, term uint64, block string, l
 func (i *Island) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	index, err := i.opts.Cluster.ReadIndex(ctx)
+	index, err := i.opts.Cluster.Requests.ReadIndex(ctx)
 	if err == nil {
 		err = i.opts.FSM.Wait(ctx, index)
 	}

@@ -43,7 +43,7 @@ func (i *Island) requestMerges(ctx context.Context, term uint64, r outageRecord,
 	}
 	// Shortly after an outage, another island may yet bring a success for each failed scrape.
 	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
-	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
+	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Roster.Servers())
 	if r.latest().recent() && (leaving || missing && failedScrapes) {
 		return errNotYet
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -110,13 +111,13 @@ func (i *Island) Outages() []appender.Range {
 func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOutage bool) {
 	start := time.Now()
 	lastProgress, steps := start, map[string]int64{}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, awaitInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, awaitInterval) {
 		alive, recorded := i.recordedOutages()
 		awaitsHeartbeat := alive.UnixMilli() == outage.From
 		if !awaitsHeartbeat && !slices.ContainsFunc(recorded, func(o appender.Range) bool { return o.From == outage.From }) {
 			return false
 		}
-		members := i.opts.Cluster.Members()
+		members := i.opts.Cluster.Roster.Members()
 		for _, p := range peersWhere(members, nodeStatus.mayHaveSamples) {
 			if p.MergeSteps != steps[p.id] || i.shortage() { // During a shortage, there are no live samples.
 				lastProgress, steps[p.id] = time.Now(), p.MergeSteps
@@ -124,7 +125,7 @@ func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOut
 		}
 		// After a shorter outage, an absent node is usually a leader that has failed.
 		isLong := outage.To-outage.From >= maxFailover.Milliseconds()
-		awaitsAbsent := isLong && len(members) < len(i.opts.Cluster.Servers()) && time.Since(start) < recoveryTimeout
+		awaitsAbsent := isLong && len(members) < len(i.opts.Cluster.Roster.Servers()) && time.Since(start) < recoveryTimeout
 		switch {
 		case !awaitsHeartbeat && !awaitsAbsent && haveMerged(members):
 			return true

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -154,13 +153,13 @@ func (i *Island) heartbeat(ctx context.Context, term uint64) (outageRecord, erro
 func (i *Island) wasFailover(alive time.Time) bool {
 	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
 	wasIsland := func(s nodeStatus) bool { return s.isIsland() || s.Newest.After(alive) }
-	return !stalled && len(peersWhere(i.opts.Cluster.Members(), wasIsland)) == 0
+	return !stalled && len(peersWhere(i.opts.Cluster.Roster.Members(), wasIsland)) == 0
 }
 
 // runHeartbeats writes heartbeats until the term is over.
 func (i *Island) runHeartbeats(ctx context.Context, term uint64) {
 	every, _ := i.opts.heartbeatTiming()
-	for cluster.Sleep(ctx, timeutil.Until(every)); ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(every)) {
+	for timeutil.Sleep(ctx, timeutil.Until(every)); ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(every)) {
 		// It shares a disk sync with the scrapes of this beat.
 		_, err := i.heartbeat(entry.WithSchedule(ctx, entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}), term)
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
@@ -182,12 +181,12 @@ func (i *Island) updateRecord(ctx context.Context, term uint64, changes kv.Chang
 	}
 	previous := r.latest()
 	update(&r)
-	servers := i.opts.Cluster.Servers()
+	servers := i.opts.Cluster.Roster.Servers()
 	o := r.latest()
 	if o.To.After(previous.To) && i.opts.After > 0 && o.To.Sub(o.From) >= max(i.opts.After, maxFailover) {
 		r.Unmerged = append(r.Unmerged, unmergedOutage{o, slices.Clone(servers)})
 	}
-	r.forgetMerged(i.opts.Cluster.Members(), servers)
+	r.forgetMerged(i.opts.Cluster.Roster.Members(), servers)
 	recordKey.Set(&changes, r)
 	return r, i.opts.Appendable.Put(ctx, term, changes)
 }

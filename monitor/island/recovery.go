@@ -45,7 +45,7 @@ func (i *Island) lead(ctx context.Context, term uint64) {
 	defer background.Wait()
 	background.Go(func() { i.runHeartbeats(ctx, term) })
 	background.Go(func() { i.handOverIfBacklogged(ctx) })
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(checkInterval)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(checkInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
 			committing, cancel := context.WithCancel(ctx)
 			stop := context.AfterFunc(p.ctx, cancel)
@@ -68,7 +68,7 @@ func (i *Island) leadCommitting(ctx context.Context, term uint64) {
 	every, _ := i.opts.heartbeatTiming()
 	for started := false; ctx.Err() == nil; started = true {
 		r, err := i.readRecord()
-		members := i.opts.Cluster.Members()
+		members := i.opts.Cluster.Roster.Members()
 		if slices.ContainsFunc(formerIslands(r, members), func(p peer) bool { return !asked[p.id] }) {
 			return
 		}
@@ -88,9 +88,9 @@ func (i *Island) leadCommitting(ctx context.Context, term uint64) {
 		}
 		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot merge the samples of island mode, will retry", err)
 		if errors.Is(err, errNotYet) {
-			cluster.Sleep(ctx, checkInterval)
+			timeutil.Sleep(ctx, checkInterval)
 		} else {
-			cluster.Sleep(ctx, timeutil.Until(every))
+			timeutil.Sleep(ctx, timeutil.Until(every))
 		}
 	}
 }
@@ -122,13 +122,13 @@ func (i *Island) awaitRuleState(ctx context.Context, term uint64) map[string]boo
 	r, err := i.heartbeat(ctx, term)
 	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx, term) {
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
-		cluster.Sleep(ctx, checkInterval)
+		timeutil.Sleep(ctx, checkInterval)
 	}
 	asked := map[string]bool{}
-	for ; ; cluster.Sleep(ctx, checkInterval) {
-		members := i.opts.Cluster.Members()
+	for ; ; timeutil.Sleep(ctx, checkInterval) {
+		members := i.opts.Cluster.Roster.Members()
 		mayWait := ctx.Err() == nil && r.RulesDue && r.FirstDue.recent()
-		if mayWait && !hasLatestState(r, members, len(i.opts.Cluster.Servers())) {
+		if mayWait && !hasLatestState(r, members, len(i.opts.Cluster.Roster.Servers())) {
 			continue
 		}
 		islands := formerIslands(r, members)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
@@ -43,7 +44,7 @@ func (e *episode) awaitQueuedScrapes(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxQueueWait)
 	defer cancel()
-	cluster.Sleep(ctx, 2*checkInterval) // storeUncommitted notices island mode within one interval.
+	timeutil.Sleep(ctx, 2*checkInterval) // storeUncommitted notices island mode within one interval.
 	e.awaitScrapes(ctx)
 }
 
@@ -53,7 +54,7 @@ func (e *episode) recordArrivals(ctx context.Context, newest int64) {
 	rulesStart := time.Now().Add(maxQueueWait).UnixMilli()
 	e.arrivals.Reset(appender.Range{From: newest + 1, To: rulesStart}, memory.Limit()/arrivalsDivisor)
 	e.running.Go(func() {
-		cluster.Sleep(ctx, lateEvaluationTime)
+		timeutil.Sleep(ctx, lateEvaluationTime)
 		e.arrivals.Reset(appender.Range{}, 0)
 	})
 }
@@ -92,7 +93,7 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 		// Old samples would resolve real alerts, and keep a dead man's switch firing.
 		return errors.New("the cluster stores no samples because its disks are low")
 	}
-	err := r.island.opts.Cluster.ConfirmLeader(ctx)
+	err := r.island.opts.Cluster.Requests.ConfirmLeader(ctx)
 	if err == nil && r.island.mayHaveIslands(time.Now()) {
 		return errors.New("the cluster has not recovered from a quorum loss yet")
 	}
@@ -101,16 +102,16 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 
 // MergePending reports whether a live node has samples of island mode that are not merged yet.
 func (r RulerView) MergePending() bool {
-	return len(peersWhere(r.island.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Store })) > 0
+	return len(peersWhere(r.island.opts.Cluster.Roster.Members(), func(s nodeStatus) bool { return s.Store })) > 0
 }
 
 // MayHaveLeader reports whether the voters that an island cannot account for may have formed a quorum.
 func (r RulerView) MayHaveLeader() bool {
 	c := r.island.opts.Cluster
-	voters, members, silent := c.Voters(), c.Members(), 0
+	voters, members, silent := c.Roster.Voters(), c.Roster.Members(), 0
 	for _, id := range voters {
 		isLive := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == id })
-		if !isLive && !c.Exited(id) {
+		if !isLive && !c.Roster.Exited(id) {
 			silent++
 		}
 	}

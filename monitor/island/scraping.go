@@ -3,21 +3,11 @@
 
 package island
 
-import (
-	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/rollout"
-)
-
-// ScraperView is the scraper's view of the cluster, which adds the node's role in island mode.
-type ScraperView struct {
-	*cluster.Node
-	island *Island
-}
-
-var _ rollout.Provider = (*ScraperView)(nil)
+// ScraperView gives the scraper the node's role in island mode.
+type ScraperView struct{ island *Island }
 
 // ScraperView returns the view for a scraper.
-func (i *Island) ScraperView() *ScraperView { return &ScraperView{i.opts.Cluster, i} }
+func (i *Island) ScraperView() *ScraperView { return &ScraperView{i} }
 
 // IslandRole reports whether this node is an island and scrapes all targets, or leaves all of them to
 // a peer that is one.
@@ -26,7 +16,7 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 		return s.island.scrapesAlone(), false
 	}
 	stalled := s.island.progress.Load().ctx.Err() != nil
-	return false, stalled && len(peersWhere(s.Node.Members(), nodeStatus.isIsland)) > 0
+	return false, stalled && len(peersWhere(s.island.opts.Cluster.Roster.Members(), nodeStatus.isIsland)) > 0
 }
 
 // SetLacksTargets records whether other nodes have discovered or reached targets that this node has
@@ -36,7 +26,7 @@ func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(
 // PublishAttribute publishes a node attribute, except while this node scrapes all targets as an
 // island, so that no peer counts on it for a share of them.
 func (s *ScraperView) PublishAttribute(name string, value func() any) {
-	s.Node.PublishAttribute(name, func() any {
+	s.island.opts.Cluster.Reporter.PublishAttribute(name, func() any {
 		if s.island.scrapesAlone() {
 			return nil
 		}

@@ -33,7 +33,7 @@ func (i *Island) scrapesAlone() bool {
 }
 
 func (i *Island) sharingPeers() (ids []string) {
-	for _, m := range i.opts.Cluster.Members() {
+	for _, m := range i.opts.Cluster.Roster.Members() {
 		if i.hasLowDisks() && m.ID != i.opts.Cluster.ID() {
 			ids = append(ids, m.ID)
 		}

@@ -50,7 +50,7 @@ func (i *Island) status() nodeStatus {
 	} else {
 		// Readiness alone is not enough, because it may tolerate any staleness.
 		_, outage := i.opts.heartbeatTiming()
-		status.Covers = err == nil && !i.shortage() && time.Since(i.opts.Cluster.LastLeaderContact()) < outage
+		status.Covers = err == nil && !i.shortage() && time.Since(i.opts.Cluster.Roster.LastLeaderContact()) < outage
 	}
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()

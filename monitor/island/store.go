@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/admission"
@@ -71,7 +70,7 @@ func (i *Island) openStore() *store {
 
 // runUpkeep maintains the local store, if there is one, until Stop.
 func (i *Island) runUpkeep() {
-	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, timeutil.Until(saveInterval)) {
+	for ; i.ctx.Err() == nil; timeutil.Sleep(i.ctx, timeutil.Until(saveInterval)) {
 		if s := i.store.Load(); s != nil && s.acquire() {
 			if i.active.Load() != nil {
 				i.releaseMemtable()
@@ -139,7 +138,7 @@ func (s *store) release() { s.users.Done() }
 // awaitScrapes waits until no scrape is being written, or ctx is done.
 func (s *store) awaitScrapes(ctx context.Context) {
 	for s.openScrapes.Load() > 0 && ctx.Err() == nil {
-		cluster.Sleep(ctx, checkInterval)
+		timeutil.Sleep(ctx, checkInterval)
 	}
 }
 

@@ -26,16 +26,18 @@ const (
 )
 
 // view is the state of the cluster that decides whether a node is in island mode.
-type view interface {
-	ID() string
-	Leader() (id string, ok bool)
-	LastLeaderContact() time.Time
-	HasQuorum() bool
-	DiskShortage() bool
-	Ready() error
-	Voters() []string
-	ElectionTimeout() time.Duration
-	Members() []cluster.Member
+type view struct {
+	Roster interface {
+		ID() string
+		Leader() (id string, ok bool)
+		LastLeaderContact() time.Time
+		HasQuorum() bool
+		Voters() []string
+		Members() []cluster.Member
+	}
+	DiskShortage    func() bool
+	Ready           func() error
+	ElectionTimeout func() time.Duration
 }
 
 // trigger decides when a node enters and leaves island mode. It counts checks instead of reading a
@@ -61,7 +63,7 @@ func (t *trigger) hasCurrentSamples() bool { return t.committed && t.waited < Mi
 // should be in island mode.
 func (t *trigger) check(self func() nodeStatus) bool {
 	t.waited += checkInterval
-	contact, shortage := t.cluster.LastLeaderContact(), t.cluster.DiskShortage()
+	contact, shortage := t.cluster.Roster.LastLeaderContact(), t.cluster.DiskShortage()
 	switch {
 	case !contact.After(t.contact):
 	case shortage:
@@ -92,9 +94,9 @@ func (t *trigger) check(self func() nodeStatus) bool {
 // progress, it skips every second check, and counts the time that has passed unobserved.
 func (t *trigger) sleep(ctx context.Context) bool {
 	if t.waited > 0 {
-		cluster.Sleep(ctx, timeutil.Until(checkInterval))
+		timeutil.Sleep(ctx, timeutil.Until(checkInterval))
 	} else {
-		cluster.Sleep(ctx, timeutil.Until(2*checkInterval))
+		timeutil.Sleep(ctx, timeutil.Until(2*checkInterval))
 		unobserved := max(time.Since(t.contact)-checkInterval, 0)
 		t.waited = min(unobserved.Truncate(checkInterval), 2*checkInterval)
 	}
@@ -106,16 +108,16 @@ func (t *trigger) expired() bool {
 		return false
 	}
 	mayBeElecting := t.waited < max(t.after, electionTimeouts*t.cluster.ElectionTimeout())
-	return !mayBeElecting || !t.cluster.HasQuorum()
+	return !mayBeElecting || !t.cluster.Roster.HasQuorum()
 }
 
 // survey reports whether a peer covers for this node, and returns the number of peers whose turn to
 // enter island mode is earlier. The leader goes last, because it needs its CPU to restore progress.
 func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
-	id := t.cluster.ID()
-	leader, _ := t.cluster.Leader()
-	members := t.cluster.Members()
-	mayBeOverloaded := majorityAlive(members, t.cluster.Voters())
+	id := t.cluster.Roster.ID()
+	leader, _ := t.cluster.Roster.Leader()
+	members := t.cluster.Roster.Members()
+	mayBeOverloaded := majorityAlive(members, t.cluster.Roster.Voters())
 	for _, m := range members {
 		if m.ID == id || m.Stale {
 			continue
@@ -153,7 +155,9 @@ func majorityAlive(members []cluster.Member, voters []string) bool {
 // watch enters and leaves island mode, and keeps i.progress up to date.
 func (i *Island) watch() {
 	defer i.leave()
-	t := trigger{cluster: i.opts.Cluster, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
+	n := i.opts.Cluster
+	v := view{Roster: n.Roster, DiskShortage: n.Disk.Shortage, Ready: n.Ready, ElectionTimeout: n.ElectionTimeout}
+	t := trigger{cluster: v, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
 	err := os.RemoveAll(i.dir() + durable.TmpSuffix)
 	i.reportFailure(i.ctx, "Cannot remove a partly deleted local store of island mode", err)
 	_, err = os.Stat(i.dir())
@@ -171,7 +175,7 @@ func (i *Island) watch() {
 		i.observeShortage()
 		wanted := t.check(i.status) && i.isMember()
 		i.updateProgress(t.stalled, t.contact) // Before enter, because the ruler runs one term at a time.
-		if i.progress.Load().ctx.Err() != nil || !i.opts.Cluster.HasQuorum() {
+		if i.progress.Load().ctx.Err() != nil || !i.opts.Cluster.Roster.HasQuorum() {
 			i.lastStall.Store(time.Now().UnixMilli())
 		}
 		switch e := i.active.Load(); {
@@ -211,7 +215,7 @@ func (i *Island) updateNotice(e *episode) {
 // isMember reports whether this node is a working member of a cluster that has been formed.
 func (i *Island) isMember() bool {
 	err := i.opts.Cluster.Ready()
-	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
+	return len(i.opts.Cluster.Roster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
 }
 
 // progressPeriod is a period in which the cluster commits. Its context is canceled when any node may have

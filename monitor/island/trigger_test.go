@@ -42,7 +42,8 @@ func newFakeCluster(after time.Duration) *fakeCluster {
 	c := &fakeCluster{timeout: cluster.DefaultElectionTimeout, now: time.Unix(1e9, 0)}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := &fakeNode{fakeCluster: c, id: id}
-		n.trigger = trigger{cluster: n, after: after, wait: after, contact: c.now}
+		v := view{Roster: n, DiskShortage: n.DiskShortage, Ready: n.Ready, ElectionTimeout: n.ElectionTimeout}
+		n.trigger = trigger{cluster: v, after: after, wait: after, contact: c.now}
 		c.nodes = append(c.nodes, n)
 		c.voters = append(c.voters, id)
 	}

@@ -48,8 +48,8 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	}
 	i.ctx, i.opts.FSM = t.Context(), log.FSM
 	i.untilIsland.Store(newProgress())
-	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Proposer: silentLog{log, enter}})
-	healthy := appender.New(appender.Options{FSM: log.FSM, Proposer: log})
+	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Clock: testnode.Lone("n1"), Proposer: silentLog{log, enter}})
+	healthy := appender.New(appender.Options{FSM: log.FSM, Clock: testnode.Lone("n1"), Proposer: log})
 	ctx := appender.WithParams(t.Context(), appender.Params{Claim: entry.WriteOptions{Slot: entry.ScrapeSlot{Target: 1, By: 1, Every: 1}}})
 	scrape := func(to storage.AppendableV2, at int64, names ...string) storage.AppenderV2 {
 		app := to.AppenderV2(ctx)
@@ -96,7 +96,7 @@ func islandAfterTakeover(t *testing.T) *Island {
 	require.NoError(t, err)
 	i.ctx, i.opts.FSM = t.Context(), log.FSM
 	i.untilIsland.Store(newProgress())
-	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Proposer: log})
+	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Clock: testnode.Lone("n1"), Proposer: log})
 	scrapeTarget(t, i.opts.Appendable, 1000, "x", "y")
 	scrapeTarget(t, i, 16_000, "y")
 	scrapeTarget(t, i, 31_000, "y")

@@ -156,7 +156,7 @@ func (s *Shipper) followAgreement(ctx context.Context) {
 // the log keeps their samples for the next leader.
 func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
 	var leaders voterEndpoints
-	for _, r := range s.opts.Cluster.Reports() {
+	for _, r := range s.opts.Cluster.Roster.Reports() {
 		if r.Leader {
 			leaders = append(leaders, endpointsAttribute.Get(r).Value)
 		}

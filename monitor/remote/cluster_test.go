@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
@@ -33,7 +34,7 @@ func (n *shipNode) startShipper() {
 	n.t.Helper()
 	var err error
 	n.shipper, err = NewShipper(ShipperOptions{
-		Log: n.Node.Node, Cluster: n.Node.Node, FSM: n.FSM, Dir: n.Config.Dir, Logger: n.Config.Logger, Registerer: n.Registry,
+		Cluster: ClusterOf(n.Node.Node), Islands: noIslands{}, FSM: n.FSM, Dir: n.Config.Dir, Logger: n.Config.Logger, Registerer: n.Registry,
 	})
 	require.NoError(n.t, err)
 	require.NoError(n.t, n.shipper.ApplyConfig(n.sink.conf(n.t)))
@@ -61,7 +62,7 @@ func (n *shipNode) write(ctx context.Context, i int) (string, error) {
 	ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i%99))
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	out, err := testnode.Write(ctx, n.FSM, n, func(b *fsm.Batch) {
+	out, err := testnode.Write(ctx, n.FSM, n.Requests, func(b *fsm.Batch) {
 		b.Series(ls)
 		b.Add(storage.Sample{T: int64(1_000_000 + i), V: float64(i)})
 	})
@@ -85,10 +86,10 @@ func startShipCluster(t *testing.T, dst *sink) []*shipNode {
 		require.NoError(t, n.FSM.Close())
 	})
 	for _, n := range nodes { // Keep the current addresses across restarts.
-		n.Config.ListenAddress = n.Address()
+		n.Config.ListenAddress = n.Roster.Address()
 		n.Config.Peers = nil
 		for _, other := range nodes {
-			n.Config.Peers = append(n.Config.Peers, other.Address())
+			n.Config.Peers = append(n.Config.Peers, other.Roster.Address())
 		}
 	}
 	awaitShipping(t, nodes)
@@ -126,7 +127,7 @@ func (w *shipWriters) start(ctx context.Context) {
 			for i := first; ctx.Err() == nil; i += shipWriterCount {
 				for ctx.Err() == nil && !w.write(ctx, i) {
 				}
-				cluster.Sleep(ctx, time.Millisecond)
+				timeutil.Sleep(ctx, time.Millisecond)
 			}
 		})
 	}
@@ -157,7 +158,7 @@ func committed(t *testing.T, nodes []*shipNode) (index uint64) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var err error
-		index, err = testnode.Leader(t, nodes).ReadIndex(ctx)
+		index, err = testnode.Leader(t, nodes).Requests.ReadIndex(ctx)
 		return err == nil
 	}, testnode.Timeout, 10*time.Millisecond)
 	return index
@@ -199,7 +200,7 @@ func TestRemoteWriteAcrossFailovers(t *testing.T) {
 		recorded, _ := l.FSM.MinSendPosition()
 		if round%2 == 1 {
 			l.restart()
-		} else if l.TransferLeadership(t.Context(), "") == nil {
+		} else if l.Failover.TransferLeadership(t.Context(), "") == nil {
 			l.awaitTermEnd()
 		} else {
 			onlyPlannedElections = false

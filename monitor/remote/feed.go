@@ -40,7 +40,7 @@ const (
 // endpoint. It runs while this node is the leader.
 type feed struct {
 	shipper  *Shipper
-	log      ShipLog
+	log      Log
 	endpoint *endpoint
 	sender   *sender
 
@@ -133,7 +133,7 @@ func (f *feed) run(ctx context.Context) {
 // number of shards from that. Its own input would not do, because that never exceeds its output.
 func (f *feed) reportIngestion(ctx context.Context) {
 	reported := f.shipper.opts.FSM.SamplesApplied()
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(pollInterval)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(pollInterval)) {
 		total := f.shipper.opts.FSM.SamplesApplied()
 		f.queue.reportIngestion(total-reported, f.newestTimestamp())
 		reported = total
@@ -220,7 +220,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 			if end != nil {
 				<-ctx.Done()
 			} else if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
-				cluster.Sleep(ctx, feedRetryDelay)
+				timeutil.Sleep(ctx, feedRetryDelay)
 			}
 		case f.queue.client.passedMark():
 			f.advance(ctx)
@@ -257,7 +257,7 @@ func (f *feed) awaitEntry(ctx context.Context) bool {
 // feedNext passes the next log entry to the queue, unless that has been closed.
 func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 	next := f.enqueued.index + 1
-	data, err := f.shipper.opts.Log.AppliedEntry(next)
+	data, err := f.shipper.opts.Cluster.Log.AppliedEntry(next)
 	if err == nil && next <= f.resendUntil {
 		f.mayHandOver = false // This log had the start of the backlog that the feed has inherited.
 	}
@@ -300,7 +300,7 @@ func (f *feed) retryLater(ctx context.Context, step string, err error) {
 	f.shipper.metrics.failures.WithLabelValues(step).Inc()
 	f.shipper.opts.Logger.Error("Remote write failed, will retry",
 		"remote_name", f.endpoint.name, "step", step, "err", err)
-	cluster.Sleep(ctx, feedRetryDelay)
+	timeutil.Sleep(ctx, feedRetryDelay)
 }
 
 // sendMetadata periodically sends all metric metadata, as Prometheus does for Remote-Write 1.0.
@@ -310,7 +310,7 @@ func (f *feed) sendMetadata(ctx context.Context) {
 		return
 	}
 	interval := time.Duration(c.MetadataConfig.SendInterval)
-	for cluster.Sleep(ctx, interval); ctx.Err() == nil; cluster.Sleep(ctx, interval) {
+	for timeutil.Sleep(ctx, interval); ctx.Err() == nil; timeutil.Sleep(ctx, interval) {
 		f.sendMetadataOnce(context.WithValue(ctx, metadataKey{}, true))
 	}
 }

@@ -23,7 +23,9 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
@@ -210,11 +212,26 @@ type solo struct {
 	resign   func()
 }
 
+func loneCluster(log *testnode.Solo) Cluster {
+	n := testnode.Lone("self")
+	return Cluster{
+		Log: log, Roster: n, Reporter: n, Health: n, RPC: n, Agreement: rollout.NewRegistry(n.ID()),
+		WhileLeading: log.WhileLeading, Propose: log.Propose, Ready: n.Ready,
+	}
+}
+
+// noIslands is a cluster that has never had an outage.
+type noIslands struct{}
+
+func (noIslands) Outages() []appender.Range                        { return nil }
+func (noIslands) AwaitMerges(context.Context, appender.Range) bool { return false }
+
 func newSolo(t *testing.T, c *config.Config, options ...func(*ShipperOptions)) *solo {
 	t.Helper()
 	s := &solo{t: t, log: testnode.NewSolo(t), registry: prometheus.NewRegistry(), resign: func() {}}
 	o := ShipperOptions{
-		Log: s.log, FSM: s.log.FSM, Dir: t.TempDir(), FlushDeadline: 6 * time.Second, Logger: testnode.Logger(t), Registerer: s.registry,
+		Cluster: loneCluster(s.log), Islands: noIslands{},
+		FSM: s.log.FSM, Dir: t.TempDir(), FlushDeadline: 6 * time.Second, Logger: testnode.Logger(t), Registerer: s.registry,
 	}
 	for _, apply := range options {
 		apply(&o)

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // The leader's log may begin after the position of an endpoint, as after a catch-up from a snapshot.
@@ -23,7 +23,7 @@ import (
 
 // logStart returns the index of the oldest entry that this node can send, now or once it is applied.
 func (s *Shipper) logStart() uint64 {
-	first := s.opts.Log.FirstLogIndex()
+	first := s.opts.Cluster.Log.FirstLogIndex()
 	if first == 0 { // The log is empty.
 		applied, _ := s.opts.FSM.Applied()
 		return applied + 1
@@ -41,17 +41,14 @@ type gapHolders struct {
 // holdersOf looks for the voters that could send e entries before start.
 func (s *Shipper) holdersOf(e *endpoint, start uint64) (h gapHolders) {
 	c := s.opts.Cluster
-	if c == nil {
-		return h
-	}
-	reports := c.Reports()
-	for _, id := range c.Voters() {
+	reports := c.Roster.Reports()
+	for _, id := range c.Roster.Voters() {
 		r, responds := reports[id]
 		infos := attribute.Lookup(endpointsAttribute, reports, id).Value
 		i := slices.IndexFunc(infos, func(o endpointInfo) bool { return o.ID == e.id })
 		switch {
-		case id == c.ID(), infos != nil && i < 0:
-		case !responds && c.Alive(id):
+		case id == c.Roster.ID(), infos != nil && i < 0:
+		case !responds && c.Roster.Alive(id):
 			h.unreachable = true
 		case infos == nil, infos[i].LogStart == 0, r.Err != "":
 			h.mayReturn = true
@@ -109,7 +106,7 @@ func (f *feed) awaitHandover(ctx context.Context) {
 	s.gapWaits.Store(f.endpoint.id, f)
 	defer s.gapWaits.CompareAndDelete(f.endpoint.id, f)
 	began, lastSeen, initialStart := time.Now(), time.Now(), s.logStart()
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, pollInterval) {
 		start := s.logStart()
 		holders := s.holdersOf(f.endpoint, start)
 		if holders.found || holders.unreachable {

@@ -20,7 +20,7 @@ import (
 
 // shortLog is a log that begins at first.
 type shortLog struct {
-	ShipLog
+	Log
 	first *atomic.Uint64
 }
 
@@ -50,8 +50,8 @@ func TestGapIsLeftToOtherVoters(t *testing.T) {
 	s := follower(t, "{name: current, url: 'http://a/'}, {name: behind, url: 'http://b/'}")
 	current, behind := s.endpoints[0], s.endpoints[1]
 	s.proposePositions(t.Context(), entry.Shipped{Positions: map[string]uint64{current.key: 120, behind.key: 50}})
-	log := shortLog{s.opts.Log, new(atomic.Uint64)}
-	s.opts.Log, s.metrics = log, newShipMetrics(prometheus.NewRegistry(), s.opts.FSM)
+	log := shortLog{s.opts.Cluster.Log, new(atomic.Uint64)}
+	s.opts.Cluster.Log, s.metrics = log, newShipMetrics(prometheus.NewRegistry(), s.opts.FSM)
 	from := func(start uint64) []endpointInfo {
 		return []endpointInfo{{ID: current.id, LogStart: start}, {ID: behind.id, LogStart: start}}
 	}
@@ -78,7 +78,7 @@ func TestGapIsLeftToOtherVoters(t *testing.T) {
 			if tc.lags {
 				c.last = 60
 			}
-			s.opts.Cluster = c
+			s.opts.Cluster.Roster = c
 			log.first.Store(100)
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), forever)

@@ -152,7 +152,7 @@ func (s *Shipper) runOffer(o *offer) (isOver bool) {
 	defer context.AfterFunc(s.stopping, func() { cancel(cluster.ErrStopped) })()
 	var watcher, senders sync.WaitGroup
 	watcher.Go(func() {
-		for ; ctx.Err() == nil; cluster.Sleep(ctx, timeutil.Until(pollInterval)) {
+		for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(pollInterval)) {
 			if err := s.checkOffer(o); err != nil {
 				cancel(err)
 			}

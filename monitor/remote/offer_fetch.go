@@ -27,13 +27,6 @@ import (
 // peerTimeout limits a request to a node with offers.
 const peerTimeout = 20 * time.Second
 
-// Peers is the part of *cluster.Node through which the leader reads the offers of all nodes. The
-// methods are documented there.
-type Peers interface {
-	HandlePeers(pattern string, h http.Handler)
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-}
-
 // nodeError is a failure to get the offers of a node.
 type nodeError struct {
 	node string
@@ -50,7 +43,7 @@ func (e nodeError) Unwrap() error { return e.err }
 func (s *Shipper) askNode(ctx context.Context, node, method, path string, query url.Values, body io.Reader) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	resp, err := s.opts.Peers.AskPeer(ctx, node, method, path+"?"+query.Encode(), nil, body)
+	resp, err := s.opts.Cluster.RPC.AskPeer(ctx, node, method, path+"?"+query.Encode(), nil, body)
 	if err != nil {
 		return nil, nodeError{node, err}
 	}
@@ -78,7 +71,7 @@ func (o *remoteOffer) query() url.Values {
 // fetchOffers returns the offers of a node that the endpoint with the given ID still needs.
 func (s *Shipper) fetchOffers(ctx context.Context, node, id string) ([]*remoteOffer, error) {
 	// A node that is starting has no handler yet either, but it reports no endpoints until it has one.
-	hasStarted := attribute.Lookup(endpointsAttribute, s.opts.Cluster.Reports(), node).Value != nil
+	hasStarted := attribute.Lookup(endpointsAttribute, s.opts.Cluster.Roster.Reports(), node).Value != nil
 	body, err := s.askNode(ctx, node, http.MethodGet, offersPath, url.Values{"endpoint": {id}}, nil)
 	if errors.Is(err, transport.ErrNoHandler) && hasStarted {
 		return nil, nil

@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -97,7 +96,7 @@ func (s *Shipper) awaitEndpoint(ctx context.Context, o *offer, id string) (*endp
 		case err == nil, errors.Is(err, errEndpointRemoved):
 			return e, err
 		}
-		cluster.Sleep(ctx, timeutil.Until(pollInterval))
+		timeutil.Sleep(ctx, timeutil.Until(pollInterval))
 	}
 	return nil, nil
 }
@@ -105,10 +104,8 @@ func (s *Shipper) awaitEndpoint(ctx context.Context, o *offer, id string) (*endp
 // usableEndpoint returns the endpoint with the given ID, if this node is up to date and has its
 // agreed write_relabel_configs. Other ones might send series that the operator wants to keep back.
 func (s *Shipper) usableEndpoint(id string) (*endpoint, error) {
-	if node := s.opts.Node; node != nil {
-		if err := node.Ready(); err != nil {
-			return nil, err
-		}
+	if err := s.opts.Cluster.Ready(); err != nil {
+		return nil, err
 	}
 	hash, isAgreed := rollout.Read(s.opts.FSM)[rollout.WriteRelabeling][id]
 	if !isAgreed || hash == rollout.Removed {
@@ -131,7 +128,7 @@ func (s *Shipper) hasReceived(e *endpoint, index uint64) bool {
 	}
 	// The recorded position does not advance over entries without samples.
 	for next := position + 1; next <= index; next++ {
-		data, err := s.opts.Log.AppliedEntry(next)
+		data, err := s.opts.Cluster.Log.AppliedEntry(next)
 		if err != nil || entry.KindOf(data) == entry.KindAppend {
 			return false
 		}
@@ -218,7 +215,7 @@ func (c *offerClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	rateLimited := statusOf(err) == http.StatusTooManyRequests
 	switch {
 	case rateLimited && isRecoverable(err):
-		cluster.Sleep(ctx, rateLimitPause)
+		timeutil.Sleep(ctx, rateLimitPause)
 	case rateLimited:
 		c.cancel(fmt.Errorf("stopped at the rate limit, because retry_on_http_429 is not set: %w", err))
 		<-ctx.Done() // Holds the next request back until the queue is closed.

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
 
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
@@ -46,7 +47,7 @@ type offerInfo struct {
 	Series  uint64 `json:"series"`
 }
 
-func (s *Shipper) serveOffers(p Peers) {
+func (s *Shipper) serveOffers(p transport.PeerHTTP) {
 	p.HandlePeers(offersPath, http.HandlerFunc(s.serveOfferList))
 	p.HandlePeers(samplesPath, s.withOffer(s.serveSamples))
 	p.HandlePeers(progressPath, s.withOffer(s.serveProgress))

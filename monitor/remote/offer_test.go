@@ -288,18 +288,15 @@ func TestOfferSurvivesShutdown(t *testing.T) {
 // requireResumed starts a Shipper in dir, with the log of s.
 func (s *solo) requireResumed(config, dir string, sent, unsent int) {
 	restarted, to := newSimulatedSolo(s.t, config, func(o *ShipperOptions) {
-		o.Log.WhileLeading(func(context.Context, uint64) {})
-		o.Dir, o.FSM, o.Log = dir, s.log.FSM, followerLog{s.log}
+		o.Cluster.WhileLeading(func(context.Context, uint64) {})
+		o.Dir, o.FSM, o.Cluster = dir, s.log.FSM, loneCluster(s.log)
+		o.Cluster.WhileLeading = func(func(context.Context, uint64)) {}
 	})
 	time.Sleep(time.Minute)
 	require.Len(s.t, to.seen(), sent)
 	require.Zero(s.t, to.duplicates())
 	restarted.requireOffersOver(unsent)
 }
-
-type followerLog struct{ ShipLog }
-
-func (followerLog) WhileLeading(func(context.Context, uint64)) {}
 
 func TestOfferLeavesTheRateLimitToLiveSamples(t *testing.T) {
 	for retry, want := range map[bool]struct{ sent, unsent int }{false: {0, 60}, true: {60, 0}} {
@@ -373,12 +370,12 @@ func TestOfferNeedsACurrentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ready atomic.Bool
 		s, to := newSimulatedSolo(t, simulatedEndpoint, func(o *ShipperOptions) {
-			o.Node = readyFunc(func() error {
+			o.Cluster.Ready = func() error {
 				if ready.Load() {
 					return nil
 				}
 				return cluster.ErrNotReady
-			})
+			}
 		})
 		e := s.currentEndpoints()[0]
 		s.offer(everyMinute(2, "a"))
@@ -393,7 +390,3 @@ func TestOfferNeedsACurrentNode(t *testing.T) {
 		s.requireOffersOver(0)
 	})
 }
-
-type readyFunc func() error
-
-func (f readyFunc) Ready() error { return f() }

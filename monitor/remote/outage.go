@@ -78,9 +78,6 @@ func (f *feed) outageBefore(index uint64) (latest appender.Range, found bool) {
 
 // passOutages sends the samples of the outages that precede the entry at index.
 func (f *feed) passOutages(ctx context.Context, index uint64) {
-	if f.shipper.opts.Islands == nil {
-		return
-	}
 	outage, found := f.outageBefore(index)
 	if !found {
 		return
@@ -98,7 +95,7 @@ func (f *feed) passOutages(ctx context.Context, index uint64) {
 		}
 	}
 	c := f.shipper.opts.Cluster
-	f.sendOffers(ctx, &outageSender{feed: f, until: until, nodes: append(slices.Sorted(maps.Keys(c.Reports())), c.ID())})
+	f.sendOffers(ctx, &outageSender{feed: f, until: until, nodes: append(slices.Sorted(maps.Keys(c.Roster.Reports())), c.Roster.ID())})
 }
 
 // sendOffers runs s until it has succeeded, and goes on without the nodes that keep failing. Those send

@@ -29,7 +29,7 @@ import (
 // afterOutage is a single node whose cluster has had an outage, and that serves its offers to itself.
 type afterOutage struct {
 	*http.ServeMux
-	Cluster
+	Roster
 	outage appender.Range
 	pages  atomic.Int64
 	// failsPage reports whether the request for samples with the given number fails.
@@ -61,10 +61,10 @@ func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ htt
 // newSoloAfterOutage returns a Shipper that is not the leader yet.
 func newSoloAfterOutage(t *testing.T) (*solo, *stock, *afterOutage) {
 	a := &afterOutage{ServeMux: http.NewServeMux()}
-	s, to := newStockSolo(t, bothProtocols, "", func(o *ShipperOptions) { o.Peers = a })
+	s, to := newStockSolo(t, bothProtocols, "", func(o *ShipperOptions) { o.Cluster.RPC = a })
 	s.resign()
 	synctest.Wait()
-	s.opts.Islands, s.opts.Cluster = a, a
+	s.opts.Islands, s.opts.Cluster.Roster = a, a
 	s.propose(entry.EncodeSettings(entry.Settings{OutOfOrderWindow: 24 * time.Hour, MinVersion: entry.Level}))
 	s.add("a", -minute, 1)
 	a.outage.From = time.Now().UnixMilli()

@@ -13,19 +13,48 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// Cluster is the part of *cluster.Node through which a Shipper works with those of the other nodes.
-// The methods are documented there.
-type Cluster interface {
-	rollout.Provider
+// Cluster holds the components of a cluster.Node that a Shipper uses. Their methods are documented
+// there.
+type Cluster struct {
+	Log       Log
+	Roster    Roster
+	Reporter  attribute.Publisher
+	Health    health.Registry
+	RPC       transport.PeerHTTP
+	Agreement *rollout.Registry
+
+	WhileLeading func(fn func(ctx context.Context, term uint64))
+	Propose      func(ctx context.Context, entry []byte) (fsm.Result, error)
+	// Ready returns an error while the node may lack committed deletes.
+	Ready func() error
+}
+
+// ClusterOf returns the components of n.
+func ClusterOf(n *cluster.Node) Cluster {
+	return Cluster{
+		Log: n.Log, Roster: n.Roster, Reporter: n.Reporter, Health: n.Health, RPC: n.RPC, Agreement: n.Settings.Agreement(),
+		WhileLeading: n.Leadership.WhileLeading, Propose: n.Requests.Propose, Ready: n.Ready,
+	}
+}
+
+// Log is implemented by *raftlog.Reader.
+type Log interface {
+	AppliedEntry(index uint64) ([]byte, error)
+	FirstLogIndex() uint64
+	AppendedAt(index uint64) (time.Time, bool)
+}
+
+// Roster is implemented by *cluster.Roster.
+type Roster interface {
 	ID() string
 	Voters() []string
 	Reports() map[string]peers.Report
 	Alive(id string) bool
-	PublishAttribute(name string, value func() any)
-	AddHealthCheck(health.Reason, health.Check)
 }
 
 // pollInterval is how often a node looks at the endpoints of the other voters, and a feed at a
@@ -44,7 +73,7 @@ func (s *Shipper) poll(ctx context.Context, f func()) {
 			case <-ctx.Done():
 			}
 		}
-		cluster.Sleep(ctx, timeutil.Until(pollInterval))
+		timeutil.Sleep(ctx, timeutil.Until(pollInterval))
 	}
 }
 
@@ -75,10 +104,10 @@ var endpointsAttribute = attribute.NewKey[[]endpointInfo]("remote_write")
 
 // joinCluster connects s to the other nodes until ctx is done.
 func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
-	endpointsAttribute.Publish(c, s.report)
-	c.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
-	c.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
-	c.AddHealthCheck(health.LacksBacklog, s.checkLogGaps)
+	endpointsAttribute.Publish(c.Reporter, s.report)
+	c.Health.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
+	c.Health.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
+	c.Health.AddHealthCheck(health.LacksBacklog, s.checkLogGaps)
 	s.background.Go(func() { s.probeWhileInDoubt(ctx) })
 	s.background.Go(func() { s.followAgreement(ctx) })
 }
@@ -121,12 +150,9 @@ type voterEndpoints [][]endpointInfo
 
 func (s *Shipper) otherVoters() (out voterEndpoints) {
 	c := s.opts.Cluster
-	if c == nil {
-		return nil
-	}
-	reports := c.Reports()
-	for _, id := range c.Voters() {
-		if id != c.ID() {
+	reports := c.Roster.Reports()
+	for _, id := range c.Roster.Voters() {
+		if id != c.Roster.ID() {
 			out = append(out, attribute.Lookup(endpointsAttribute, reports, id).Value)
 		}
 	}
@@ -154,7 +180,7 @@ func (v voterEndpoints) betterThan(id string, own probeOutcome) bool {
 // freshVotes returns the endpoints in the voters' files right now, including those of this node.
 func (s *Shipper) freshVotes() peers.Tally[[]endpointInfo] {
 	all := s.otherVoters()
-	if c := s.opts.Cluster; c == nil || slices.Contains(c.Voters(), c.ID()) {
+	if c := s.opts.Cluster; slices.Contains(c.Roster.Voters(), c.Roster.ID()) {
 		all = append(all, s.report())
 	}
 	votes := peers.Tally[[]endpointInfo]{Voters: len(all)}

@@ -26,7 +26,7 @@ import (
 
 // fakeCluster is the view of a node that is called "self". A nil report is an unreachable node.
 type fakeCluster struct {
-	Cluster
+	Roster
 	a, b []endpointInfo
 }
 
@@ -50,7 +50,7 @@ func follower(t *testing.T, sections string) *Shipper {
 	log := testnode.NewSolo(t)
 	s := &Shipper{
 		metrics:   &shipMetrics{},
-		opts:      ShipperOptions{Log: log, FSM: log.FSM, Logger: promslog.NewNopLogger()},
+		opts:      ShipperOptions{Cluster: loneCluster(log), FSM: log.FSM, Logger: promslog.NewNopLogger()},
 		agreement: rollout.NewRegistry("self"), changed: make(chan struct{}),
 	}
 	s.agreement.Update(rollout.View{Self: "self", Voters: fakeCluster{}.Voters()})
@@ -103,7 +103,7 @@ func TestRejectedRequestIsKeptForOtherVoters(t *testing.T) {
 		"invalid samples, probes cause errors": {400, 500, gets(probeFailed, 500), gets(probeFailed, 500), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s.opts.Cluster = fakeCluster{a: tc.a, b: tc.b}
+			s.opts.Cluster.Roster = fakeCluster{a: tc.a, b: tc.b}
 			s.endpoints[0].client.Load().Client = &http.Client{Transport: roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 				status := tc.status
 				if r.ContentLength <= 1 {
@@ -151,7 +151,7 @@ func TestDifferencesFromOtherVoters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := follower(t, tc.own)
-			s.opts.Cluster = fakeCluster{a: tc.a, b: tc.b}
+			s.opts.Cluster.Roster = fakeCluster{a: tc.a, b: tc.b}
 			s.agreement.Update(rollout.View{Self: "self", Voters: fakeCluster{}.Voters(), Agreed: rollout.Config{rollout.WriteRelabeling: tc.agreed}})
 			require.Equal(t, tc.health, s.checkAgreement().State)
 			synctest.Test(t, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestDifferencesFromOtherVoters(t *testing.T) {
 
 func TestPositionSurvivesSecretInURL(t *testing.T) {
 	s, peer := follower(t, "{url: 'http://store/?key=1'}"), follower(t, "{url: 'http://store/?key=2'}")
-	s.opts.Cluster = fakeCluster{a: peer.report()}
+	s.opts.Cluster.Roster = fakeCluster{a: peer.report()}
 	s.proposePositions(t.Context(), entry.Shipped{Positions: map[string]uint64{peer.endpoints[0].key: 7, "name:other": 9}})
 	index, known := s.resumeIndex(s.endpoints[0])
 	require.True(t, known)
@@ -175,7 +175,7 @@ func TestPositionSurvivesSecretInURL(t *testing.T) {
 
 func TestNewNodesKeepThePositionOfAnInheritedEndpoint(t *testing.T) {
 	first, s := follower(t, "{url: 'http://store/'}"), follower(t, "")
-	s.opts.Cluster = fakeCluster{a: first.report(), b: s.report()}
+	s.opts.Cluster.Roster = fakeCluster{a: first.report(), b: s.report()}
 	own, _ := s.agreement.Own()
 	view := rollout.View{
 		Self: "self", Voters: []string{"self", "a", "b"}, Members: map[string]rollout.Member{"b": {Report: own, Current: true}},

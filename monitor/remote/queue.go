@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	walrecord "github.com/prometheus/prometheus/tsdb/record"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -158,7 +157,7 @@ func isRelabelingReason(l *dto.LabelPair) bool {
 func (q *queue) awaitRequest(ctx context.Context) {
 	select {
 	case <-q.client.requestEnded:
-		cluster.Sleep(ctx, settleDelay)
+		timeutil.Sleep(ctx, settleDelay)
 	case <-timeutil.Next(pollInterval):
 	case <-ctx.Done():
 	}

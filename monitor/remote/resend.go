@@ -21,7 +21,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	"github.com/prometheus/prometheus/storage/remote"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Most receivers refuse single samples, and store the others. With Remote-Write 1.0, Prometheus
@@ -100,7 +100,7 @@ func (r *resender) storeAsV2(ctx context.Context, v1 *remote.Client, series []pr
 	client.Client = &httpClient
 	stats, err := client.Store(ctx, converted, 0)
 	if isRecoverable(err) && r.mayRetry() {
-		cluster.Sleep(ctx, resendPause)
+		timeutil.Sleep(ctx, resendPause)
 		stats, err = client.Store(ctx, converted, 1)
 		if isRecoverable(err) {
 			return remote.WriteResponseStats{}, err

@@ -15,8 +15,8 @@ import (
 
 	"github.com/prometheus/prometheus/storage/remote"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/logging"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -78,7 +78,7 @@ func (c *sender) Store(ctx context.Context, req []byte, attempt int) (remote.Wri
 				c.shipper.opts.Logger.Warn("Remote-write endpoint rejects this node; keeping the samples because another node may be able to send them",
 					"remote_name", c.endpoint.name, "err", err)
 			}
-			cluster.Sleep(ctx, delay)
+			timeutil.Sleep(ctx, delay)
 			delay = min(2*delay, maxRejectionDelay)
 		case current != nodeAccepted, !faultMayHaveEnded(previous, statusOf(err)):
 			return stats, err
@@ -136,7 +136,7 @@ func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.Writ
 	if statusOf(err) == http.StatusTooManyRequests && !isRecoverable(err) {
 		early := c.endpoint.sentEarlyBy(req)
 		if early > 0 {
-			cluster.Sleep(ctx, early)
+			timeutil.Sleep(ctx, early)
 			stats, err = c.resender.store(ctx, c.endpoint, req, attempt+1)
 		}
 	}

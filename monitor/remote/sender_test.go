@@ -60,7 +60,7 @@ func TestRequestsAfterRejection(t *testing.T) {
 	old, pooled, dialed, redialed := conn(true), conn(true), conn(false), conn(false)
 	for _, proto := range []string{"prometheus.WriteRequest", "io.prometheus.write.v2.Request"} {
 		s := follower(t, "{url: 'http://store/', protobuf_message: "+proto+"}")
-		s.opts.Cluster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+		s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
 		for name, tc := range map[string]struct {
 			script  []exchange
 			status  int
@@ -96,7 +96,7 @@ func TestRejectionsThatNeedNoProbe(t *testing.T) {
 	c := &sender{shipper: s, endpoint: s.endpoints[0]}
 	require.Equal(t, 400, statusOf(playExchanges(t.Context(), t, c, []exchange{{status: 400}})), "single node")
 
-	s.opts.Cluster = fakeCluster{}
+	s.opts.Cluster.Roster = fakeCluster{}
 	metadata := new(connTrace).attach(context.WithValue(t.Context(), metadataKey{}, true))
 	require.Equal(t, 400, statusOf(playExchanges(metadata, t, c, []exchange{{status: 400}})), "metadata")
 }
@@ -104,7 +104,7 @@ func TestRejectionsThatNeedNoProbe(t *testing.T) {
 // The endpoint finds probes invalid too, and a voter is down.
 func TestInvalidSamplesShareOneGracePeriod(t *testing.T) {
 	s := follower(t, "{url: 'http://store/'}")
-	s.opts.Cluster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed, ProbeStatus: 400}}}
+	s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed, ProbeStatus: 400}}}
 	synctest.Test(t, func(t *testing.T) {
 		c := &sender{shipper: s, endpoint: s.endpoints[0]}
 		for range 2 {
@@ -123,7 +123,7 @@ func TestInvalidSamplesShareOneGracePeriod(t *testing.T) {
 // A probe holds for further rejections with the same message, but not for an expired certificate.
 func TestRejectionsShareAProbe(t *testing.T) {
 	s := follower(t, "{url: 'http://store/'}")
-	s.opts.Cluster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
 	synctest.Test(t, func(t *testing.T) {
 		c := &sender{shipper: s, endpoint: s.endpoints[0]}
 		probes, probeStatus := 0, http.StatusNoContent
@@ -170,7 +170,7 @@ func TestRateLimitThatPrometheusMeets(t *testing.T) {
 func TestOutageCausesNoProbesOfOtherEndpoints(t *testing.T) {
 	s := follower(t, "{url: 'http://down/'}, {url: 'http://up/'}")
 	down := []endpointInfo{{ID: s.endpoints[0].id, InDoubt: true, Probe: probeFailed}}
-	s.opts.Cluster = fakeCluster{a: down, b: down}
+	s.opts.Cluster.Roster = fakeCluster{a: down, b: down}
 	probes := 0
 	respondWith(s.endpoints[0], func(*http.Request) int { return http.StatusServiceUnavailable })
 	respondWith(s.endpoints[1], func(*http.Request) int {
@@ -181,7 +181,7 @@ func TestOutageCausesNoProbesOfOtherEndpoints(t *testing.T) {
 		s.probeAll(t.Context())
 	}
 	require.Equal(t, 1, probes)
-	s.opts.Cluster = fakeCluster{a: down, b: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	s.opts.Cluster.Roster = fakeCluster{a: down, b: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
 	s.probeAll(t.Context())
 	require.Equal(t, 2, probes, "a handover needs current probes of all endpoints")
 }

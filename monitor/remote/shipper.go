@@ -35,27 +35,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// ShipLog is the part of *cluster.Node that a Shipper uses. The methods are documented there.
-type ShipLog interface {
-	WhileLeading(fn func(ctx context.Context, term uint64))
-	Propose(ctx context.Context, entry []byte) (fsm.Result, error)
-	AppliedEntry(index uint64) ([]byte, error)
-	FirstLogIndex() uint64
-	AppendedAt(index uint64) (time.Time, bool)
-}
-
 // ShipperOptions configures a Shipper.
 type ShipperOptions struct {
-	Log ShipLog
-	FSM *fsm.FSM
-	// Cluster enables the agreement with the other nodes, and handovers. Optional.
 	Cluster Cluster
-	// Islands and Peers make the leader send the samples of an outage before the live ones. They are
-	// optional, and need each other and Cluster.
+	FSM     *fsm.FSM
+	// Islands makes the leader send the samples of an outage before the live ones.
 	Islands Islands
-	Peers   Peers
-	// Node is not ready while it may lack committed deletes. See cluster.Node.Ready. Optional.
-	Node interface{ Ready() error }
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
 	// FlushDeadline is how long a queue may keep sending when it is stopped. It corresponds to
@@ -112,18 +97,13 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	}
 	s := &Shipper{
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
-		agreement: rollout.NewRegistry(""), changed: make(chan struct{}),
+		agreement: o.Cluster.Agreement, changed: make(chan struct{}),
 	}
 	s.stopping, s.leave = context.WithCancel(context.Background())
-	if o.Cluster != nil {
-		s.agreement = o.Cluster.Agreement()
-		s.joinCluster(s.stopping, o.Cluster)
-	}
+	s.joinCluster(s.stopping, o.Cluster)
 	s.resumeOffers()
-	if o.Peers != nil {
-		s.serveOffers(o.Peers)
-	}
-	o.Log.WhileLeading(s.lead)
+	s.serveOffers(o.Cluster.RPC)
+	o.Cluster.WhileLeading(s.lead)
 	return s, nil
 }
 

@@ -89,7 +89,7 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 		if !sameSettings && t.awaitsSuccessor(r) {
 			continue
 		}
-		f := &feed{shipper: t.Shipper, log: t.opts.Log, endpoint: r}
+		f := &feed{shipper: t.Shipper, log: t.opts.Cluster.Log, endpoint: r}
 		index, known := t.resumeIndex(r)
 		if !known { // A new endpoint receives only the samples written from now on.
 			index, _ = t.opts.FSM.Applied()
@@ -229,7 +229,7 @@ func (s *Shipper) proposePositions(ctx context.Context, out entry.Shipped) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	_, err := s.opts.Log.Propose(ctx, entry.EncodeShipped(out))
+	_, err := s.opts.Cluster.Propose(ctx, entry.EncodeShipped(out))
 	switch {
 	case err == nil, errors.Is(err, cluster.ErrStopped), errors.Is(err, context.Canceled):
 	default:

@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/model/timestamp"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -26,7 +26,7 @@ type removal struct{ noticed, slot time.Time }
 func (t *term) runCleanup(ctx context.Context) {
 	removedAt := map[string]removal{}
 	for {
-		cluster.Sleep(ctx, t.config.Load().interval)
+		timeutil.Sleep(ctx, t.config.Load().interval)
 		if ctx.Err() != nil {
 			return
 		}

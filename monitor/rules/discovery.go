@@ -17,7 +17,7 @@ import (
 	promdiscovery "github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
@@ -63,7 +63,7 @@ func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 		a.manager.Run(func() {
 			start := time.Now()
 			a.readResults(o.Logger)
-			cluster.Sleep(ctx, min(discoveryPauseFactor*time.Since(start), maxDiscoveryPause))
+			timeutil.Sleep(ctx, min(discoveryPauseFactor*time.Since(start), maxDiscoveryPause))
 		})
 	})
 	return a, nil

@@ -50,11 +50,11 @@ func (n *ruleNode) ConfirmLeader(ctx context.Context) error {
 	if n.deposed.Load() {
 		return cluster.ErrNoLeader
 	}
-	return n.Node.ConfirmLeader(ctx)
+	return n.Node.Requests.ConfirmLeader(ctx)
 }
 
 func (n *ruleNode) WhileRuling(fn func(context.Context, rules.TermOptions)) {
-	n.WhileLeading(func(ctx context.Context, term uint64) { fn(ctx, rules.TermOptions{Number: term}) })
+	n.Leadership.WhileLeading(func(ctx context.Context, term uint64) { fn(ctx, rules.TermOptions{Number: term}) })
 }
 
 func (*ruleNode) MergePending() bool  { return false }
@@ -88,7 +88,11 @@ func (n *ruleNode) startRuler() {
 	parse := parser.NewParser(parser.Options{})
 	n.ruler, err = rules.New(rules.Options{
 		Cluster:         n,
-		Appendable:      appender.New(appender.Options{FSM: n.FSM, Proposer: n.Node.Node, Registerer: n.Registry}),
+		Appendable:      appender.New(appender.Options{FSM: n.FSM, Clock: testnode.Lone("n1"), Proposer: n.Node.Node.Requests, Registerer: n.Registry}),
+		Peers:           rules.LonePeers(),
+		LocalSource:     n.FSM,
+		Pushes:          n.FSM,
+		Watcher:         n.FSM,
 		State:           n.FSM,
 		Source:          n.FSM,
 		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
@@ -118,8 +122,8 @@ func (n *ruleNode) tryApply() error {
 func (n *ruleNode) transfer() {
 	n.t.Helper()
 	for end := time.Now().Add(30 * time.Second); ; {
-		err := n.TransferLeadership(n.t.Context(), "")
-		leader, ok := n.Leader()
+		err := n.Failover.TransferLeadership(n.t.Context(), "")
+		leader, ok := n.Roster.Leader()
 		if ok && leader != n.ID() {
 			return
 		}

@@ -189,7 +189,7 @@ func (t *term) evidenceFor(g *rules.Group, slot time.Time) *evidence {
 	if t.mergePending() {
 		return e
 	}
-	for _, m := range t.ruler.opts.Peers.Members() {
+	for _, m := range t.ruler.opts.Peers.Roster.Members() {
 		e.merged = append(e.merged, m.ID)
 	}
 	return e

@@ -97,13 +97,13 @@ func (r *Ruler) offerIslandReport(t *term) {
 
 // publishIslandReports makes the reports of this node available to the leader.
 func (r *Ruler) publishIslandReports(p Peers) {
-	islandEndedAttr.PublishOptional(p, func() (time.Time, bool) {
+	islandEndedAttr.PublishOptional(p.Reporter, func() (time.Time, bool) {
 		if report := r.islandReport.Load(); report != nil {
 			return report.Ended, true
 		}
 		return time.Time{}, false
 	})
-	p.HandlePeers(islandReportPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	p.RPC.HandlePeers(islandReportPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(r.islandReport.Load().offered()) // The leader retries if the response is incomplete.
 	}))
 }
@@ -114,8 +114,8 @@ func (t *term) collectIslandReports(ctx context.Context) {
 	fetched := map[string]time.Time{} // The end of island mode, by node.
 	var logLimiter logging.Limiter
 	for ctx.Err() == nil {
-		changed, retry := peers.MembersChanged(), (<-chan time.Time)(nil)
-		for _, m := range peers.Members() {
+		changed, retry := peers.Roster.MembersChanged(), (<-chan time.Time)(nil)
+		for _, m := range peers.Roster.Members() {
 			ended, offers := islandEndedAttr.Get(m).LastKnown()
 			if !offers || ended.Equal(fetched[m.ID]) {
 				continue
@@ -143,7 +143,7 @@ func (t *term) collectIslandReports(ctx context.Context) {
 func (t *term) fetchIslandReport(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, islandReportTimeout)
 	defer cancel()
-	client := transport.JSONClient{AskPeer: t.ruler.opts.Peers.AskPeer, MaxBytes: maxIslandReportBytes}
+	client := transport.JSONClient{AskPeer: t.ruler.opts.Peers.RPC.AskPeer, MaxBytes: maxIslandReportBytes}
 	var report islandReport // Stays empty if the offer has just ended.
 	if err := client.Call(ctx, node, islandReportPath, nil, &report); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // A node that reaches neither a peer nor an Alertmanager has probably lost its own network, so all
@@ -44,9 +44,9 @@ type isolation struct {
 
 // watch tests the network whenever this node has lost all of its peers, until ctx is done.
 func (i *isolation) watch(ctx context.Context) {
-	cluster.Sleep(ctx, pingInterval) // A node that starts needs a moment to find its peers.
+	timeutil.Sleep(ctx, pingInterval) // A node that starts needs a moment to find its peers.
 	for ctx.Err() == nil {
-		changed := i.peers.MembersChanged()
+		changed := i.peers.Roster.MembersChanged()
 		if i.isAlone() {
 			i.watchAlone(ctx)
 			continue
@@ -63,11 +63,11 @@ func (i *isolation) watchAlone(ctx context.Context) {
 	isAlone := func() bool { return ctx.Err() == nil && i.isAlone() }
 	i.offline.Store(true)
 	for isAlone() && len(i.remoteAlertmanagers()) == 0 { // As just after a start.
-		cluster.Sleep(ctx, pingInterval)
+		timeutil.Sleep(ctx, pingInterval)
 	}
 	// Only a prompt first response proves that the network was never lost. A slow one may have waited
 	// for it to return. Later responses may be slow, or a slow Alertmanager would never get alerts.
-	for start := time.Now(); isAlone(); cluster.Sleep(ctx, pingInterval) {
+	for start := time.Now(); isAlone(); timeutil.Sleep(ctx, pingInterval) {
 		switch {
 		case !i.pingAlertmanagers(ctx):
 			i.offline.Store(true)
@@ -90,7 +90,7 @@ func (i *isolation) recordReturn() {
 
 // isAlone reports whether the cluster has other voters, and no other node is alive.
 func (i *isolation) isAlone() bool {
-	return len(i.peers.Voters()) > 1 && len(otherMembers(i.peers)) == 0
+	return len(i.peers.Roster.Voters()) > 1 && len(otherMembers(i.peers)) == 0
 }
 
 // remoteAlertmanagers returns the URLs of the discovered Alertmanagers that need a network.
@@ -133,7 +133,7 @@ func (i *isolation) await(ctx context.Context, queue string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, maxHoldTime, errIsolated)
 	defer cancel()
 	for i.holdsAlerts() && !i.isOnThisMachine(queue) {
-		if cluster.Sleep(ctx, holdPollInterval); ctx.Err() != nil {
+		if timeutil.Sleep(ctx, holdPollInterval); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}

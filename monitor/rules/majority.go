@@ -85,7 +85,7 @@ func (r *Ruler) activate(loaded *loadedConfig) error {
 // applyToTerm applies cfg to the running term, or asks for a new term. r.applyMu must be held.
 func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	running := t.config.Load().ruleSet
-	mayInherit := running.hash != cfg.hash && r.opts.Peers != nil && !t.IslandMode && t.hasForeignAlerts()
+	mayInherit := running.hash != cfg.hash && !t.IslandMode && t.hasForeignAlerts()
 	if !mayInherit && !movesGroup(running, cfg.ruleSet) {
 		return t.apply(cfg)
 	}
@@ -176,7 +176,7 @@ func (r *Ruler) checkRules() (result health.Result) {
 // hasMajorityRules reports whether a majority of the voters has the rules that this term evaluates.
 // Otherwise, a rule that the term lacks may still exist on the other nodes.
 func (t *term) hasMajorityRules() bool {
-	return t.ruler.opts.Peers == nil || t.ruler.agreement.View().Confirms(rollout.Rules, rollout.Whole, t.config.Load().hash)
+	return t.ruler.agreement.View().Confirms(rollout.Rules, rollout.Whole, t.config.Load().hash)
 }
 
 // hasForeignAlerts reports whether alerts are stored for a rule that this term does not evaluate.

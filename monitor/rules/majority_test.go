@@ -154,7 +154,7 @@ const (
 func newMajorityHarness(t *testing.T) (*failoverHarness, *fakeCluster) {
 	s, c := newFailoverHarness(t, pendingRule+otherRule), newFakeCluster("n1", "n2", "n3")
 	s.leader.stop()
-	s.ruler.opts.Peers, s.ruler.peers = c.nodes[0], c.nodes[0]
+	s.ruler.opts.Peers, s.ruler.peers = c.nodes[0].components(), c.nodes[0].components()
 	s.ruler.stop() // The tests call releaseKept themselves.
 	s.ruler.watching.Wait()
 	s.ruler.agreement = c.nodes[0].Agreement()

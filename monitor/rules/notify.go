@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // drainTimeout limits the time spent sending queued alerts during shutdown.
@@ -110,9 +110,7 @@ func (n *termNotifier) applyConfig(c *config.Config) error {
 func (n *termNotifier) watch(discovered <-chan struct{}) {
 	for ownChanged := false; n.ctx.Err() == nil; {
 		var membersChanged <-chan struct{}
-		if n.relay.peers != nil {
-			membersChanged = n.relay.peers.MembersChanged()
-		}
+		membersChanged = n.relay.peers.Roster.MembersChanged()
 		n.mu.Lock()
 		if ownChanged || !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
 			n.updateLocked()
@@ -217,9 +215,9 @@ func (n *termNotifier) awaitRequests() {
 	const timeout, pollInterval = time.Second, 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
-	cluster.Sleep(ctx, pollInterval) // The manager may still be encoding a batch.
+	timeutil.Sleep(ctx, pollInterval) // The manager may still be encoding a batch.
 	for n.inFlight.Load() > 0 && ctx.Err() == nil {
-		cluster.Sleep(ctx, pollInterval)
+		timeutil.Sleep(ctx, pollInterval)
 	}
 }
 

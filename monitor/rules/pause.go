@@ -27,7 +27,7 @@ type pausedRules struct {
 // recentReaders returns nil unless pushed series are affected by a recent outage.
 func (t *term) recentReaders() (*pushedReaders, outage) {
 	pushes := t.ruler.opts.Pushes
-	if pushes == nil || !pushes.HasPushedSeries() && time.Since(t.began) > pauseTime {
+	if !pushes.HasPushedSeries() && time.Since(t.began) > pauseTime {
 		return nil, outage{}
 	}
 	o, found := t.recentOutage()

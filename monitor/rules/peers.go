@@ -4,9 +4,6 @@
 package rules
 
 import (
-	"context"
-	"io"
-	"net/http"
 	"net/netip"
 	"slices"
 	"time"
@@ -15,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 var (
@@ -27,10 +25,23 @@ var (
 	alertmanagersAttr = attribute.NewKey[[]string]("alertmanagers")
 )
 
-// Peers is the part of *cluster.Node through which a Ruler works with the rulers of other nodes.
-// The methods are documented there.
-type Peers interface {
-	rollout.Provider
+// Peers holds the components of a cluster.Node through which a Ruler works with the rulers of other
+// nodes. Their methods are documented there.
+type Peers struct {
+	Roster    Roster
+	Reporter  attribute.Publisher
+	Health    health.Registry
+	RPC       transport.PeerHTTP
+	Agreement *rollout.Registry
+}
+
+// PeersOf returns the components of n.
+func PeersOf(n *cluster.Node) Peers {
+	return Peers{Roster: n.Roster, Reporter: n.Reporter, Health: n.Health, RPC: n.RPC, Agreement: n.Settings.Agreement()}
+}
+
+// Roster is implemented by *cluster.Roster.
+type Roster interface {
 	ID() string
 	CurrentTerm() uint64
 	Voters() []string
@@ -38,43 +49,36 @@ type Peers interface {
 	MembersChanged() <-chan struct{}
 	Machines() (byNode map[string]string, many bool)
 	SharedAddresses() []netip.Addr
-	PublishAttribute(name string, value func() any)
-	AddHealthCheck(reason health.Reason, check health.Check)
-	HandlePeers(pattern string, h http.Handler)
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
-// otherMembers returns the live members except for this node. p may be nil.
+// otherMembers returns the live members except for this node.
 func otherMembers(p Peers) []cluster.Member {
-	if p == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(p.Members()), func(m cluster.Member) bool { return m.ID == p.ID() })
+	return slices.DeleteFunc(slices.Clone(p.Roster.Members()), func(m cluster.Member) bool { return m.ID == p.Roster.ID() })
 }
 
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
 	for attr, section := range map[attribute.Key[string]]rollout.Section{rulesAttr: rollout.Rules, alertRelabelingAttr: rollout.AlertRelabeling} {
-		attr.PublishOptional(p, func() (string, bool) {
+		attr.PublishOptional(p.Reporter, func() (string, bool) {
 			hash := r.agreement.View().Own()[section][rollout.Whole]
 			return hash, hash != ""
 		})
 	}
-	startedAttr.Publish(p, func() time.Time { return r.createdAt })
-	alertmanagersAttr.Publish(p, func() []string {
+	startedAttr.Publish(p.Reporter, func() time.Time { return r.createdAt })
+	alertmanagersAttr.Publish(p.Reporter, func() []string {
 		if t := r.current.Load(); t != nil && t.IslandMode {
 			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.
 		}
 		return r.discovery.relayURLs()
 	})
-	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
-	p.AddHealthCheck(health.StoredRules, r.stored.check)
-	p.AddHealthCheck(health.CannotNotify, func() health.Result {
+	p.Health.AddHealthCheck(health.RulesDiffer, r.checkRules)
+	p.Health.AddHealthCheck(health.StoredRules, r.stored.check)
+	p.Health.AddHealthCheck(health.CannotNotify, func() health.Result {
 		if t := r.current.Load(); t != nil {
 			return t.notifier.relay.health()
 		}
 		return health.Result{}
 	})
 	r.publishIslandReports(p)
-	p.HandlePeers(relayPath, &relayHandler{term: p.CurrentTerm, endpoints: r.discovery.endpointsOf})
+	p.RPC.HandlePeers(relayPath, &relayHandler{term: p.Roster.CurrentTerm, endpoints: r.discovery.endpointsOf})
 }

@@ -86,3 +86,13 @@ func (p *fakePeer) Voters() (ids []string) {
 	}
 	return ids
 }
+
+func (p *fakePeer) components() Peers {
+	return Peers{Roster: p, Reporter: p, Health: p, RPC: p, Agreement: p.Agreement()}
+}
+
+// LonePeers returns the components of a node that has no peers, and follows its own rules.
+func LonePeers() Peers {
+	n := testnode.Lone("")
+	return Peers{Roster: n, Reporter: n, Health: n, RPC: n, Agreement: rollout.NewRegistry(n.ID())}
+}

@@ -60,7 +60,7 @@ func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
 		if err != nil {
 			continue
 		}
-		local, _ := discovery.ClassifyHost(u.Hostname(), p.SharedAddresses())
+		local, _ := discovery.ClassifyHost(u.Hostname(), p.Roster.SharedAddresses())
 		if local {
 			u.Path += suffixFor(p, m.ID)
 		}
@@ -71,8 +71,8 @@ func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
 
 // suffixFor returns the same suffix for all nodes on the machine of a peer, or "" on this machine.
 func suffixFor(p Peers, peer string) string {
-	machines, _ := p.Machines()
-	if machines[peer] == machines[p.ID()] {
+	machines, _ := p.Roster.Machines()
+	if machines[peer] == machines[p.Roster.ID()] {
 		return ""
 	}
 	first := peer
@@ -93,7 +93,7 @@ func (i *isolation) isOnThisMachine(queue string) bool {
 	if err != nil || isOnOtherMachine(queue) {
 		return false
 	}
-	local, _ := discovery.ClassifyHost(u.Hostname(), i.peers.SharedAddresses())
+	local, _ := discovery.ClassifyHost(u.Hostname(), i.peers.Roster.SharedAddresses())
 	return local
 }
 

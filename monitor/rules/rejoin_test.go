@@ -32,9 +32,9 @@ func inRejoinHarness(t *testing.T, interval time.Duration, rules string, test fu
 			peers:         newFakeCluster("n1", "n2"),
 		}
 		h.island.ruler.opts.Transport = h.outageHarness
-		h.island.ruler.publishIslandReports(h.peers.nodes[1])
+		h.island.ruler.publishIslandReports(h.peers.nodes[1].components())
 		h.leader.stop()
-		h.ruler.opts.Peers, h.ruler.peers = h.peers.nodes[0], h.peers.nodes[0]
+		h.ruler.opts.Peers, h.ruler.peers = h.peers.nodes[0].components(), h.peers.nodes[0].components()
 		h.startLeader()
 		test(t, h)
 	})

@@ -52,7 +52,7 @@ const (
 // notifier sends one batch at a time per Alertmanager, so alerts stay in order, and an Alertmanager
 // that is down does not delay the others. Safe for concurrent use.
 type alertRelay struct {
-	peers         Peers // May be nil.
+	peers         Peers
 	term          uint64
 	confirmLeader func(ctx context.Context, retryFor time.Duration) error
 	requests      *prometheus.CounterVec
@@ -214,7 +214,7 @@ func (r *alertRelay) askPeer(ctx context.Context, b batch, id string) (status in
 		relayParamURL:     {target},
 		relayParamRelabel: {strconv.FormatBool(b.sendDirect == nil)},
 	}
-	resp, err := r.peers.AskPeer(ctx, id, http.MethodPost, relayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
+	resp, err := r.peers.RPC.AskPeer(ctx, id, http.MethodPost, relayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
 	if err != nil {
 		return 0, err
 	}

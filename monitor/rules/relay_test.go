@@ -24,8 +24,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -76,6 +76,7 @@ func relabeled(names ...string) (out []string) {
 // emptyState is a State without stored groups.
 type emptyState struct{ State }
 
+func (emptyState) Changed(string) <-chan struct{}  { return nil }
 func (emptyState) Values(string) map[string][]byte { return nil }
 
 // startRelay starts a node for each configuration. The first one is the leader.
@@ -94,7 +95,7 @@ func startRelayIn(t *testing.T, o TermOptions, configs ...string) *relayHarness 
 		sd, err := discovery.CreateAndRegisterSDMetrics(reg)
 		require.NoError(t, err)
 		r, err := New(Options{
-			Cluster: p, Peers: p, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
+			Cluster: p, Peers: p.components(), Watcher: emptyState{}, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
 			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
 			Parser: parser.NewParser(parser.Options{}),
 		})
@@ -187,7 +188,7 @@ func (f fakeAlertmanagers) RoundTrip(req *http.Request) (*http.Response, error) 
 		}
 	}
 	h.mu.Unlock()
-	if cluster.Sleep(req.Context(), latency); req.Context().Err() != nil {
+	if timeutil.Sleep(req.Context(), latency); req.Context().Err() != nil {
 		return nil, req.Context().Err()
 	}
 	return &http.Response{StatusCode: status, Body: http.NoBody}, nil

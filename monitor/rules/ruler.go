@@ -20,10 +20,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -32,8 +32,7 @@ const (
 	confirmRetryDelay = 50 * time.Millisecond // After a failure to confirm leadership.
 )
 
-// Cluster is the part of island.RulerView that a Ruler uses. The methods are documented there and
-// at cluster.Node.
+// Cluster is the part of island.RulerView that a Ruler uses. The methods are documented there.
 type Cluster interface {
 	WhileRuling(fn func(context.Context, TermOptions))
 	ConfirmLeader(ctx context.Context) error
@@ -44,7 +43,7 @@ type Cluster interface {
 // Options configures a Ruler. All fields are required unless marked optional.
 type Options struct {
 	Cluster Cluster
-	// Peers relays alerts and compares rules. Optional: without it, the leader acts on its own.
+	// Peers relays alerts and compares rules.
 	Peers Peers
 	// Appendable receives the samples that rules record, together with the rule state. It must
 	// honor appender.WithParams, as *appender.Appendable does. State reads that state back. Engine
@@ -54,17 +53,15 @@ type Options struct {
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
 	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
-	// that a term starts while those are down. Optional: the default is Source.
+	// that a term starts while those are down.
 	LocalSource storage.Queryable
-	// Pushes tells which series are pushed, as *fsm.FSM does. Optional: without it, no rule is paused.
+	// Pushes tells which series are pushed, as *fsm.FSM does.
 	Pushes PushState
-	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
-	// they take effect with the next reload or term.
+	// Watcher signals changes of the rule groups that are stored in State.
 	Watcher kv.Watcher
 	// Suspects quarantines rules that may have crashed other nodes. Optional.
 	Suspects *quarantine.Quarantine
 	// Scraper tells when this node, as an island, has stored a scrape of every target.
-	// Optional: without it, an island that lacks samples waits for a fixed time.
 	Scraper interface{ AwaitIslandScrapes(context.Context) error }
 	// Parser must be the parser that Engine uses.
 	Parser parser.Parser
@@ -132,14 +129,8 @@ func (m channelMutex) Unlock() { <-m }
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
 // evaluated before the first configuration is applied. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
-	if o.LocalSource == nil {
-		o.LocalSource = o.Source
-	}
-	r := &Ruler{opts: o, agreement: rollout.NewRegistry(""), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r := &Ruler{opts: o, agreement: o.Peers.Agreement, logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.cluster, r.peers = o.Cluster, o.Peers
-	if o.Peers != nil {
-		r.agreement = o.Peers.Agreement()
-	}
 	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
@@ -151,10 +142,8 @@ func New(o Options) (*Ruler, error) {
 	}
 	r.registerNoAlertmanager(o.Registerer)
 	r.isolation = &isolation{peers: r.peers, discovery: r.discovery}
-	if o.Peers != nil {
-		r.joinPeers(o.Peers)
-		r.watching.Go(func() { r.isolation.watch(r.stopping) })
-	}
+	r.joinPeers(o.Peers)
+	r.watching.Go(func() { r.isolation.watch(r.stopping) })
 	storedChanged := r.storedChanged() // Before anything reads the groups.
 	r.watching.Go(func() { r.watch(storedChanged) })
 	o.Cluster.WhileRuling(r.lead)
@@ -193,7 +182,7 @@ func (r *Ruler) watch(storedChanged <-chan struct{}) {
 			start := time.Now()
 			r.applyStored()
 			// An update parses all rules, so a series of changes could otherwise occupy a CPU.
-			cluster.Sleep(r.stopping, min(time.Since(start), maxUpdatePause))
+			timeutil.Sleep(r.stopping, min(time.Since(start), maxUpdatePause))
 		}
 	}
 }
@@ -219,7 +208,7 @@ func (r *Ruler) lead(ctx context.Context, o TermOptions) {
 		}
 		t := r.startTerm(ctx, o)
 		if t == nil {
-			cluster.Sleep(evaluating, startRetryDelay)
+			timeutil.Sleep(evaluating, startRetryDelay)
 			continue
 		}
 		r.awaitRestart(evaluating, t, timedOut)
@@ -277,7 +266,7 @@ func (r *Ruler) confirmLeader(ctx context.Context, retryFor time.Duration) error
 		if err == nil || time.Since(start) >= retryFor {
 			return err
 		}
-		if cluster.Sleep(ctx, confirmRetryDelay); ctx.Err() != nil {
+		if timeutil.Sleep(ctx, confirmRetryDelay); ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const tickGroup = "groups: [{name: g, interval: 2s, rules: [{record: tick, expr: time()}]}]"
@@ -25,7 +25,7 @@ type slowQuorum struct {
 }
 
 func (q slowQuorum) ConfirmLeader(ctx context.Context) error {
-	cluster.Sleep(ctx, q.latency)
+	timeutil.Sleep(ctx, q.latency)
 	return ctx.Err()
 }
 

@@ -68,9 +68,6 @@ func (r *Ruler) FileGroups(id rulestore.ID) (groups []rulestore.Group) {
 
 // storedChanged returns a channel that is closed at the next change of the stored groups.
 func (r *Ruler) storedChanged() <-chan struct{} {
-	if r.opts.Watcher == nil {
-		return nil
-	}
 	return r.opts.Watcher.Changed(rulestore.Stored.Prefix())
 }
 

@@ -107,7 +107,6 @@ func TestStoredGroupIsCleanedUpWithoutMajorityRules(t *testing.T) {
 	s.store("ns", "deleted", "")
 	s.configure("groups: []")
 	s.failOver()
-	s.ruler.opts.Peers = struct{ Peers }{}
 	s.ruler.agreement.Set(rollout.Rules, nil) // No voter has reported a hash.
 	require.False(t, s.leader.hasMajorityRules())
 

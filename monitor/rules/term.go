@@ -143,10 +143,10 @@ func (t *term) start() error {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}
 	}
-	if t.IslandMode && !t.notBefore.IsZero() && t.ruler.opts.Scraper != nil {
+	if t.IslandMode && !t.notBefore.IsZero() {
 		t.catchUps.Go(func() { t.evaluateAfterFirstScrapes(background) })
 	}
-	if !t.IslandMode && t.ruler.opts.Peers != nil {
+	if !t.IslandMode {
 		t.running.Go(func() { t.collectIslandReports(background) })
 	}
 	t.running.Go(func() { t.runCleanup(background) })

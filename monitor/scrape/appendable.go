@@ -26,7 +26,7 @@ import (
 type scrapeAppendable struct {
 	storage.AppendableV2
 	queue *commitQueue
-	clock trustedClock
+	clock func() (now time.Time, clockOff bool) // See peers.Clock.TrustedTime.
 	// keepsMarkers reports whether to store the final stale markers of a loop.
 	keepsMarkers func(*loop) bool
 	ctx          context.Context

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -99,7 +99,7 @@ func (a *attempt) run() {
 	if a.declined && l.Interval >= minMoveInterval {
 		// After a timeout, the next scrape may be due already. It belongs to the next owner.
 		s.wakeUp()
-		cluster.Sleep(s.ctx, memberPollInterval)
+		timeutil.Sleep(s.ctx, memberPollInterval)
 	}
 }
 
@@ -199,9 +199,9 @@ func (a *attempt) verdict(ctx context.Context) outcome {
 // later displace the successful scrape of another node.
 func (s *Scraper) awaitContact(ctx context.Context) {
 	var settled time.Time
-	for start := time.Now(); time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
+	for start := time.Now(); time.Since(start) < s.maxStall; timeutil.Sleep(ctx, settleTime/10) {
 		own := s.standing.get()
-		if own.independent || time.Since(s.cluster.LastLeaderContact()) > maxContactAge {
+		if own.independent || time.Since(s.cluster.Roster.LastLeaderContact()) > maxContactAge {
 			settled = time.Now().Add(settleTime)
 		}
 		if time.Now().After(settled) || own.isIsland || ctx.Err() != nil || s.ctx.Err() != nil {

@@ -23,12 +23,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
-// lonePeer is the cluster of a Quarantine on a single node.
-type lonePeer struct{ *testnode.Peer }
-
-func (p lonePeer) Servers() []string               { return []string{p.ID()} }
-func (lonePeer) AddStatusField(string, func() any) {}
-
 // A crash is blamed on a large response, but not on targets for which the node is only waiting.
 func TestWaitingScrapeIsNotBlamedForCrash(t *testing.T) {
 	sent := map[string]string{"silent": "", "streaming": "a 1\n", "large": strings.Repeat("# padding\n", 500_000)}
@@ -52,8 +46,9 @@ func TestWaitingScrapeIsNotBlamedForCrash(t *testing.T) {
 	dir := t.TempDir()
 	file, _ := quarantine.OpenInflight(filepath.Join(dir, "work"), func(err error) { t.Error(err) })
 	t.Cleanup(func() { require.NoError(t, file.Close()) })
+	lone := testnode.Lone("n1")
 	q := quarantine.New(quarantine.Options{
-		Cluster: lonePeer{testnode.NewNetwork("n1").Peers[0]}, Dir: dir, File: file, Logger: testnode.Logger(t), Registerer: prometheus.NewRegistry(),
+		Roster: lone, RPC: lone, Reporter: lone, Dir: dir, File: file, Logger: testnode.Logger(t), Registerer: prometheus.NewRegistry(),
 	})
 	q.Start()
 	t.Cleanup(func() { require.NoError(t, q.Stop()) })

@@ -16,15 +16,10 @@ import (
 // this machine's clock. It is less than the offset of any clock that is considered wrong.
 const maxStampAge = 4 * time.Second
 
-// trustedClock is the part of *cluster.Node that knows the time of the cluster.
-type trustedClock interface {
-	TrustedTime() (now time.Time, clockOff bool)
-}
-
 // withTrustedTime corrects the timestamps of a scrape while this node's clock is wrong. It must be
 // called right after Prometheus has chosen the scrape's timestamp.
-func withTrustedTime(app storage.AppenderV2, clock trustedClock) storage.AppenderV2 {
-	trusted, off := clock.TrustedTime()
+func withTrustedTime(app storage.AppenderV2, trustedTime func() (time.Time, bool)) storage.AppenderV2 {
+	trusted, off := trustedTime()
 	if !off {
 		return app
 	}

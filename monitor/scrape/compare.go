@@ -152,7 +152,7 @@ func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load()
 // runComparisons compares the targets of the nodes whenever they change, until s.ctx is done.
 func (s *Scraper) runComparisons() {
 	for s.ctx.Err() == nil {
-		changed := s.cluster.MembersChanged()
+		changed := s.cluster.Roster.MembersChanged()
 		next := recheckInterval
 		if s.comparer.isOutdated() {
 			changed, next = nil, compareInterval
@@ -175,13 +175,13 @@ func (c *discoveryComparer) isOutdated() bool {
 	if len(c.peers) > len(c.latest().lists) {
 		c.forgetRemovedNodes()
 	}
-	return !c.settled || !slices.Equal(c.inputs, c.hashes(c.own.Load(), c.client.Members()))
+	return !c.settled || !slices.Equal(c.inputs, c.hashes(c.own.Load(), c.client.Roster.Members()))
 }
 
 func (c *discoveryComparer) hashes(own *inventory, members []cluster.Member) []nodeHashes {
 	all := []nodeHashes{{targets: own.hash, sources: own.withheld.sources.hash}}
 	for _, m := range members {
-		if m.ID == c.client.ID() {
+		if m.ID == c.client.Roster.ID() {
 			continue
 		}
 		targets, _ := targetsAttribute.Get(m).LastKnown()
@@ -195,12 +195,12 @@ func (c *discoveryComparer) hashes(own *inventory, members []cluster.Member) []n
 // It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
-	own, before, members := c.own.Load(), c.latest(), c.client.Members()
+	own, before, members := c.own.Load(), c.latest(), c.client.Roster.Members()
 	c.inputs, c.settled = c.hashes(own, members), true
 	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
 	var others []uint64 // The targets of the participating peers that differ from this node.
 	for _, m := range members {
-		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.client.ID() || hash == "" {
+		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.client.Roster.ID() || hash == "" {
 			continue
 		}
 		o := cmp.Or(c.peers[m.ID], &peerTargets{})
@@ -260,7 +260,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 
 // forgetRemovedNodes drops the targets of the nodes that are no longer members of the cluster.
 func (c *discoveryComparer) forgetRemovedNodes() {
-	members, _ := c.client.Machines()
+	members, _ := c.client.Roster.Machines()
 	before := len(c.peers)
 	maps.DeleteFunc(c.peers, func(id string, _ *peerTargets) bool {
 		_, isMember := members[id]

@@ -18,7 +18,7 @@ func (twoMachines) Machines() (map[string]string, bool) {
 
 func TestTargetsOfRemovedNodesAreForgotten(t *testing.T) {
 	c := discoveryComparer{
-		client: &peerClient{Cluster: twoMachines{newFakeCluster()}},
+		client: &peerClient{Cluster: FakeCluster(twoMachines{newFakeCluster()})},
 		peers:  map[string]*peerTargets{"down": {}, "removed": {}},
 	}
 	c.own = &atomic.Pointer[inventory]{}

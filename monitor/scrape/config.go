@@ -75,8 +75,8 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 // and the loaded one would give them up. s.configMu must be held.
 func (s *Scraper) effectiveJobs() jobConfigs {
 	v, jobs, running := s.agreement.Binding(), maps.Clone(s.loaded), s.effective.Load()
-	_, manyMachines := s.cluster.Machines()
-	shared := s.cluster.SharedAddresses()
+	_, manyMachines := s.cluster.Roster.Machines()
+	shared := s.cluster.Roster.SharedAddresses()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
 		if v.Agreed[rollout.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines, shared) && !s.inventory.Load().onlyPinned[name] {

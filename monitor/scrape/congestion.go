@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // If the nodes cannot apply the scrapes as fast as they parse them, a whole interval of samples piles up
@@ -48,7 +48,7 @@ func (a *attempt) awaitLog() bool {
 	// The delayed scrapes start one by one, or they would be the next backlog.
 	s.schedule.awaitTurn(ctx, func() {
 		for s.isCongested() && ctx.Err() == nil {
-			cluster.Sleep(ctx, congestionPollInterval)
+			timeutil.Sleep(ctx, congestionPollInterval)
 		}
 	})
 	a.start = time.Now()

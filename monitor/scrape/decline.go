@@ -114,7 +114,7 @@ func (s *Scraper) updateDeclined() {
 		next.targetList = newTargetList(slices.Sorted(maps.Keys(set)))
 	}
 	if s.declined.Swap(next).hash != next.hash {
-		s.cluster.AttributesChanged() // The change moves targets, so the peers must know at once.
+		s.cluster.Reporter.AttributesChanged() // The change moves targets, so the peers must know at once.
 	}
 }
 

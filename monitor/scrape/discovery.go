@@ -10,7 +10,7 @@ import (
 
 	promdiscovery "github.com/prometheus/prometheus/discovery"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 )
 
@@ -48,7 +48,7 @@ func (s *Scraper) startDiscovery(jobs jobConfigs) error {
 func awaitResults(ctx context.Context, pending discovery.Set) {
 	ctx, cancel := context.WithTimeout(ctx, maxQueuedDiscoveryWait)
 	defer cancel()
-	for lastQueued := time.Now(); ctx.Err() == nil; cluster.Sleep(ctx, maxDiscoveryWait/30) {
+	for lastQueued := time.Now(); ctx.Err() == nil; timeutil.Sleep(ctx, maxDiscoveryWait/30) {
 		pending = slices.DeleteFunc(pending, func(m *discovery.Mechanism) bool { return !m.FirstResult().IsZero() })
 		if slices.ContainsFunc(pending, (*discovery.Mechanism).Queued) {
 			lastQueued = time.Now()

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // slowDiscovery delivers its groups after a delay.
@@ -30,7 +30,7 @@ func (d slowDiscovery) NewDiscoverer(discovery.DiscovererOptions) (discovery.Dis
 }
 
 func (d slowDiscovery) Run(ctx context.Context, up chan<- []*targetgroup.Group) {
-	cluster.Sleep(ctx, d.delay)
+	timeutil.Sleep(ctx, d.delay)
 	select {
 	case <-ctx.Done():
 	case up <- d.StaticConfig:

@@ -63,8 +63,8 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 			Help: "The leader's checks for removed targets in which a request to a node or a commit failed.",
 		}),
 	}
-	node.HandlePeers(presencePath, serveJSON(s.presence))
-	node.WhileLeading(e.run)
+	node.RPC.HandlePeers(presencePath, serveJSON(s.presence))
+	node.Leadership.WhileLeading(e.run)
 	s.hasEnder.Store(true)
 }
 
@@ -80,7 +80,7 @@ func (e *targetEnder) run(ctx context.Context, term uint64) {
 				e.scraper.logger.Warn("Cannot write the stale markers of removed targets, will retry", "err", err)
 			}
 		}
-		cluster.Sleep(ctx, wait.Truncate(minEndInterval)-minEndInterval+timeutil.Until(minEndInterval))
+		timeutil.Sleep(ctx, wait.Truncate(minEndInterval)-minEndInterval+timeutil.Until(minEndInterval))
 	}
 }
 
@@ -104,7 +104,7 @@ func (e *targetEnder) resolve(ctx context.Context, term uint64, idle []entry.Scr
 		return nil
 	}
 	poll, askErr := e.ask(ctx, idle)
-	jobs := e.node.Agreement().View().Agreed[rollout.Jobs]
+	jobs := e.node.Settings.Agreement().View().Agreed[rollout.Jobs]
 	var forget kv.Changes
 	var commits errgroup.Group
 	commits.SetLimit(maxParallelEnds)
@@ -118,7 +118,7 @@ func (e *targetEnder) resolve(ctx context.Context, term uint64, idle []entry.Scr
 	}
 	err := errors.Join(askErr, commits.Wait())
 	if !forget.Empty() {
-		err = errors.Join(err, e.node.Put(ctx, term, forget))
+		err = errors.Join(err, e.node.Requests.Put(ctx, term, forget))
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func (e *targetEnder) end(ctx context.Context, term uint64, t entry.ScrapeSlot, 
 	t.At = at
 	b.SetWriteOptions(entry.WriteOptions{Term: term, Slot: t})
 	b.MarkMissingSeries()
-	out, err := b.Commit(ctx, e.node)
+	out, err := b.Commit(ctx, e.node.Requests)
 	if err != nil {
 		return fmt.Errorf("end a target of job %q: %w", t.Job, err)
 	}
@@ -148,7 +148,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 	for _, t := range targets {
 		q[t.Job] = append(q[t.Job], t.Target)
 	}
-	members := e.node.Members()
+	members := e.node.Roster.Members()
 	reports, errs := make([]presenceReport, len(members)), make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
@@ -163,7 +163,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 		})
 	}
 	requests.Wait()
-	voters := e.node.Voters()
+	voters := e.node.Roster.Voters()
 	poll := presencePoll{at: time.Now(), asked: len(members), voters: peers.Tally[presenceReport]{Voters: len(voters)}}
 	for i, r := range reports {
 		if r == nil {

@@ -32,6 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -64,7 +65,7 @@ func (n *failoverNode) Propose(ctx context.Context, entry []byte) (fsm.Result, e
 	if n.crashed.Load() {
 		return fsm.Result{}, cluster.ErrStopped
 	}
-	if cluster.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load()))); ctx.Err() != nil {
+	if timeutil.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load()))); ctx.Err() != nil {
 		return fsm.Result{}, ctx.Err()
 	}
 	return n.Solo.Propose(ctx, entry)
@@ -100,9 +101,9 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		sd, err := discovery.CreateAndRegisterSDMetrics(n.registry)
 		require.NoError(t, err)
 		n.Scraper, err = scrape.New(scrape.Options{
-			Cluster: n, Records: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
+			Cluster: scrape.FakeCluster(n), Records: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
 			StoredLabels: c.FSM.StoredLabels,
-			Appendable:   appender.New(appender.Options{FSM: c.FSM, Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
+			Appendable:   appender.New(appender.Options{FSM: c.FSM, Clock: testnode.Lone("n1"), Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
 			Scrape:       promscrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 		})
 		require.NoError(t, err)

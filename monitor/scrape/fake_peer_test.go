@@ -4,10 +4,12 @@
 package scrape
 
 import (
+	"context"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -17,7 +19,29 @@ type NoIsland struct{}
 func (NoIsland) IslandRole() (isIsland, covered bool) { return false, false }
 func (NoIsland) SetLacksTargets(bool)                 {}
 
-// FakePeer adds the rest of Cluster to a testnode.Peer, except for WhileLeading and ReadIndex,
+// FakeComponents is a fake that stands in for all components of a node.
+type FakeComponents interface {
+	Roster
+	Reporter
+	Island
+	health.Registry
+	transport.PeerHTTP
+	Agreement() *rollout.Registry
+	Ready() error
+	ReadIndex(context.Context) (uint64, error)
+	TrustedTime() (now time.Time, clockOff bool)
+	WhileLeading(fn func(ctx context.Context, term uint64))
+}
+
+// FakeCluster returns n as the components of a node.
+func FakeCluster(n FakeComponents) Cluster {
+	return Cluster{
+		Roster: n, Reporter: n, Island: n, Health: n, RPC: n, Agreement: n.Agreement(),
+		Ready: n.Ready, ReadIndex: n.ReadIndex, TrustedTime: n.TrustedTime, WhileLeading: n.WhileLeading,
+	}
+}
+
+// FakePeer adds the rest of FakeComponents to a testnode.Peer, except for WhileLeading and ReadIndex,
 // which need a log.
 type FakePeer struct {
 	*testnode.Peer

@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // firstScrapesPollInterval is how often AwaitIslandScrapes checks the targets.
@@ -18,7 +18,7 @@ const firstScrapesPollInterval = 250 * time.Millisecond
 func (s *Scraper) AwaitIslandScrapes(ctx context.Context) error {
 	start := time.Now()
 	scraped := map[targetID]bool{}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, firstScrapesPollInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, firstScrapesPollInterval) {
 		s.schedule.addScraped(scraped, start)
 		if s.inventory.Load().isScrapedByIsland(scraped) {
 			return nil

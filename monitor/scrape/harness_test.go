@@ -39,16 +39,20 @@ type scrapeNode struct {
 	ownMachine bool // Whether to pretend that each node has its own machine.
 }
 
-// Machines overrides the cluster's result, so that nodes on loopback can appear to be on different
-// machines.
-func (n *scrapeNode) Machines() (map[string]string, bool) {
-	machines, many := n.Node.Machines()
+// spreadRoster makes nodes on loopback appear to be on different machines.
+type spreadRoster struct{ *cluster.Roster }
+
+func (r spreadRoster) Machines() (map[string]string, bool) {
+	machines, many := r.Roster.Machines()
 	for id := range machines {
-		if n.ownMachine {
-			machines[id], many = id, true
-		}
+		machines[id], many = id, true
 	}
 	return machines, many
+}
+
+// PublishAttribute completes scrape.Island.
+func (n *scrapeNode) PublishAttribute(name string, value func() any) {
+	n.Reporter.PublishAttribute(name, value)
 }
 
 // startScrapers starts a three-node cluster that scrapes with the given configuration, in which
@@ -79,11 +83,15 @@ func (n *scrapeNode) start(mode scrape.ShardMode) {
 	n.t.Helper()
 	sd, err := discovery.CreateAndRegisterSDMetrics(n.Registry)
 	require.NoError(n.t, err)
+	components := scrape.ClusterOf(n.Node.Node, n)
+	if n.ownMachine {
+		components.Roster = spreadRoster{n.Roster}
+	}
 	n.scraper, err = scrape.New(scrape.Options{
 		Records: n.FSM,
-		Cluster: n, Mode: mode, SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
+		Cluster: components, Mode: mode, SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
 		Appendable: appender.New(appender.Options{
-			FSM: n.FSM, Proposer: n, Registerer: n.Registry, ZeroSamples: true,
+			FSM: n.FSM, Clock: testnode.Lone("n1"), Proposer: n.Requests, Registerer: n.Registry, ZeroSamples: true,
 			Timeout: time.Hour, // Stop must not wait for this timeout, even on the last node.
 		}),
 		Scrape: promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},

@@ -25,10 +25,10 @@ var waitingField = attribute.NewField[int64]("waiting_targets")
 // registerHealth registers the health checks and the metrics that show which targets this node or
 // the cluster fails to scrape.
 func (s *Scraper) registerHealth(metrics promauto.Factory) {
-	s.cluster.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
-	s.cluster.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
-	s.cluster.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
-	waitingField.Publish(s.cluster, s.schedule.waiting.Load)
+	s.cluster.Health.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
+	s.cluster.Health.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
+	s.cluster.Health.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
+	waitingField.Publish(s.cluster.Reporter, s.schedule.waiting.Load)
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node.",

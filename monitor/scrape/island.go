@@ -22,14 +22,14 @@ type islandFitness struct {
 // islandRole returns the role of this node, and tells island mode whether it lacks targets.
 func (s *Scraper) islandRole(peers *comparison) (isIsland, covered bool) {
 	f, declined := &s.islandFitness, s.declined.Load()
-	isIsland, covered = s.cluster.IslandRole()
+	isIsland, covered = s.cluster.Island.IslandRole()
 	f.lacked = f.lacked && isIsland || peers.lacking > 0 || declined.suspected > 0 && !peers.allDecline(declined.keys)
 	if isIsland {
 		f.lostJob = s.hasLostJob(f.lostJob)
 	} else if !covered && s.cluster.Ready() == nil {
 		f.lostJob = false
 	}
-	s.cluster.SetLacksTargets(f.lacked || f.lostJob)
+	s.cluster.Island.SetLacksTargets(f.lacked || f.lostJob)
 	return isIsland, covered
 }
 
@@ -62,6 +62,6 @@ func (s *Scraper) hasLostJob(before bool) bool {
 // the nodes with which it shares the targets.
 func (s *Scraper) mayHaveRivals(partners []string) bool {
 	return slices.ContainsFunc(s.agreement.View().Voters, func(id string) bool {
-		return id != s.cluster.ID() && !slices.Contains(partners, id) && !s.cluster.Exited(id)
+		return id != s.cluster.Roster.ID() && !slices.Contains(partners, id) && !s.cluster.Roster.Exited(id)
 	})
 }

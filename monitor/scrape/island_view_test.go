@@ -14,7 +14,7 @@ import (
 
 // fakeIsland is the view of a node in island mode.
 type fakeIsland struct {
-	Cluster
+	FakeComponents
 	lacksTargets bool
 }
 
@@ -24,8 +24,8 @@ func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lack
 
 // asIsland returns the assignment that n would have as an island whose peers decline the given targets.
 func (n *fakeNode) asIsland(declined keySets) (_ *assignment, lacksTargets bool) {
-	view := &fakeIsland{Cluster: n}
-	s := &Scraper{cluster: view, manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
+	view := &fakeIsland{FakeComponents: n}
+	s := &Scraper{cluster: FakeCluster(view), manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
 	s.comparer.result.Store(&comparison{declined: declined})
 	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), suspected: 1})
 	s.participation.Store(n.participation.Load())

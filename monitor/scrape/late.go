@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/admission"
 )
 
@@ -121,7 +121,7 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 		cancel()
 	}
 	took := s.lastDuration(l, time.Now()) * 21 / 20
-	cluster.Sleep(ctx, time.Until(m.due.Add(min(took, l.Interval-took))))
+	timeutil.Sleep(ctx, time.Until(m.due.Add(min(took, l.Interval-took))))
 }
 
 // awaitTurn starts late scrapes one by one, and only when the running scrapes leave a CPU free.

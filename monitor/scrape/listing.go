@@ -136,7 +136,7 @@ func (s *Scraper) askShares(ctx context.Context, nodes []string, start time.Time
 	for i, id := range nodes {
 		requests.Go(func() {
 			q := shareQuery{Period: time.Since(start), Job: job}
-			if id == s.cluster.ID() {
+			if id == s.cluster.Roster.ID() {
 				reports[i] = s.schedule.share(q)
 			} else if err := s.peers.call(ctx, cluster.Member{ID: id}, sharePath, q, &reports[i]); err != nil {
 				errs[i] = fmt.Errorf("node %s: %w", id, err)

@@ -10,11 +10,11 @@ import (
 
 	"github.com/prometheus/prometheus/scrape"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // loop is a scrape loop of Prometheus. A reload replaces it. Only the goroutine of its target may use
@@ -71,7 +71,7 @@ func (s *Scraper) retire(l, next *loop) {
 		return // The target has only moved, so its cache can be freed at once.
 	}
 	s.running.Go(func() {
-		cluster.Sleep(l.Pool, time.Until(l.due(time.Now()).Add(l.Interval)))
+		timeutil.Sleep(l.Pool, time.Until(l.due(time.Now()).Add(l.Interval)))
 		l.End()
 	})
 }

@@ -97,7 +97,7 @@ func TestMemberPolicy(t *testing.T) {
 
 func TestNodeFollowsTheNewestCommittedSet(t *testing.T) {
 	c := newFakeCluster(scraping("n1")...)
-	s := &Scraper{cluster: c}
+	s := &Scraper{cluster: FakeCluster(c)}
 	s.connectPeers(promauto.With(nil))
 	c.members[0].Told[membersAttribute.Name()] = json.RawMessage(`{"version":1,"nodes":["n1","n2","n3"]}`)
 	require.Equal(t, []string{"n1", "n2", "n3"}, s.currentAssignment().members, "a partitioned node takes over nothing")

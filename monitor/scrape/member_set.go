@@ -36,11 +36,11 @@ var (
 // ReplicateMembers makes this node, whenever it is the leader, commit the set of nodes that share
 // the targets. All nodes of a cluster must call it before Start, or none.
 func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
-	membersAttribute.PublishOptional(node, func() (memberSet, bool) {
+	membersAttribute.PublishOptional(node.Reporter, func() (memberSet, bool) {
 		set, found, err := membersKey.Get(state)
 		return set, found && err == nil
 	})
-	node.WhileLeading(func(term context.Context, _ uint64) { s.maintainMembers(term, node, state) })
+	node.Leadership.WhileLeading(func(term context.Context, _ uint64) { s.maintainMembers(term, node, state) })
 }
 
 // maintainMembers keeps membersKey up to date during a leadership term.
@@ -49,9 +49,9 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 	var ramp rampPolicy
 	start := time.Now()
 	for term.Err() == nil {
-		changed := node.MembersChanged()
+		changed := node.Roster.MembersChanged()
 		current, _, _ := membersKey.Get(state) // An undecodable set is replaced.
-		o := s.observeMembers(node)
+		o := s.observeMembers(node.Roster)
 		if o.progress.Before(start) {
 			o.progress = start // A term starts with a commit.
 		}
@@ -73,26 +73,18 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set memberSet) {
 	var changes kv.Changes
 	membersKey.Set(&changes, set)
-	err := node.PutAsLeader(entry.WithUrgency(term), changes)
+	err := node.Requests.PutAsLeader(entry.WithUrgency(term), changes)
 	if err == nil {
 		return
 	}
-	cluster.Sleep(term, memberPollInterval)
+	timeutil.Sleep(term, memberPollInterval)
 	if term.Err() == nil { // Otherwise a change of the leader was the cause.
 		s.memberFailures.Inc()
 		s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", set.Nodes, "err", err)
 	}
 }
 
-// memberSource is s.cluster, or the node that was passed to ReplicateMembers.
-type memberSource interface {
-	ID() string
-	Leader() (id string, ok bool)
-	Members() []cluster.Member
-	LastLeaderContact() time.Time
-}
-
-func (s *Scraper) observeMembers(c memberSource) observation {
+func (s *Scraper) observeMembers(c Roster) observation {
 	now := time.Now()
 	leader, _ := c.Leader()
 	return observation{
@@ -112,7 +104,7 @@ func (s *Scraper) currentMembers(live []cluster.Member) memberSet {
 		}
 	}
 	if newest.Version == 0 {
-		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster))
+		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster.Roster))
 	}
 	s.members.Store(&newest)
 	return newest

@@ -83,7 +83,7 @@ func (c *peerClient) reportFailure(ctx context.Context, msg string, m cluster.Me
 // cannot pass a request back and forth.
 func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id, path := r.FormValue("node"), r.FormValue("path")
-	members := c.Members()
+	members := c.Roster.Members()
 	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.ID == id && !m.Stale })
 	switch {
 	case i < 0:
@@ -113,7 +113,7 @@ func (c *peerClient) ask(ctx context.Context, m cluster.Member, path string, bod
 
 // route returns how to reach a path of m: through the node that relays its reports, if any.
 func (c *peerClient) route(m cluster.Member, path string) (client transport.JSONClient, id, uri string) {
-	client = transport.JSONClient{AskPeer: c.AskPeer, MaxBytes: maxResponseBytes}
+	client = transport.JSONClient{AskPeer: c.RPC.AskPeer, MaxBytes: maxResponseBytes}
 	if m.Relay == "" {
 		return client, m.ID, path
 	}

@@ -30,7 +30,7 @@ func (s *Scraper) runAssignment() {
 	handingOver, withholding := handover{}, &withholder{}
 	var nextRead time.Time
 	for {
-		reclassified := c.setSharedAddresses(s.cluster.SharedAddresses())
+		reclassified := c.setSharedAddresses(s.cluster.Roster.SharedAddresses())
 		allJobs := s.retryPools.Swap(false)
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
 			c.jobs, allJobs = jobs, true
@@ -46,7 +46,7 @@ func (s *Scraper) runAssignment() {
 			nextRead = time.Now().Add(s.discoveryInterval)
 		}
 		s.updateDeclined()
-		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
+		changed, now := s.cluster.Roster.MembersChanged(), s.currentAssignment()
 		now.withheld = withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer)
 		inv := s.inventory.Load()
 		handedOver := handingOver.finish(inv, s.comparer.latest())
@@ -78,16 +78,16 @@ func (s *Scraper) runAssignment() {
 // remove it, so that no scrape is missed.
 func (s *Scraper) currentAssignment() *assignment {
 	peers := s.comparer.latest()
-	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
+	now := &assignment{self: s.cluster.Roster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
 	now.declined[now.self] = s.declined.Load().keys
 	if len(now.declined[now.self]) > 0 {
 		now.turn = time.Duration(time.Now().UnixNano()).Truncate(turnPeriod)
 	}
-	if machines, many := s.cluster.Machines(); many {
+	if machines, many := s.cluster.Roster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
-	live := s.cluster.Members()
+	live := s.cluster.Roster.Members()
 	s.machines.update(now.machines, live)
 	majorityGone := 2*len(live) <= len(s.agreement.View().Voters)
 	isIsland, covered := s.islandRole(peers)
@@ -100,7 +100,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	now.shares = set.Shares
 	isMember := slices.Contains(members, now.self)
 	own := s.updateParticipation(s.cluster.Ready(), isMember)
-	leader, known := s.cluster.Leader()
+	leader, known := s.cluster.Roster.Leader()
 	awaitsRemoval := isMember && own.wasReady && known
 	takesShare := !covered && (own.offers || awaitsRemoval)
 	now.members = without(members, now.self)

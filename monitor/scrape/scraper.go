@@ -7,12 +7,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"net/http"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,9 +25,6 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 	"github.com/prometheus/prometheus/util/logging"
 
-	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -40,29 +34,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 )
-
-// Cluster is the part of *island.ScraperView that a Scraper uses. The methods are documented there
-// and at cluster.Node.
-type Cluster interface {
-	memberSource
-	trustedClock
-	attribute.Publisher
-	attribute.FieldPublisher
-	health.Registry
-	rollout.Provider
-	Ready() error
-	ReadIndex(context.Context) (uint64, error)
-	Exited(id string) bool
-	MembersChanged() <-chan struct{}
-	Machines() (byNode map[string]string, many bool)
-	SharedAddresses() []netip.Addr
-	HandlePeers(pattern string, h http.Handler)
-	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
-	AttributesChanged()
-	WhileLeading(fn func(ctx context.Context, term uint64))
-	IslandRole() (isIsland, covered bool)
-	SetLacksTargets(bool)
-}
 
 // Options configures a Scraper.
 type Options struct {
@@ -199,7 +170,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.started = time.Now()
 	s.appendable.keepsMarkers = s.endsOwnSeries
-	s.appendable.clock = s.cluster
+	s.appendable.clock = s.cluster.TrustedTime
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
@@ -237,7 +208,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
 	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
-	s.agreement = s.cluster.Agreement()
+	s.agreement = s.cluster.Agreement
 	s.effective.Store(new(jobConfigs))
 	s.standing.startEpoch()
 	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}
@@ -246,20 +217,20 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 		byKey: map[uint64]*scheduledTarget{}, asking: map[*scheduledTarget]bool{},
 	}
 	s.registerHealth(metrics)
-	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
-	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
-	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
-	s.cluster.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
-	s.cluster.HandlePeers(sharePath, serveJSON(s.schedule.share))
-	s.cluster.HandlePeers(relayPath, s.peers)
-	scrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
-	localScrapingAttribute.PublishOptional(s.cluster, func() (value, ok bool) { return true, s.participation.Load().localOnly })
-	targetsAttribute.PublishOptional(s.cluster, func() (string, bool) {
+	s.cluster.RPC.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
+	s.cluster.RPC.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
+	s.cluster.RPC.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
+	s.cluster.RPC.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
+	s.cluster.RPC.HandlePeers(sharePath, serveJSON(s.schedule.share))
+	s.cluster.RPC.HandlePeers(relayPath, s.peers)
+	scrapingAttribute.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
+	localScrapingAttribute.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().localOnly })
+	targetsAttribute.PublishOptional(s.cluster.Island, func() (string, bool) {
 		inv := s.inventory.Load()
 		return inv.hash, inv.sets != nil || s.participation.Load().offers
 	})
-	stateAttribute.Publish(s.cluster, s.state)
-	machineLocalField.Publish(s.cluster, s.machineLocalItems)
+	stateAttribute.Publish(s.cluster.Island, s.state)
+	machineLocalField.Publish(s.cluster.Reporter, s.machineLocalItems)
 }
 
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.
@@ -283,7 +254,7 @@ func (s *Scraper) Start() {
 // every calls fn periodically in the background, until the scraper stops.
 func (s *Scraper) every(interval time.Duration, fn func()) {
 	s.running.Go(func() {
-		for cluster.Sleep(s.ctx, interval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, timeutil.Until(interval)) {
+		for timeutil.Sleep(s.ctx, interval); s.ctx.Err() == nil; timeutil.Sleep(s.ctx, timeutil.Until(interval)) {
 			fn()
 		}
 	})

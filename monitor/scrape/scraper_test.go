@@ -177,7 +177,7 @@ func TestLeaderScrapes(t *testing.T) {
 	// A busy machine causes spurious elections, so each check looks for the current leader.
 	var leader *scrapeNode
 	ownedByLeader := func(owners map[string]string) bool {
-		i := slices.IndexFunc(nodes, func(n *scrapeNode) bool { return n.IsLeader() && ownedBy(n.ID())(owners) })
+		i := slices.IndexFunc(nodes, func(n *scrapeNode) bool { return n.Roster.IsLeader() && ownedBy(n.ID())(owners) })
 		if i >= 0 {
 			leader = nodes[i]
 		}
@@ -186,7 +186,7 @@ func TestLeaderScrapes(t *testing.T) {
 	for end := time.Now().Add(2 * testnode.Timeout); ; {
 		awaitOwners(t, f, 10, ownedByLeader)
 		first := leader
-		err := first.TransferLeadership(t.Context(), "")
+		err := first.Failover.TransferLeadership(t.Context(), "")
 		awaitOwners(t, f, 10, ownedByLeader)
 		if leader != first {
 			break

@@ -205,7 +205,7 @@ func offsetSeed(t *testing.T, host, cluster string) uint64 {
 	var o scrape.Options
 	require.NoError(t, prompatch.SetScrapeHostname(&o, host))
 	s, err := New(Options{
-		Cluster: newFakeCluster(), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+		Cluster: FakeCluster(newFakeCluster()), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Appendable: appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
 	})
 	require.NoError(t, err)

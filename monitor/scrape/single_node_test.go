@@ -40,8 +40,8 @@ func startSingleNode(t *testing.T, yaml string, modify ...func(*scrape.Options))
 	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
 	require.NoError(t, err)
 	o := scrape.Options{
-		Cluster: a, Records: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
-		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Proposer: a, Registerer: a.registry})},
+		Cluster: scrape.FakeCluster(a), Records: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
+		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Clock: testnode.Lone("n1"), Proposer: a, Registerer: a.registry})},
 		Scrape:     promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
 	}
 	for _, m := range modify {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -34,7 +35,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.wakeUp()
-	s.cluster.AttributesChanged()
+	s.cluster.Reporter.AttributesChanged()
 	s.awaitTakeover(ctx)
 	s.managerMu.Lock() // No update may add a target from now on.
 	s.cancel()
@@ -76,13 +77,13 @@ func (s *Scraper) Stop(ctx context.Context) error {
 // awaitTakeover waits until this node is no longer a member and the other nodes have had time to
 // take over, unless none of them offers to.
 func (s *Scraper) awaitTakeover(ctx context.Context) {
-	self, deadline := s.cluster.ID(), time.Now().Add(leaveTimeout)
+	self, deadline := s.cluster.Roster.ID(), time.Now().Add(leaveTimeout)
 	canTakeOver := func(m cluster.Member) bool { return m.ID != self && scrapingAttribute.Get(m).Reported() }
-	for ctx.Err() == nil && slices.ContainsFunc(s.cluster.Members(), canTakeOver) {
+	for ctx.Err() == nil && slices.ContainsFunc(s.cluster.Roster.Members(), canTakeOver) {
 		if !slices.Contains(s.members.Load().Nodes, self) || time.Now().After(deadline) {
-			cluster.Sleep(ctx, handoverOverlap)
+			timeutil.Sleep(ctx, handoverOverlap)
 			return
 		}
-		cluster.Sleep(ctx, memberPollInterval/5)
+		timeutil.Sleep(ctx, memberPollInterval/5)
 	}
 }

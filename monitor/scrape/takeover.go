@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // The nodes learn of a new assignment at different times, and a scrape can be in flight for most of
@@ -72,8 +73,8 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 	own := s.standing.get()
 	unreliable := own.independent || !own.isMember && s.cannotCommit()
 	// Of two nodes that ask each other at once, one must go first.
-	goesFirst := own.isMember && s.cluster.ID() < q.Node
-	yields := !own.independent && q.Node < s.cluster.ID()
+	goesFirst := own.isMember && s.cluster.Roster.ID() < q.Node
+	yields := !own.independent && q.Node < s.cluster.Roster.ID()
 	report := takeoverReport{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +109,7 @@ func (s *schedule) runTakeovers() {
 			return
 		case <-s.ask:
 		}
-		cluster.Sleep(s.ctx, settleTime-time.Since(s.standing.get().lastPause))
+		timeutil.Sleep(s.ctx, settleTime-time.Since(s.standing.get().lastPause))
 		poll := takeoverPoll{standing: s.standing.get()}
 		s.mu.Lock()
 		targets := slices.Collect(maps.Keys(s.asking))
@@ -135,13 +136,13 @@ type takeoverPoll struct {
 }
 
 func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverReport, incomplete bool) {
-	q := takeoverQuery{Node: s.cluster.ID()}
+	q := takeoverQuery{Node: s.cluster.Roster.ID()}
 	for _, t := range targets {
 		q.Keys = append(q.Keys, t.key)
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, takeoverTimeout)
 	defer cancel()
-	peers := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.ID == q.Node })
+	peers := slices.DeleteFunc(s.cluster.Roster.Members(), func(m cluster.Member) bool { return m.ID == q.Node })
 	reports, errs := make([]takeoverReport, len(peers)), make([]error, len(peers))
 	var requests sync.WaitGroup
 	for i, m := range peers {

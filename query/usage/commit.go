@@ -106,7 +106,7 @@ func (t *Tracker) Flush(ctx context.Context) error {
 
 // catchUp waits until the local state has all committed entries.
 func (t *Tracker) catchUp(ctx context.Context) error {
-	index, err := t.opts.Cluster.ReadIndex(ctx)
+	index, err := t.opts.Requests.ReadIndex(ctx)
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func (t *Tracker) catchUp(ctx context.Context) error {
 
 // commitStart sets kv.UsageSince if this node is the leader and no earlier leader has set it.
 func (t *Tracker) commitStart(ctx context.Context) error {
-	c := t.opts.Cluster
-	isDue := !kv.UsageSince.Exists(t.opts.State) && c.IsLeader()
+	c := t.opts.Requests
+	isDue := !kv.UsageSince.Exists(t.opts.State) && t.opts.Roster.IsLeader()
 	if !isDue {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (t *Tracker) commit(ctx context.Context, isDue func(*use) bool) error {
 				kv.MetricUses.Set(&changes, key, due[key])
 			}
 		}
-		if err := t.opts.Cluster.Put(ctx, kv.Unfenced, changes); err != nil {
+		if err := t.opts.Requests.Put(ctx, kv.Unfenced, changes); err != nil {
 			return err
 		}
 		t.mu.Lock()
@@ -200,7 +200,7 @@ func (t *Tracker) sweep(ctx context.Context) error {
 // evict makes the leader delete the oldest committed uses beyond the size limit. The same entry
 // raises the time of discardedKey, so that no report claims to cover the deleted uses.
 func (t *Tracker) evict(ctx context.Context) error {
-	if !t.opts.Cluster.IsLeader() {
+	if !t.opts.Roster.IsLeader() {
 		return nil
 	}
 	uses := slices.DeleteFunc(kv.MetricUses.List(t.opts.State), func(u kv.Item[int64]) bool { return u.ID == discardedKey })
@@ -212,7 +212,7 @@ func (t *Tracker) evict(ctx context.Context) error {
 			kv.MetricUses.Delete(&changes, u.ID)
 		}
 		kv.MetricUses.Set(&changes, discardedKey, max(evicted[0].Value, t.committed(discardedKey)))
-		if err := t.opts.Cluster.Put(ctx, kv.Unfenced, changes); err != nil {
+		if err := t.opts.Requests.Put(ctx, kv.Unfenced, changes); err != nil {
 			return err
 		}
 	}

@@ -105,7 +105,7 @@ func (t *Tracker) Gather(ctx context.Context, ask func(ctx context.Context, node
 func (t *Tracker) addRecent(ctx context.Context, s *Snapshot, ask func(context.Context, string) (NodeUsage, error)) {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	ids := slices.Sorted(slices.Values(t.opts.Cluster.Servers()))
+	ids := slices.Sorted(slices.Values(t.opts.Roster.Servers()))
 	nodes, errs := make([]NodeUsage, len(ids)), make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range ids {

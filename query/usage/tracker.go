@@ -64,10 +64,14 @@ const (
 	discardedKey = ""
 )
 
-// Cluster is the part of *cluster.Node that a Tracker uses.
-type Cluster interface {
+// Requests is implemented by *replication.Path.
+type Requests interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)
+}
+
+// Roster is implemented by *cluster.Roster.
+type Roster interface {
 	IsLeader() bool
 	Servers() []string
 }
@@ -82,8 +86,9 @@ type State interface {
 
 // Options configures a Tracker.
 type Options struct {
-	Cluster Cluster
-	State   State
+	Requests Requests
+	Roster   Roster
+	State    State
 	// Now defaults to time.Now.
 	Now        func() time.Time
 	Logger     *slog.Logger

@@ -98,7 +98,7 @@ func (f *fake) Put(_ context.Context, _ uint64, c kv.Changes) error {
 
 // start runs a node with space for about 20 names.
 func (f *fake) start(t *testing.T) *Tracker {
-	tracker := New(Options{Cluster: f, State: f, Logger: slog.New(slog.DiscardHandler)})
+	tracker := New(Options{Requests: f, Roster: f, State: f, Logger: slog.New(slog.DiscardHandler)})
 	tracker.maxBytes = 20 * (entryOverhead + 4)
 	go tracker.Run(t.Context())
 	time.Sleep(time.Second)
@@ -107,7 +107,7 @@ func (f *fake) start(t *testing.T) *Tracker {
 
 // report returns the report after a crash of all nodes, which leaves only the committed uses.
 func (f *fake) report(t *testing.T, filter Filter) (r Report, names []string) {
-	s, err := New(Options{Cluster: f, State: f}).Gather(t.Context(), func(context.Context, string) (NodeUsage, error) { return NodeUsage{}, nil })
+	s, err := New(Options{Requests: f, Roster: f, State: f}).Gather(t.Context(), func(context.Context, string) (NodeUsage, error) { return NodeUsage{}, nil })
 	require.NoError(t, err)
 	r = s.Report(filter)
 	for _, m := range r.Records {
@@ -305,7 +305,7 @@ func TestRuleCountsBeforeItsFirstEvaluation(t *testing.T) {
 	f := newFake()
 	expr, err := parser.NewParser(parser.Options{}).ParseExpr(`sum(b) + max({job="j"})`)
 	require.NoError(t, err)
-	uses, err := New(Options{Cluster: f, State: f}).Recent(t.Context(), []rules.Rule{rules.NewRecordingRule("r", expr, labels.EmptyLabels())})
+	uses, err := New(Options{Requests: f, Roster: f, State: f}).Recent(t.Context(), []rules.Rule{rules.NewRecordingRule("r", expr, labels.EmptyLabels())})
 	require.NoError(t, err)
 	require.Contains(t, uses, "a")
 	require.Contains(t, uses, "b")

@@ -136,7 +136,7 @@ func (l *ageingLoad) commit(ctx context.Context, p *process, series []labels.Lab
 			b.Add(storage.Sample{T: x.t, V: x.v})
 		}
 	}
-	out, err := b.Commit(ctx, p.cluster)
+	out, err := b.Commit(ctx, p.cluster.Requests)
 	if err == nil && len(out.Refused) > 0 {
 		return fmt.Errorf("samples were rejected: %v", out.Refused)
 	}
@@ -176,7 +176,7 @@ func (l *ageingLoad) delete(rng *rand.Rand, mint, maxt int64) {
 	l.model = slices.DeleteFunc(l.model, func(s seriesDay) bool { return s.matches(mint, maxt, m) })
 	l.request("delete", rng.Int(), func(ctx context.Context, p *process) error {
 		x := entry.Delete{ID: fmt.Sprint("delete-", time.Now().UnixNano()), Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}}
-		_, err := p.cluster.Propose(ctx, entry.EncodeDelete(x))
+		_, err := p.cluster.Requests.Propose(ctx, entry.EncodeDelete(x))
 		return err
 	})
 }
@@ -184,9 +184,9 @@ func (l *ageingLoad) delete(rng *rand.Rand, mint, maxt int64) {
 func (l *ageingLoad) cleanTombstones() {
 	l.request("clean_tombstones", 0, func(ctx context.Context, p *process) error {
 		id := fmt.Sprint("clean-", time.Now().UnixNano())
-		result, err := p.cluster.Propose(ctx, entry.EncodeClean(id))
+		result, err := p.cluster.Requests.Propose(ctx, entry.EncodeClean(id))
 		if err == nil {
-			_, err = p.cluster.AwaitAll(ctx, result.Index, id)
+			_, err = p.cluster.Requests.AwaitAll(ctx, result.Index, id)
 		}
 		return err
 	})

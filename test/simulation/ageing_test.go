@@ -210,9 +210,9 @@ func (a *ageing) rotateLeader(day int) {
 
 func (a *ageing) makeLeader(m *machine) {
 	node := m.running.Load().cluster
-	if !node.IsLeader() {
-		require.NoError(a, node.TransferLeadership(a.Context(), m.id))
+	if !node.Roster.IsLeader() {
+		require.NoError(a, node.Failover.TransferLeadership(a.Context(), m.id))
 	}
 	time.Sleep(time.Second)
-	require.True(a, node.IsLeader(), "%s has not become the leader", m.id)
+	require.True(a, node.Roster.IsLeader(), "%s has not become the leader", m.id)
 }

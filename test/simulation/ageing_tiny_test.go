@@ -142,7 +142,7 @@ func (s *tinyServer) writeAt(t int64) {
 		b.Add(storage.Sample{T: x.t, V: x.v})
 		s.written[i] = append(s.written[i], x)
 	}
-	out, err := b.Commit(s.Context(), s.node().cluster)
+	out, err := b.Commit(s.Context(), s.node().cluster.Requests)
 	require.NoError(s, err)
 	require.Empty(s, out.Refused)
 }
@@ -154,7 +154,7 @@ func (s *tinyServer) deleteOneMonth(series int) {
 		Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "i", strconv.Itoa(series))}},
 	}
 	s.written[series] = slices.DeleteFunc(s.written[series], func(y sample) bool { return x.Mint <= y.t && y.t <= x.Maxt })
-	_, err := s.node().cluster.Propose(s.Context(), entry.EncodeDelete(x))
+	_, err := s.node().cluster.Requests.Propose(s.Context(), entry.EncodeDelete(x))
 	require.NoError(s, err)
 }
 

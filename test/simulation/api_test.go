@@ -64,7 +64,7 @@ func (p *process) newAPI() http.Handler {
 	p.budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	parse := parser.NewParser(parser.Options{})
 	c := api.Config{
-		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
+		FSM: p.fsm, Cluster: api.ClusterOf(p.cluster), Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
 		Recent: p.island.Complete(p.fsm),
 		Budget: p.budget, Parser: parse, Engine: newEngine(parse), LookbackDelta: lookbackDelta,
 		Scraping: &scrape.Manager{}, Ruler: p.rules,
@@ -89,7 +89,7 @@ func (p *process) newAPI() http.Handler {
 	if p.scrapes != nil {
 		c.Scraping, c.Scraper = p.scrapes.Manager(), p.scrapes
 	}
-	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
+	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster.Requests, p.fsm, p.rules.ValidateStored)
 	if p.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = p.longTerm.Admin
 	}

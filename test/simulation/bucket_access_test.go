@@ -28,7 +28,7 @@ func TestBucketRejectsWritesOfLeader(t *testing.T) {
 		flags.bucket.InMemBucket = w.bucket.InMemBucket // The same bucket with other credentials.
 		odd.flagOverride = &flags
 		w.restart(0)
-		w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, odd.id) })
+		w.must(func(ctx context.Context, p *process) error { return p.cluster.Failover.TransferLeadership(ctx, odd.id) })
 		time.Sleep(5 * time.Second)
 
 		anyName, term := "", w.gauge("deucalion_raft_term")
@@ -36,12 +36,12 @@ func TestBucketRejectsWritesOfLeader(t *testing.T) {
 		w.bucket.rejectSuffix.Store(&anyName)
 		w.push(orders, scraped(ago(day/2), ago(0)))
 		time.Sleep(40 * time.Second)
-		require.True(w, odd.running.Load().cluster.IsLeader())
+		require.True(w, odd.running.Load().cluster.Roster.IsLeader())
 		require.Equal(w, term, w.gauge("deucalion_raft_term"))
 
 		w.bucket.rejectSuffix.Store(nil)
 		time.Sleep(30 * time.Second)
-		require.False(w, odd.running.Load().cluster.IsLeader())
+		require.False(w, odd.running.Load().cluster.Roster.IsLeader())
 		w.awaitCatalog("an upload", func(c bucket.Catalog) bool { return len(c.Blocks) > 0 })
 	})
 }

@@ -385,7 +385,7 @@ func TestBucketMisconfiguredOnOneNode(t *testing.T) {
 		odd.flagOverride = &flags
 		w.restart(0)
 		lead := func(m *machine) {
-			w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, m.id) })
+			w.must(func(ctx context.Context, p *process) error { return p.cluster.Failover.TransferLeadership(ctx, m.id) })
 		}
 		lead(odd)
 		written := scraped(ago(day), ago(0))

@@ -49,10 +49,12 @@ func TestBucketGetsNothingFromUncheckedLeader(t *testing.T) {
 		time.Sleep(4 * time.Hour)
 		right.start()
 		wrong.start()
-		w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, wrong.id) })
+		w.must(func(ctx context.Context, p *process) error {
+			return p.cluster.Failover.TransferLeadership(ctx, wrong.id)
+		})
 		w.push(refunds, []sample{{time.Now().UnixMilli(), 1}}) // Makes the orders old enough for an upload.
 		time.Sleep(2 * time.Minute)
-		require.True(w, wrong.running.Load().cluster.IsLeader())
+		require.True(w, wrong.running.Load().cluster.Roster.IsLeader())
 		require.LessOrEqual(w, shipper.UploadPosition(wrong.running.Load().fsm), written[0].t)
 
 		away.start()

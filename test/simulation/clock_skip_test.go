@@ -75,13 +75,13 @@ func (w *world) idleThrough(p *process, end time.Time) {
 	// A heartbeat of the leader that was under way may replace this one.
 	for replaced := true; replaced; {
 		ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
-		err := node.Put(ctx, node.CurrentTerm(), heartbeat)
+		err := node.Requests.Put(ctx, node.Roster.CurrentTerm(), heartbeat)
 		cancel()
 		require.NoError(w, err, "heartbeat at %s", time.Now().Format(time.DateTime))
 		time.Sleep(quietTime) // A Raft request that is in flight would exceed its deadline.
 		replaced = slices.ContainsFunc(w.machines, func(m *machine) bool {
 			leader := m.running.Load()
-			if leader == nil || !leader.cluster.IsLeader() || leader.cluster.CurrentTerm() != node.CurrentTerm() {
+			if leader == nil || !leader.cluster.Roster.IsLeader() || leader.cluster.Roster.CurrentTerm() != node.Roster.CurrentTerm() {
 				return false
 			}
 			current, _, err := record.Get(leader.fsm)

@@ -52,7 +52,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 			m.running.Load().scrapes.Guard() // As in package server. Only guarded scrapes take turns.
 			require.NoError(w, m.running.Load().loadConfig())
 		}
-		begin, term, waiting := time.Now(), w.machines[0].node().CurrentTerm(), 0.0
+		begin, term, waiting := time.Now(), w.machines[0].node().Roster.CurrentTerm(), 0.0
 		var warnings []string
 		for up := 0; up < largeTargets; time.Sleep(time.Second) {
 			require.Less(w, time.Since(begin), 10*scrapeInterval, "%d targets are up", up)
@@ -67,7 +67,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		}
 		require.Greater(w, waiting, float64(largeTargets/3))
 		require.Contains(w, strings.Join(warnings, "\n"), "targets is waiting for its turn")
-		require.Equal(w, term, w.machines[0].node().CurrentTerm())
+		require.Equal(w, term, w.machines[0].node().Roster.CurrentTerm())
 		for _, metric := range []string{
 			"deucalion_scrape_shard_moves_total", "deucalion_scrape_queue_dropped_total", "prometheus_rule_group_iterations_missed_total",
 		} {
@@ -101,7 +101,7 @@ func TestOverloadKeepsTheLeader(t *testing.T) {
 		s.findLeader()
 		time.Sleep(time.Minute)
 		follower := s.followers[0]
-		term := follower.node().CurrentTerm()
+		term := follower.node().Roster.CurrentTerm()
 		for _, c := range []struct {
 			stall    time.Duration
 			replaced bool
@@ -110,7 +110,7 @@ func TestOverloadKeepsTheLeader(t *testing.T) {
 			written := make(chan error)
 			go func() { written <- follower.appendSmall() }()
 			time.Sleep(c.stall)
-			require.Equal(w, c.replaced, follower.node().CurrentTerm() > term, "after %s", c.stall)
+			require.Equal(w, c.replaced, follower.node().Roster.CurrentTerm() > term, "after %s", c.stall)
 			require.Positive(w, w.sum("deucalion_cluster_elections_postponed_total"))
 			stuck.Store(nil)
 			err := <-written
@@ -199,7 +199,7 @@ func (m *machine) appendSmall() error {
 		defer b.Release()
 		b.Series(labels.FromStrings("__name__", "pushed"))
 		b.Add(storage.Sample{T: time.Now().UnixMilli(), V: 1})
-		_, err := b.Commit(ctx, p.cluster)
+		_, err := b.Commit(ctx, p.cluster.Requests)
 		return err
 	})
 }

@@ -58,12 +58,12 @@ func TestBucketForgetsErasedSelector(t *testing.T) {
 // erase does the work of clean_tombstones, and returns what is unfinished.
 func (w *world) erase(id string) (unfinished []error) {
 	w.must(func(ctx context.Context, p *process) error {
-		result, err := p.cluster.Propose(ctx, entry.EncodeClean(id))
+		result, err := p.cluster.Requests.Propose(ctx, entry.EncodeClean(id))
 		if err != nil {
 			return err
 		}
-		away, err := p.cluster.AwaitAll(ctx, result.Index, id)
-		unfinished = p.cluster.Erase(ctx, result.Index, away)
+		away, err := p.cluster.Requests.AwaitAll(ctx, result.Index, id)
+		unfinished = p.cluster.Maintenance.Erase(ctx, result.Index, away)
 		return err
 	})
 	return unfinished

@@ -193,7 +193,7 @@ func (w *world) restartStopped() {
 func (s *injection) findLeader() {
 	at := s.rng.IntN(len(s.w.machines))
 	for i, m := range s.w.machines {
-		if p := m.running.Load(); p != nil && p.cluster.IsLeader() {
+		if p := m.running.Load(); p != nil && p.cluster.Roster.IsLeader() {
 			at = i
 		}
 	}
@@ -272,12 +272,12 @@ func (s *injection) transfer() {
 		}
 		for _, m := range s.w.machines {
 			_ = m.use(func(p *process) error {
-				if !p.cluster.IsLeader() {
+				if !p.cluster.Roster.IsLeader() {
 					return nil
 				}
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				defer cancel()
-				return p.cluster.TransferLeadership(ctx, "")
+				return p.cluster.Failover.TransferLeadership(ctx, "")
 			})
 		}
 		sleepUpTo(s.rng, 500*time.Millisecond)
@@ -310,7 +310,7 @@ func (s *injection) replace() {
 		err := s.w.machines[s.rng.IntN(len(s.w.machines))].use(func(p *process) error {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
-			_, err := p.cluster.RemovePeer(ctx, old)
+			_, err := p.cluster.Membership.RemovePeer(ctx, old)
 			return err
 		})
 		if err == nil {

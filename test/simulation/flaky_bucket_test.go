@@ -18,8 +18,8 @@ import (
 
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // maxHang is how long a request hangs before its connection breaks.
@@ -222,7 +222,7 @@ func (a bucketClient) Upload(ctx context.Context, name string, r io.Reader, o ..
 		return err
 	}
 	for i := a.indexUploadMinutes.Load(); i > 0 && ctx.Err() == nil && strings.HasSuffix(name, "/index"); i-- {
-		cluster.Sleep(ctx, time.Minute)
+		timeutil.Sleep(ctx, time.Minute)
 		progress.Tick(ctx)
 	}
 	if suffix := a.rejectSuffix.Load(); suffix != nil && strings.HasSuffix(name, *suffix) {

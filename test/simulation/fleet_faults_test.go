@@ -91,7 +91,7 @@ func TestFleetFollowsLeader(t *testing.T) {
 			s := &injection{w: w, rng: w.rng(0, i)}
 			s.findLeader()
 			next := s.followers[0]
-			require.NoError(w, s.leader.running.Load().cluster.TransferLeadership(w.Context(), next.id))
+			require.NoError(w, s.leader.running.Load().cluster.Failover.TransferLeadership(w.Context(), next.id))
 			time.Sleep(3 * time.Second)
 			require.EqualValues(w, len(w.fleet.exporters), next.running.Load().metric("deucalion_scrape_targets"))
 			require.EqualValues(w, len(w.fleet.exporters), w.sum("deucalion_scrape_targets"))

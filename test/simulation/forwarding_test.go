@@ -103,7 +103,7 @@ func (r *forwardRun) writeRounds(ctx context.Context) {
 				b.Series(labels.FromStrings("__name__", "m", "pod", strconv.Itoa(round/podRounds*r.series+i)))
 				b.Add(own.Sample{T: at.UnixMilli(), V: float64(round)})
 			}
-			_, err := b.Commit(ctx, p.cluster)
+			_, err := b.Commit(ctx, p.cluster.Requests)
 			return err
 		}
 		for i := 0; ctx.Err() == nil && r.machines[i%len(r.machines)].use(write) != nil; i++ {

@@ -60,7 +60,7 @@ func (p *phase) faultFree() bool { return p.name == noFault.name }
 
 // checkHandover checks that an unfit node does not lead.
 func (p *phase) checkHandover() {
-	if p.unfit && p.scope == onLeader && p.leader.running.Load().cluster.IsLeader() {
+	if p.unfit && p.scope == onLeader && p.leader.running.Load().cluster.Roster.IsLeader() {
 		p.failf("%s still leads after %s", p.leader.id, grayRecoveryTime)
 	}
 }

@@ -171,7 +171,7 @@ func (g *grayRun) recordElections(ctx context.Context) {
 	for ; ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
 		for _, m := range g.machines {
 			p := m.running.Load()
-			leads := p != nil && p.cluster.IsLeader()
+			leads := p != nil && p.cluster.Roster.IsLeader()
 			if leads && !leading[m] {
 				g.mu.Lock()
 				g.elections = append(g.elections, election{time.Now(), m})

@@ -106,7 +106,7 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 		for _, t := range times {
 			b.Add(storage.Sample{T: t, V: float64(t)})
 		}
-		out, err := b.Commit(ctx, on.cluster)
+		out, err := b.Commit(ctx, on.cluster.Requests)
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ func withBacklogGap(t *testing.T, play func(r *forwardRun, replaced *machine, ho
 		replaced, leader := s.followers[0], s.leader.running.Load().cluster
 		causeSnapshots := func() {
 			for range 510 { // Exceeds SnapshotEntries and its jitter.
-				_, err := leader.Propose(r.Context(), entry.EncodeNoop())
+				_, err := leader.Requests.Propose(r.Context(), entry.EncodeNoop())
 				require.NoError(r, err)
 			}
 			time.Sleep(15 * time.Second)
@@ -56,20 +56,20 @@ func withBacklogGap(t *testing.T, play func(r *forwardRun, replaced *machine, ho
 
 func (r *forwardRun) transferTo(m *machine) {
 	r.Helper()
-	require.NoError(r, m.running.Load().cluster.TransferLeadership(r.Context(), m.id))
+	require.NoError(r, m.running.Load().cluster.Failover.TransferLeadership(r.Context(), m.id))
 }
 
 func TestLeaderWithoutBacklogHandsOver(t *testing.T) {
 	withBacklogGap(t, func(r *forwardRun, replaced *machine, holders []*machine) {
 		node := replaced.running.Load().cluster
-		term := node.CurrentTerm()
-		require.NoError(r, node.TransferLeadership(r.Context(), ""))
+		term := node.Roster.CurrentTerm()
+		require.NoError(r, node.Failover.TransferLeadership(r.Context(), ""))
 		require.Equal(r, holders[1], r.leader(), "a successor with the backlog is preferred")
 
 		r.transferTo(replaced)
 		r.down.Store(false)
 		r.requireCurrent("the handover")
-		require.Equal(r, term+3, node.CurrentTerm())
+		require.Equal(r, term+3, node.Roster.CurrentTerm())
 		require.Zero(r, r.sum(skippedEntries))
 
 		r.transferTo(replaced)
@@ -99,11 +99,11 @@ func TestBacklogWaitsForRestartingVoter(t *testing.T) {
 					return
 				}
 				node := replaced.running.Load().cluster
-				term := node.CurrentTerm()
+				term := node.Roster.CurrentTerm()
 				time.Sleep(2 * time.Minute)
 				require.Positive(r, r.sum(skippedEntries))
 				require.Less(r, r.queueMetric("deucalion_remote_storage_delay_seconds"), 30.0)
-				require.Equal(r, term, node.CurrentTerm())
+				require.Equal(r, term, node.Roster.CurrentTerm())
 			})
 		})
 	}

@@ -157,7 +157,7 @@ func (s *historyLoad) append(end int64) {
 				b.Add(own.Sample{T: x.t, V: x.v})
 			}
 		}
-		out, err := b.Commit(ctx, p.cluster)
+		out, err := b.Commit(ctx, p.cluster.Requests)
 		if err == nil && len(out.Refused) > 0 {
 			s.w.Errorf("samples up to %s were rejected on %s: %v", formatTime(end), p.m.id, out.Refused)
 		}
@@ -192,7 +192,7 @@ func (s *historyLoad) removeRange(mint, maxt int64, m *labels.Matcher) {
 	e := entry.EncodeDelete(entry.Delete{ID: fmt.Sprint("delete-", len(s.deletes)), Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}})
 	s.w.Logf("%s delete %s from %s to %s: %d samples", time.Now().Format(time.TimeOnly), m, formatTime(mint), formatTime(maxt), n)
 	s.commit(x, func(ctx context.Context, p *process) (uint64, error) {
-		r, err := p.cluster.Propose(ctx, e)
+		r, err := p.cluster.Requests.Propose(ctx, e)
 		return r.Index, err
 	})
 }
@@ -246,7 +246,7 @@ func (s *historyLoad) importRange(begin, end int64) {
 		if _, err := p.imports.ImportBlocks(ctx, imports.Options{}, dir); err != nil {
 			return 0, err
 		}
-		return p.cluster.ReadIndex(ctx)
+		return p.cluster.Requests.ReadIndex(ctx)
 	})
 }
 

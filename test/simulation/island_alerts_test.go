@@ -262,7 +262,7 @@ func TestSmallSiteRejoins(t *testing.T) {
 				returned := time.Now().Add(time.Second)
 				if tc.election {
 					time.Sleep(3 * time.Second)
-					require.NoError(x.w, s.leader.running.Load().cluster.TransferLeadership(x.w.Context(), ""))
+					require.NoError(x.w, s.leader.running.Load().cluster.Failover.TransferLeadership(x.w.Context(), ""))
 				}
 				time.Sleep(time.Until(returned.Add(50 * time.Second)))
 				require.Equal(x.w, []string{"Down main0", "Down main2", "Hot far0", "Hot far1"}, x.firing())

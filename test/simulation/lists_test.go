@@ -103,7 +103,7 @@ func TestListsDuringFailover(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		for _, fault := range []func(*injection){
 			func(s *injection) {
-				require.NoError(w, s.leader.running.Load().cluster.TransferLeadership(w.Context(), ""))
+				require.NoError(w, s.leader.running.Load().cluster.Failover.TransferLeadership(w.Context(), ""))
 			},
 			func(s *injection) { s.leader.stop() },
 			func(s *injection) { s.leader.kill(false) },

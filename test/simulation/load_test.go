@@ -193,7 +193,7 @@ func (l *load) remove(r *register, rng *rand.Rand) {
 		ID: fmt.Sprint("delete-", r.number), Mint: math.MinInt64, Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{r.selector()},
 	})
 	if l.try(rng, func(ctx context.Context, p *process) error {
-		_, err := p.cluster.Propose(ctx, e)
+		_, err := p.cluster.Requests.Propose(ctx, e)
 		return err
 	}) {
 		r.deleted.Store(true)
@@ -288,7 +288,7 @@ func (p *process) append(ctx context.Context, r *register, v int64) error {
 	defer b.Release()
 	b.Series(r.labels())
 	b.Add(own.Sample{T: r.base + v, V: float64(v)})
-	out, err := b.Commit(ctx, p.cluster)
+	out, err := b.Commit(ctx, p.cluster.Requests)
 	if err == nil && len(out.Refused) > 0 {
 		p.m.w.Errorf("sample %d of %s was rejected on %s: %v", v, r.labels(), p.m.id, out.Refused)
 	}
@@ -319,7 +319,7 @@ func (m *machine) read(r *register, linearizable bool) (have int64, incarnation 
 
 // catchUp waits until the process has applied all entries that were acknowledged before the call.
 func (p *process) catchUp(ctx context.Context) error {
-	index, err := p.cluster.ReadIndex(ctx)
+	index, err := p.cluster.Requests.ReadIndex(ctx)
 	if err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func (l *longOutage) fillToLimit() {
 			b.Series(labels.FromStrings("__name__", "before", "i", strconv.Itoa(i)))
 			b.Add(storage.Sample{T: at.UnixMilli(), V: fillerValue(i, at)})
 		}
-		out, err := b.Commit(l.Context(), p.cluster)
+		out, err := b.Commit(l.Context(), p.cluster.Requests)
 		b.Release()
 		require.NoError(l, err)
 		require.Empty(l, out.Refused)
@@ -191,11 +191,11 @@ func (l *longOutage) watchMerge(island *machine, scrapes []time.Time, store stri
 
 	s := &injection{w: l.world, rng: l.rng(0, 1)}
 	s.findLeader()
-	term := s.leader.running.Load().cluster.CurrentTerm()
+	term := s.leader.running.Load().cluster.Roster.CurrentTerm()
 	l.net.Cut(false, l.flowsAround(s.leader)...)
 	time.Sleep(islandAfter - 3*time.Second)
 	l.net.Cut(false)
-	require.Greater(l, s.followers[0].running.Load().cluster.CurrentTerm(), term)
+	require.Greater(l, s.followers[0].running.Load().cluster.Roster.CurrentTerm(), term)
 	for {
 		if _, err := os.Stat(store); os.IsNotExist(err) {
 			break

@@ -45,7 +45,7 @@ func TestMixedFaults(t *testing.T) {
 
 // untilDeposed makes a fault last until a follower has been the leader for two seconds.
 func untilDeposed(f fault) fault {
-	leads := func(m *machine) bool { return m.running.Load().cluster.IsLeader() }
+	leads := func(m *machine) bool { return m.running.Load().cluster.Roster.IsLeader() }
 	return fault{f.name, f.weight, func(s *injection) {
 		require.True(s.w, leads(s.leader), "no leader before the fault")
 		f.do(s)

@@ -104,7 +104,7 @@ func (w *world) wipe(m *labels.Matcher) { w.deleteRange(m, 0, math.MaxInt64) }
 
 func (w *world) deleteRange(m *labels.Matcher, mint, maxt int64) {
 	w.must(func(ctx context.Context, p *process) error {
-		_, err := p.cluster.Propose(ctx, entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}}))
+		_, err := p.cluster.Requests.Propose(ctx, entry.EncodeDelete(entry.Delete{Mint: mint, Maxt: maxt, Selectors: [][]*labels.Matcher{{m}}}))
 		return err
 	})
 }
@@ -118,7 +118,7 @@ func (w *world) push(ls labels.Labels, row []sample) {
 		for _, x := range row {
 			b.Add(own.Sample{T: x.t, V: x.v})
 		}
-		_, err := b.Commit(ctx, p.cluster)
+		_, err := b.Commit(ctx, p.cluster.Requests)
 		return err
 	})
 }

@@ -58,7 +58,7 @@ func (w *world) moveBlock(block, dir string) string {
 func (w *world) deleteSeries(ls labels.Labels) {
 	d := entry.Delete{ID: rand.Text(), Mint: math.MinInt64, Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{named(ls)}}}
 	w.must(func(ctx context.Context, p *process) error {
-		_, err := p.cluster.Propose(ctx, entry.EncodeDelete(d))
+		_, err := p.cluster.Requests.Propose(ctx, entry.EncodeDelete(d))
 		return err
 	})
 }
@@ -117,7 +117,7 @@ func TestKeptFilesUndoNoDelete(t *testing.T) {
 		"purge and revert": {30 * day, func(w *world) {
 			setRetention(w, 5*day)
 			w.must(func(ctx context.Context, p *process) error {
-				_, err := p.cluster.Propose(ctx, entry.EncodeClean(rand.Text()))
+				_, err := p.cluster.Requests.Propose(ctx, entry.EncodeClean(rand.Text()))
 				return err
 			})
 			time.Sleep(time.Minute)

@@ -245,7 +245,7 @@ func (o *onCall) isolate(d time.Duration, machines ...*machine) {
 
 // endQuorumLoss waits for a leader, and records the quorum loss.
 func (o *onCall) endQuorumLoss(from time.Time) {
-	leads := func(m *machine) bool { return m.running.Load().cluster.IsLeader() }
+	leads := func(m *machine) bool { return m.running.Load().cluster.Roster.IsLeader() }
 	for repaired := time.Now(); !slices.ContainsFunc(o.w.machines, leads); time.Sleep(100 * time.Millisecond) {
 		require.Less(o.w, time.Since(repaired), progressTimeout, "time without a leader after the fault")
 	}

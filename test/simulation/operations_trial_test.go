@@ -127,7 +127,7 @@ func (x *trial) newCluster() {
 	x.replaceCluster(cmp.Or(x.op.nodes, 1), x.storageFlags, nil)
 	x.push(orders, []sample{{time.Now().UnixMilli(), 1}})
 	x.victim = x.machines[slices.IndexFunc(x.machines, func(m *machine) bool {
-		return len(x.machines) == 1 || !m.running.Load().cluster.IsLeader()
+		return len(x.machines) == 1 || !m.running.Load().cluster.Roster.IsLeader()
 	})]
 }
 

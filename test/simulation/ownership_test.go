@@ -99,7 +99,7 @@ func (s *sharedBucketRun) day(rng *rand.Rand, round, mistake int) {
 	odd.stop()
 	odd.flagOverride = &flags
 	w.awaitHealthy()
-	w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, odd.id) })
+	w.must(func(ctx context.Context, p *process) error { return p.cluster.Failover.TransferLeadership(ctx, odd.id) })
 	var writer sync.WaitGroup
 	writer.Go(func() { s.write(time.Now().Add(-time.Minute).UnixMilli()) })
 	time.Sleep(70 * time.Second) // two runs of the retention task
@@ -156,7 +156,7 @@ func (s *sharedBucketRun) sharedNight(rng *rand.Rand, kind int) {
 	w.awaitCatalog("the sidecars' blocks", func(c bucket.Catalog) bool {
 		return !slices.ContainsFunc(ids, func(id ulid.ULID) bool { _, listed := c.Find(id); return !listed })
 	})
-	s.commit(uploaded, func(ctx context.Context, p *process) (uint64, error) { return p.cluster.ReadIndex(ctx) })
+	s.commit(uploaded, func(ctx context.Context, p *process) (uint64, error) { return p.cluster.Requests.ReadIndex(ctx) })
 	if kind == 3 {
 		s.checkForeignUnchanged()
 		w.must(func(ctx context.Context, p *process) error {

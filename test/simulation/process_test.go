@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -212,8 +213,8 @@ func (p *process) retentionPolicy() expiry.Policy {
 }
 
 // retentionVote combines the retention time with the policy file, as package server does.
-func (p *process) retentionVote() cluster.Retention {
-	vote := cluster.Retention{Time: p.retention, Size: p.retentionSize}
+func (p *process) retentionVote() settings.Retention {
+	vote := settings.Retention{Time: p.retention, Size: p.retentionSize}
 	if policy := p.m.policy.Load(); policy != nil {
 		if vote.Policy = expiry.Name(policy.Hash()); p.bucket == nil {
 			vote.Time = policy.Extend(vote.Time)
@@ -283,7 +284,7 @@ func (p *process) loadConfig() error {
 	if f := p.m.w.fleet; f != nil {
 		f.addTo(conf)
 	}
-	defer p.cluster.Agreement().Hold()()
+	defer p.cluster.Settings.Agreement().Hold()()
 	for _, apply := range p.configUsers {
 		err = errors.Join(err, apply(conf))
 	}

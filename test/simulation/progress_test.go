@@ -39,7 +39,7 @@ func (w *world) awaitProgress() {
 func (w *world) progressProblem() error {
 	for _, m := range w.machines {
 		err := m.use(func(p *process) error {
-			if _, ok := p.cluster.Leader(); !ok {
+			if _, ok := p.cluster.Roster.Leader(); !ok {
 				return errors.New("it knows no leader")
 			}
 			if p.metric("deucalion_island") != 0 {
@@ -58,7 +58,7 @@ func (w *world) progressProblem() error {
 func (p *process) commit(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	result, err := p.cluster.Propose(ctx, entry.EncodeNoop())
+	result, err := p.cluster.Requests.Propose(ctx, entry.EncodeNoop())
 	if err != nil {
 		return err
 	}

@@ -164,8 +164,8 @@ func (r *sendRun) requireDelivered(from int, stores ...string) {
 
 func (r *sendRun) elect(m *machine) {
 	for _, other := range r.machines {
-		if p := other.running.Load(); p != nil && other != m && p.cluster.IsLeader() {
-			require.NoError(r, p.cluster.TransferLeadership(r.Context(), m.id))
+		if p := other.running.Load(); p != nil && other != m && p.cluster.Roster.IsLeader() {
+			require.NoError(r, p.cluster.Failover.TransferLeadership(r.Context(), m.id))
 			return
 		}
 	}
@@ -363,7 +363,7 @@ func TestRemoteWriteKeepsTheAgreedRelabeling(t *testing.T) {
 		r.elect(r.leader)
 		time.Sleep(10 * time.Second)
 		r.requireDelivered(0, "a")
-		require.True(r, r.second.running.Load().cluster.IsLeader())
+		require.True(r, r.second.running.Load().cluster.Roster.IsLeader())
 
 		// If no live node has the agreed settings, the leader sends with its own.
 		r.sections[r.second] = strings.Replace(storeADrops, "action: drop", "action: keep", 1)

@@ -82,7 +82,7 @@ func (w *world) runMistakes(withBucket bool) {
 	g, err := rulestore.Parse("sim", []byte("{name: g, rules: [{alert: Never, expr: missing}]}"))
 	require.NoError(w, err)
 	w.must(func(ctx context.Context, p *process) error {
-		return rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored).Apply(ctx, rulestore.Change{Set: []rulestore.Group{g}})
+		return rulestore.New(p.cluster.Requests, p.fsm, p.rules.ValidateStored).Apply(ctx, rulestore.Change{Set: []rulestore.Group{g}})
 	})
 	r.backUp()
 	for _, b := range slices.Compact([]*flakyBucket{newFlakyBucket(w.rng(5, 1)), nil, original}) {
@@ -186,7 +186,7 @@ func (r *mistakeRun) revertTooLate(int) {
 }
 
 func (r *mistakeRun) cleanTombstones() {
-	_, err := r.node().cluster.Propose(r.w.Context(), entry.EncodeClean(time.Now().String()))
+	_, err := r.node().cluster.Requests.Propose(r.w.Context(), entry.EncodeClean(time.Now().String()))
 	require.NoError(r.w, err)
 	time.Sleep(time.Minute)
 }

@@ -36,7 +36,7 @@ func (w *world) growToThree(flags storageFlags) {
 		m.start()
 	}
 	w.awaitHealthy()
-	w.must(func(ctx context.Context, p *process) error { return p.cluster.TransferLeadership(ctx, "n2") })
+	w.must(func(ctx context.Context, p *process) error { return p.cluster.Failover.TransferLeadership(ctx, "n2") })
 }
 
 func TestGrowthWithoutFilesKeepsAlerting(t *testing.T) {
@@ -115,7 +115,7 @@ func TestGrowthKeepsTheSizeLimit(t *testing.T) {
 			w.machines = w.machines[1:] // The client writes to the first machine.
 			w.push(orders, scraped(ago(day), ago(0)))
 			w.must(func(ctx context.Context, p *process) error { // This flushes the memtables.
-				_, err := p.cluster.Propose(ctx, entry.EncodeClean("flush"))
+				_, err := p.cluster.Requests.Propose(ctx, entry.EncodeClean("flush"))
 				return err
 			})
 			time.Sleep(3 * time.Minute)

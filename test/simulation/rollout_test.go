@@ -298,7 +298,7 @@ func (r *configChange) step(action string, m *machine) {
 	if r.files[m] == r.to {
 		files = "new"
 	}
-	if p := m.running.Load(); p != nil && p.cluster.IsLeader() {
+	if p := m.running.Load(); p != nil && p.cluster.Roster.IsLeader() {
 		role = ", leader"
 	}
 	r.history = append(r.history, fmt.Sprintf("%s %s %s (%s files%s)", r.offset(time.Now()), action, m.id, files, role))

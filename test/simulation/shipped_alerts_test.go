@@ -141,7 +141,7 @@ func allFlowsOf(p *phase, m *machine) []simnet.Flow {
 func exhaustDescriptors(p *phase, m *machine) {
 	p.block(allFlowsOf(p, m)...)
 	end := time.Now().Add(shippedFaultTime)
-	m.running.Load().cluster.AddHealthCheck(health.FileDescriptors, func() health.Result {
+	m.running.Load().cluster.Health.AddHealthCheck(health.FileDescriptors, func() health.Result {
 		if time.Now().Before(end) {
 			return health.Degradedf("out of file descriptors")
 		}

@@ -95,7 +95,7 @@ func (m *machine) appendLarge(timeout time.Duration) error {
 		// The series is new, because the entry would omit the labels of a known one.
 		b.Series(labels.FromStrings("__name__", "large", "padding", fmt.Sprint(m.ip, now.UnixNano(), strings.Repeat("x", 8*packetLimit))))
 		b.Add(storage.Sample{T: now.UnixMilli(), V: 1})
-		_, err := b.Commit(ctx, p.cluster)
+		_, err := b.Commit(ctx, p.cluster.Requests)
 		return err
 	})
 }

@@ -140,7 +140,7 @@ func (e *ruleEditor) write(m *machine, version int) error {
 	}
 	start := time.Now()
 	err = m.use(func(p *process) error {
-		store := rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
+		store := rulestore.New(p.cluster.Requests, p.fsm, p.rules.ValidateStored)
 		if version == 0 {
 			return store.Delete(context.Background(), e.id())
 		}

@@ -349,7 +349,7 @@ func (r *tombstoneRun) deleteSome() {
 			Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "i", fmt.Sprint(i))}},
 		}
 		r.must(func(ctx context.Context, p *process) error {
-			_, err := p.cluster.Propose(ctx, entry.EncodeDelete(d))
+			_, err := p.cluster.Requests.Propose(ctx, entry.EncodeDelete(d))
 			return err
 		})
 		r.model.delete(i, x)
@@ -404,7 +404,7 @@ func (r *tombstoneRun) migrate() {
 	r.migrateWith(storageFlags{})
 	r.deleteSome()
 	r.must(func(ctx context.Context, p *process) error {
-		_, err := p.cluster.Propose(ctx, entry.EncodeClean("clean"))
+		_, err := p.cluster.Requests.Propose(ctx, entry.EncodeClean("clean"))
 		return err
 	})
 	time.Sleep(time.Minute)

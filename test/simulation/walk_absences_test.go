@@ -276,5 +276,5 @@ func (r *walk) transferLeadership() bool {
 func (r *walk) makeLeader(p *process) {
 	r.announce("transfer the leadership to %s", p.m.id)
 	// The leader rejects a node until its report shows that it has recovered.
-	r.await(func() error { return p.cluster.TransferLeadership(r.Context(), p.m.id) })
+	r.await(func() error { return p.cluster.Failover.TransferLeadership(r.Context(), p.m.id) })
 }

@@ -73,7 +73,7 @@ func (r *walk) corruptBlock(p *process) {
 	r.corruption = &corruption{machine: p.m, file: path[len(p.dir):], content: content, queried: queried}
 	r.unrepaired[p.m] = true
 	r.announce("flip bit %d of byte %d of %d in %s on %s (leader: %t, queried: %t)",
-		bit, offset, len(content), r.corruption.file, p.m.id, p.cluster.IsLeader(), queried)
+		bit, offset, len(content), r.corruption.file, p.m.id, p.cluster.Roster.IsLeader(), queried)
 	r.checkCorruptNode()
 }
 

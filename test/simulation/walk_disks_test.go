@@ -143,7 +143,7 @@ func (r *walk) flood() {
 			var commits errgroup.Group
 			for range entriesPerPart {
 				commits.Go(func() error {
-					_, err := p.cluster.Propose(ctx, slices.Clone(data))
+					_, err := p.cluster.Requests.Propose(ctx, slices.Clone(data))
 					return err
 				})
 			}

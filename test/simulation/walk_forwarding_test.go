@@ -184,7 +184,7 @@ func (r *walk) awaitBacklog() {
 		r.restartCorruptNode()
 		for _, m := range r.machines {
 			p := m.running.Load()
-			if p != nil && p.cluster.IsLeader() && p.metric("deucalion_remote_storage_position") >= float64(applied) {
+			if p != nil && p.cluster.Roster.IsLeader() && p.metric("deucalion_remote_storage_position") >= float64(applied) {
 				return nil
 			}
 		}

@@ -153,7 +153,7 @@ func (r *walk) obstructReturn(a *absence) (kinds []string) {
 	case dice <= 2:
 		r.corruptBlock(p)
 	}
-	if r.corruption != nil && r.corruption.running.Load().cluster.IsLeader() {
+	if r.corruption != nil && r.corruption.running.Load().cluster.Roster.IsLeader() {
 		return []string{besideCorruption}
 	}
 	return nil
@@ -169,7 +169,7 @@ func (r *walk) checkIfReady(p *process, written time.Time) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), time.Second)
 	defer cancel()
 	// A ready node may lag by its staleness, and only then needs a linearizable read.
-	mayLag := p.cluster.Staleness() >= time.Since(written)
+	mayLag := p.cluster.Requests.Staleness() >= time.Since(written)
 	if mayLag && p.catchUp(ctx) != nil {
 		return false
 	}
@@ -191,7 +191,7 @@ func (r *walk) countCatchUp(a *absence, how string, kinds []string) {
 	if loads.count.Load() == a.loads {
 		return
 	}
-	leader, _ := a.running.Load().cluster.Leader()
+	leader, _ := a.running.Load().cluster.Roster.Leader()
 	for kind, applies := range map[string]bool{
 		anyCatchUp:       true,
 		withoutRestart:   how == byPause || how == byPartition,

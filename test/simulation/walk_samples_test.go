@@ -114,7 +114,7 @@ func (r *walk) send(samples points) {
 			b.Series(walkLabels(at.series))
 			b.Add(sampleAt(at, samples[at]))
 		}
-		out, err := b.Commit(ctx, p.cluster)
+		out, err := b.Commit(ctx, p.cluster.Requests)
 		if err == nil && len(out.Refused) > 0 {
 			return fmt.Errorf("samples were rejected: %v", out.Refused)
 		}

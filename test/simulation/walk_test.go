@@ -225,7 +225,7 @@ func (r *walk) runningNodes() (nodes []*process) {
 func (r *walk) usuallyLeader() *process {
 	nodes := r.runningNodes()
 	other := pick(r.random, nodes...)
-	leader := slices.IndexFunc(nodes, func(p *process) bool { return p.cluster.IsLeader() })
+	leader := slices.IndexFunc(nodes, func(p *process) bool { return p.cluster.Roster.IsLeader() })
 	if !r.usually() || leader < 0 {
 		return other
 	}
@@ -240,7 +240,7 @@ func (r *walk) otherThan(p *process) *process {
 // term returns the latest Raft term.
 func (r *walk) term() (latest uint64) {
 	for _, p := range r.runningNodes() {
-		latest = max(latest, p.cluster.CurrentTerm())
+		latest = max(latest, p.cluster.Roster.CurrentTerm())
 	}
 	return latest
 }

@@ -262,7 +262,7 @@ func (w *world) reports() map[string][]peers.Report {
 	out := map[string][]peers.Report{}
 	for _, m := range w.machines {
 		_ = m.use(func(p *process) error {
-			for id, r := range p.cluster.Reports() {
+			for id, r := range p.cluster.Roster.Reports() {
 				out[id] = append(out[id], r)
 			}
 			return nil
@@ -317,10 +317,10 @@ func (w *world) healthProblem() string {
 			if err := p.cluster.Ready(); err != nil {
 				return err
 			}
-			if n := len(p.cluster.Servers()); n != len(w.machines) {
+			if n := len(p.cluster.Roster.Servers()); n != len(w.machines) {
 				return fmt.Errorf("the cluster has %d members", n)
 			}
-			if !slices.Contains(p.cluster.Voters(), m.id) || len(w.machines) > 1 && (len(reports[m.id]) == 0 || !reports[m.id][0].CanVote()) {
+			if !slices.Contains(p.cluster.Roster.Voters(), m.id) || len(w.machines) > 1 && (len(reports[m.id]) == 0 || !reports[m.id][0].CanVote()) {
 				return errors.New("it is not voting")
 			}
 			return nil

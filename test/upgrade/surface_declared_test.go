@@ -21,11 +21,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	clusterimports "github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
@@ -46,7 +46,7 @@ func declaredFields(t *testing.T) map[string][]string {
 	for name, value := range map[string]any{
 		"/cluster":                   new(api.ClusterStatus),
 		"/admin/cluster/digest":      new(consistency.Report),
-		"/admin/cluster/remove_peer": new(cluster.Removal),
+		"/admin/cluster/remove_peer": new(membership.Removal),
 		"/admin/tsdb/import":         new(clusterimports.Report),
 		"/admin/tsdb/partitions":     new(historyclient.History),
 		"/admin/config/history":      new(config.Version),

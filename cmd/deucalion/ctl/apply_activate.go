@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // Activation is the last step of "deucalion apply". It makes the nodes load their files, and says what
@@ -141,7 +141,7 @@ func hasStatus(err error, code int) bool {
 // awaitStatus waits for a response of the node. timeout begins again whenever its start progresses.
 func awaitStatus(ctx context.Context, s *Server, timeout time.Duration) (*api.ClusterStatus, error) {
 	var ticks uint64
-	for deadline := time.Now().Add(timeout); ; cluster.Sleep(ctx, agreementPollInterval) {
+	for deadline := time.Now().Add(timeout); ; timeutil.Sleep(ctx, agreementPollInterval) {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := client.Get[api.ClusterStatus](requestCtx, s.Endpoint, "api/v1/cluster", nil)
 		cancel()

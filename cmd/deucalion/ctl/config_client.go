@@ -16,10 +16,10 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
@@ -96,7 +96,7 @@ func postConfig[T any](ctx context.Context, c *configClient, route string, r con
 func (c *configClient) retry(ctx context.Context, request func() error) error {
 	cause := "no response"
 	var printedAt time.Time
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, configRetryInterval) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, configRetryInterval) {
 		err := request()
 		lacksAddress := c.node.options.Defaulted && errors.Is(err, syscall.ECONNREFUSED)
 		if err == nil || lacksAddress || ctx.Err() == nil && !isTemporary(err) {

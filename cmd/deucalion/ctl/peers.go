@@ -18,14 +18,15 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/migrate"
+	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 var (
@@ -92,7 +93,7 @@ func confirmedStatus(ctx context.Context, get func(context.Context) (*api.Cluste
 	if !slices.ContainsFunc(first.Findings, func(f health.Finding) bool { return f.Transient }) {
 		return first, nil
 	}
-	cluster.Sleep(ctx, time.Second)
+	timeutil.Sleep(ctx, time.Second)
 	second, _ := get(ctx) // An unconfirmed status is more useful than an error.
 	return cmp.Or(second, first), nil
 }
@@ -190,7 +191,7 @@ func removePeerCommand(stdout, _ io.Writer) cli.Job {
 		if *force {
 			form.Set("force", "true")
 		}
-		result, err := client.PostForm[cluster.Removal](ctx, node.Endpoint, "api/v1/admin/cluster/remove_peer", form)
+		result, err := client.PostForm[membership.Removal](ctx, node.Endpoint, "api/v1/admin/cluster/remove_peer", form)
 		if err == nil {
 			printRemoval(stdout, *id, result)
 		}
@@ -198,7 +199,7 @@ func removePeerCommand(stdout, _ io.Writer) cli.Job {
 	}}
 }
 
-func printRemoval(w io.Writer, id string, r *cluster.Removal) {
+func printRemoval(w io.Writer, id string, r *membership.Removal) {
 	fmt.Fprintf(w, "node %s removed at log index %d; voters now: %s\n", id, r.Index, strings.Join(r.Voters, ", "))
 	if len(r.Released) > 0 {
 		fmt.Fprintf(w, "warning: node %s was the last voter with the values in effect of %s. The remaining nodes' own values count from now on. "+

@@ -39,7 +39,7 @@ var (
 	errBusy = errors.New("too many changes of rule groups are in progress on this node")
 )
 
-// Cluster is the part of *cluster.Node that a Store uses. The methods are documented there.
+// Cluster is the part of *replication.Path that a Store uses. The methods are documented there.
 type Cluster interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)

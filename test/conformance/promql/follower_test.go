@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // node adapts a cluster node to storage.Storage. The cluster accepts samples of any age.
@@ -53,7 +54,7 @@ func startCluster(t *testing.T) (nodes []*node) {
 			OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
 		}}
 		for _, other := range nodes {
-			n.cfg.Peers = append(n.cfg.Peers, other.cluster.Address())
+			n.cfg.Peers = append(n.cfg.Peers, other.cluster.Roster.Address())
 		}
 		n.start(t)
 		t.Cleanup(func() { n.stop(t) })
@@ -74,7 +75,7 @@ func (n *node) start(t *testing.T) {
 	n.cluster, err = cluster.Open(n.cfg, n.fsm, kept)
 	require.NoError(t, err)
 	require.NoError(t, n.cluster.Start())
-	n.Appendable = appender.New(appender.Options{FSM: n.fsm, Proposer: n.cluster, Registerer: prometheus.NewRegistry()})
+	n.Appendable = appender.New(appender.Options{FSM: n.fsm, Clock: testnode.Lone("n1"), Proposer: n.cluster.Requests, Registerer: prometheus.NewRegistry()})
 }
 
 func (n *node) stop(t *testing.T) {
@@ -91,7 +92,7 @@ func startFollower(t *testing.T, nodes []*node) (chosen *node) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		for _, n := range nodes {
-			if s := n.fsm.Settings(); n.cluster.Ready() == nil && !n.cluster.IsLeader() && s.OutOfOrderWindow > 0 && s.MinVersion == entry.Level {
+			if s := n.fsm.Settings(); n.cluster.Ready() == nil && !n.cluster.Roster.IsLeader() && s.OutOfOrderWindow > 0 && s.MinVersion == entry.Level {
 				chosen = n
 				return true
 			}
@@ -127,7 +128,7 @@ func (n *node) empty(tb testing.TB) {
 func (n *node) propose(e []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	_, err := n.cluster.Propose(ctx, e)
+	_, err := n.cluster.Requests.Propose(ctx, e)
 	return err
 }
 
@@ -135,7 +136,7 @@ func (n *node) propose(e []byte) error {
 func (n *node) catchUp() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	index, err := n.cluster.ReadIndex(ctx)
+	index, err := n.cluster.Requests.ReadIndex(ctx)
 	if err != nil {
 		return err
 	}

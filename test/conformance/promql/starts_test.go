@@ -61,7 +61,7 @@ func TestStartTimestamps(t *testing.T) {
 
 	for _, other := range nodes {
 		await("log truncation", func() bool {
-			return other.cluster.FirstLogIndex() > 1 || n.propose(entry.EncodeNoop()) != nil
+			return other.cluster.Log.FirstLogIndex() > 1 || n.propose(entry.EncodeNoop()) != nil
 		})
 	}
 	n.stop(t)

@@ -41,7 +41,7 @@ func StartCluster(tb testing.TB, c cluster.Config) []*Node {
 		n.Config.Logger = Logger(tb).With("node", n.Config.NodeID)
 		n.Config.OnFatal = func(err error) { tb.Errorf("fatal: %v", err) }
 		for _, other := range nodes {
-			n.Config.Peers = append(n.Config.Peers, other.Address())
+			n.Config.Peers = append(n.Config.Peers, other.Roster.Address())
 		}
 		n.Start()
 		nodes = append(nodes, n)
@@ -77,6 +77,9 @@ func StopOnCleanup[N any](tb testing.TB, nodes []N, stop func(ctx context.Contex
 		wait.Wait()
 	})
 }
+
+// IsLeader reports whether the node believes that it is the leader.
+func (n *Node) IsLeader() bool { return n.Roster.IsLeader() }
 
 // Leader waits until one of the nodes is the leader, and returns it.
 func Leader[N interface{ IsLeader() bool }](tb testing.TB, nodes []N) (leader N) {

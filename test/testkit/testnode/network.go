@@ -30,7 +30,7 @@ type Network struct {
 
 type link struct{ from, to string }
 
-// Peer fakes the methods of cluster.Node through which a node sees and calls the other nodes. A
+// Peer fakes the components of a cluster.Node through which a node sees and calls the other nodes. A
 // test embeds it, and adds or overrides the methods that it needs.
 type Peer struct {
 	network    *Network

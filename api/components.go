@@ -1,0 +1,83 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/membership"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+)
+
+// Cluster holds the components of a cluster.Node that the API uses. Their methods are documented
+// there.
+type Cluster struct {
+	Node       Readiness
+	Roster     Roster
+	Requests   Requests
+	Reporter   Reporter
+	Membership Membership
+	RPC        transport.PeerHTTP
+	Agreement  *rollout.Registry
+
+	Newest             func() (sure, never time.Time)
+	TransferLeadership func(ctx context.Context, id string) error
+	HeldUpgrade        func() *raftnode.HeldUpgrade
+	ConfirmUpgrade     func(ctx context.Context) (settings.Confirmation, error)
+}
+
+// ClusterOf returns the components of n.
+func ClusterOf(n *cluster.Node) Cluster {
+	return Cluster{
+		Node: n, Roster: n.Roster, Requests: n.Requests, Reporter: n.Reporter, Membership: n.Membership, RPC: n.RPC,
+		Agreement: n.Settings.Agreement(), Newest: n.Clock.Newest, TransferLeadership: n.Failover.TransferLeadership,
+		HeldUpgrade: n.Levels.Held, ConfirmUpgrade: n.Settings.ConfirmUpgrade,
+	}
+}
+
+// Readiness is implemented by *cluster.Node.
+type Readiness interface {
+	ID() string
+	Ready() error
+	Stopping() bool
+	Removed() error
+	HasCaughtUp() bool
+	Recovering() error
+}
+
+// Roster is implemented by *cluster.Roster.
+type Roster interface {
+	cluster.LeaderWatcher
+	HasQuorum() bool
+	Members() []cluster.Member
+	Servers() []string
+}
+
+// Requests is implemented by *replication.Path.
+type Requests interface {
+	remotewrite.Proposer
+	CannotCatchUp(index uint64) error
+	Staleness() time.Duration
+	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
+}
+
+// Reporter is implemented by *raftnode.Reporter.
+type Reporter interface {
+	attribute.FieldPublisher
+	PollMembers(ctx context.Context) []peers.Status
+}
+
+// Membership is implemented by *membership.Manager.
+type Membership interface {
+	RemovePeer(ctx context.Context, id string) (*membership.Removal, error)
+	ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error)
+}
