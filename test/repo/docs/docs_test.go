@@ -62,7 +62,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 
 // TestSourcePathsExist checks every path in a code span that starts with a source directory.
 func TestSourcePathsExist(t *testing.T) {
-	const sourcePath = "[` ](?:\\./)?((?:api|cluster|cmd|deploy|fsm|history|internal|monitor|server|storage|test|ui)/[\\w./-]*)`"
+	const sourcePath = "[` ](?:\\./)?((?:api|cluster|cmd|deploy|fsm|history|internal|monitor|query|server|storage|test|ui)/[\\w./-]*)`"
 	checked := 0
 	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CONTRIBUTING.md", "deploy/sharding/README.md") {
 		for _, name := range captures(sourcePath, read(t, page)) {
