@@ -24,36 +24,27 @@ type AdminOptions struct {
 	Enable  bool
 	Imports Importer
 	Digests ConsistencyChecker
-	// Quarantine is nil if the node has no crash-loop protection.
+	// Quarantine lists and lifts the quarantines of crash-loop protection.
 	Quarantine *quarantine.Quarantine
-	// PushedConfig stores and activates pushed configuration. Optional.
+	// PushedConfig stores and activates pushed configuration.
 	PushedConfig config.Service
-	// Backups is nil if the node does not record backups.
+	// Backups records backups, even if none are scheduled.
 	Backups *BackupSchedule
 	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
-	// which case new deletes are rejected. It is nil if the node has no object storage.
+	// which case new deletes are rejected.
 	ChangesFull func() bool
 	// Stored is like Config.Exact, but includes object storage even if queries leave it out, because
-	// deletes still apply there. If it is nil, Config.Exact is used.
+	// deletes still apply there.
 	Stored storage.Queryable
-	// Erase completes a tombstone cleanup; see maintenance.Manager.Erase. If it is nil, the Raft log and
-	// snapshots keep deleted series until they are replaced.
+	// Erase completes a tombstone cleanup; see maintenance.Manager.Erase.
 	Erase func(ctx context.Context, cleanup uint64, away []string) (unfinished []error)
 }
 
 // admin serves the endpoints under /api/v1/admin. adminServer also serves the ones that Prometheus
 // 2.0 offered over gRPC.
 type admin struct{ *API }
-
-// stored returns all stored samples; see AdminOptions.Stored.
-func (a admin) stored() storage.Queryable {
-	if a.cfg.Admin.Stored != nil {
-		return a.cfg.Admin.Stored
-	}
-	return a.cfg.Exact
-}
 
 // headerWarning carries the warnings of an admin call whose response has no body in Prometheus.
 const headerWarning = "X-Deucalion-Warning"
@@ -81,8 +72,8 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))
 	handle("GET", "/admin/tsdb/partitions", a.serve(a.partitions))
 	handle("GET", "/admin/tsdb/export", a.guard(a.export))
-	handle("POST", "/admin/backup/begin", a.serve(a.withBackups(a.beginBackup)))
-	handle("POST", "/admin/backup/end", a.serve(a.withBackups(a.endBackup)))
+	handle("POST", "/admin/backup/begin", a.serve(a.beginBackup))
+	handle("POST", "/admin/backup/end", a.serve(a.endBackup))
 	handle("POST", "/admin/retention/preview", a.serve(a.previewRetention))
 	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
 	handle("POST", "/admin/rules/backfill", a.serve(a.backfillRules))

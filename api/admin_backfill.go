@@ -59,7 +59,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	report.Next, report.Rules, report.State, report.Repair = slice.Next, slice.Rules, slice.State, slice.Repair
 	report.Warnings = append(report.Warnings, slice.Warnings...)
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
-		limits := a.cfg.Admin.Imports.Limits(a.cfg.Retention.choice())
+		limits := a.cfg.Admin.Imports.Limits(a.cfg.Retention.Choice())
 		if limits.IsDefault() && report.Start < imports.OldestUsual(now) {
 			return res, badData(fmt.Errorf("%w for the series that match no rule of its policy, which would drop the older results; "+
 				"add a rule that keeps them, set --storage.tsdb.retention.time, or choose a later start", imports.ErrDefaultRetention))
@@ -96,7 +96,7 @@ func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *bac
 	slice, err := plan.Evaluate(r.Context(), backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
 		Queries: a.cfg.Queries, Caller: web.SenderOf(r), Memory: a.backfilled, Previous: previous,
-		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
+		Source: a.cfg.Source, Stored: a.cfg.Admin.Stored, Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
 	}, report.Start, report.End)
 	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)
 	switch {

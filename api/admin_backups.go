@@ -50,13 +50,3 @@ func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, e
 	}
 	return adminResult{data: struct{}{}}, nil
 }
-
-// withBackups rejects the call if the API has no backup schedule.
-func (a admin) withBackups(call adminCall) adminCall {
-	return func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
-		if a.cfg.Admin.Backups == nil {
-			return adminResult{}, apiError{error: errors.New("this server does not record backups"), code: http.StatusNotImplemented}
-		}
-		return call(w, r)
-	}
-}

@@ -24,9 +24,6 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 			if err != nil {
 				return adminResult{}, err
 			}
-			if a.cfg.Admin.PushedConfig == nil {
-				return adminResult{}, apiError{error: errors.New("this server has no pushed configuration"), code: http.StatusNotImplemented}
-			}
 			data, err := call(r, request)
 			switch {
 			case errors.Is(err, config.ErrInvalid):

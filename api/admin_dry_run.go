@@ -63,7 +63,7 @@ func (a admin) countDelete(ctx context.Context, d DryRunDelete, text string) (*D
 	if err := read.Err(); err != nil {
 		return nil, err
 	}
-	stored := a.stored()
+	stored := a.cfg.Admin.Stored
 	result, err := d.Count(ctx, stored)
 	if err != nil {
 		return nil, cmp.Or(read.Err(), err)

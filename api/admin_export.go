@@ -60,7 +60,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
 	state := a.cfg.FSM.RetentionState()
 	h.RetentionPolicy, h.Retention = state.Hiding(), a.describeRetention(state)
-	choice := a.cfg.Retention.choice()
+	choice := a.cfg.Retention.Choice()
 	h.RetentionChosen, h.RetentionPending = choice.Chosen, choice.Pending && !state.Times.Known()
 	if h.LongTerm, err = shipper.DescribeRange(a.catalog, mint, maxt); err != nil {
 		return adminResult{}, err
@@ -108,9 +108,7 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.cfg.FSM.Settings().Bucket,
 		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
 		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
-	}
-	if a.cfg.Retention.Limits != nil {
-		r.SizeBytes = a.cfg.Retention.Limits().SizeBytes
+		SizeBytes: a.cfg.Retention.Limits().SizeBytes,
 	}
 	if !a.hidesSamples() {
 		return r
@@ -126,7 +124,7 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 
 // hidesSamples reports whether a recent change of the retention may hide samples.
 func (a admin) hidesSamples() bool {
-	return a.cfg.Retention.Hidden != nil && a.cfg.Retention.Hidden().Warning() != ""
+	return a.cfg.Retention.Hidden().Warning() != ""
 }
 
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
@@ -198,7 +196,7 @@ func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool
 	if !longTerm || !a.cfg.FSM.Settings().Bucket {
 		return a.cfg.FSM.WriteBlock(ctx, m)
 	}
-	dir, m, err := a.cfg.Admin.Imports.Export(ctx, a.stored(), m)
+	dir, m, err := a.cfg.Admin.Imports.Export(ctx, a.cfg.Admin.Stored, m)
 	if err != nil { // The bucket may be down, or not listed yet.
 		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
 	}

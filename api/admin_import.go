@@ -45,7 +45,7 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 		options.Batch = &imports.Batch{SecondReplica: isSet("second_replica"), Verified: isSet("verified")}
 	}
 	if !isSet("accept_gaps") {
-		options.RefuseGaps = new(a.cfg.Retention.choice())
+		options.RefuseGaps = new(a.cfg.Retention.Choice())
 	}
 	report, err := a.cfg.Admin.Imports.Import(ctx, options, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {

@@ -38,8 +38,7 @@ func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult
 }
 
 func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
-	backlogFull := a.cfg.Admin.ChangesFull != nil && a.cfg.Admin.ChangesFull()
-	if backlogFull {
+	if a.cfg.Admin.ChangesFull() {
 		err := errors.New("too many deletes are waiting to be applied to object storage " +
 			"(see deucalion_ship_failures_total): try again later")
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
@@ -75,7 +74,7 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 	}
 	ctx, id := context.WithoutCancel(ctx), requestID()
 	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, progress.StallTimeout)
-	if err != nil || a.cfg.Admin.Erase == nil {
+	if err != nil {
 		return res, err
 	}
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)

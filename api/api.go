@@ -41,14 +41,15 @@ type Config struct {
 	Source storage.SampleAndChunkQueryable
 	// Exact returns every sample exactly as stored. It serves remote read and the Thanos Store API.
 	Exact storage.SampleAndChunkQueryable
-	// Recent is the storage for federation. If it is nil, FSM is used.
+	// Recent is the storage for federation.
 	Recent storage.SampleAndChunkQueryable
 	// Oldest returns the time of the oldest sample, in milliseconds. It includes long-term storage
 	// even if this node cannot read it.
 	Oldest func() int64
 	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
 	Budget *admission.Budget
-	// Queries records the active and the finished queries. Optional.
+	// Queries records the active and the finished queries. It is nil in the baseline of
+	// "make bench-recording".
 	Queries *querystats.Recorder
 	// Engine evaluates queries. Parser must be the parser that Engine was created with.
 	Engine promql.QueryEngine
@@ -64,7 +65,7 @@ type Config struct {
 	PrometheusConfig func() config.Config
 	// Features is served by /api/v1/features. New adds the features of the API to it.
 	Features features.Collector
-	// Usage records the metrics that reads select. Optional.
+	// Usage records the metrics that reads select. It is nil if Queries is.
 	Usage *usage.Tracker
 
 	Site       SiteOptions
@@ -136,7 +137,7 @@ func newAPI(cfg Config) *API {
 	receiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, a.islandNotice})
+	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, cfg.Status.Island})
 	return a
 }
 

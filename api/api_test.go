@@ -85,7 +85,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 	require.NoError(t, err)
 	budget := newBudget(t, registry, math.MaxInt64)
 	cfg := api.Config{
-		FSM: n.FSM, Cluster: clusterOf(n), Source: n.FSM, Exact: n.FSM.ExactQueryable(),
+		FSM: n.FSM, Cluster: clusterOf(n), Source: n.FSM, Exact: n.FSM.ExactQueryable(), Recent: n.FSM,
 		Oldest: func() int64 { t, _ := n.FSM.StartTime(); return t },
 		Budget: budget, Parser: parse, Engine: newEngine(parse),
 		PrometheusConfig: func() config.Config { return *prometheusConfig },
@@ -112,6 +112,11 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Registerer: registry,
 		Gatherer:   registry,
 	}
+	stubServer(&cfg)
+	cfg.Admin.Backups = api.NewBackupSchedule(api.BackupScheduleOptions{
+		NodeID: n.ID(), Cluster: storeCluster{n}, State: n.FSM, Now: time.Now, Logger: cfg.Logger, Registerer: registry,
+	})
+	cfg.RuleGroups.Store = newRuleStore(&cfg)
 	cfg.Reads.Timeout = 100 * time.Millisecond
 	if change != nil {
 		change(&cfg)

@@ -125,10 +125,8 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	if err := a.cluster.Node.Removed(); err != nil {
 		resp.Removed = err.Error()
 	}
-	if a.cfg.Retention.Hidden != nil {
-		resp.RetentionWarning = a.cfg.Retention.Hidden().Warning()
-	}
-	resp.Findings = diagnose(&resp.ClusterStatus, a.id, a.islandNotice())
+	resp.RetentionWarning = a.cfg.Retention.Hidden().Warning()
+	resp.Findings = diagnose(&resp.ClusterStatus, a.id, a.cfg.Status.Island())
 	for _, m := range members {
 		node, _ := newNodeStatus(m) // diagnose has reported the undecodable attributes.
 		resp.Nodes = append(resp.Nodes, node)
@@ -165,13 +163,4 @@ func seriesUse(f *fsm.FSM) SeriesUse {
 		use.Top = []seriestable.MetricSeries{}
 	}
 	return use
-}
-
-// islandNotice returns a warning while this node is in island mode (degraded mode without quorum),
-// and "" otherwise.
-func (a *API) islandNotice() string {
-	if a.cfg.Status.Island == nil {
-		return ""
-	}
-	return a.cfg.Status.Island()
 }

@@ -107,7 +107,7 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 
 // admitsStaleness reports whether this node is an island, or would add a warning to a local read.
 func (a *API) admitsStaleness(canWarn bool) bool {
-	return a.islandNotice() != "" || canWarn && a.stalenessWarning() != ""
+	return a.cfg.Status.Island() != "" || canWarn && a.stalenessWarning() != ""
 }
 
 // parseConsistency returns the consistency level and the minimum index that r requests. The header
@@ -201,7 +201,7 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 
 // refuseStale adds the remedy to the reason for which this node's state may be too old for a read.
 func (a *API) refuseStale(reason error) error {
-	if a.islandNotice() != "" {
+	if a.cfg.Status.Island() != "" {
 		return errors.New(a.islandAdvice())
 	}
 	return fmt.Errorf("%w; use consistency=local to read stale data", reason)

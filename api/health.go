@@ -63,7 +63,7 @@ func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := a.checkServing(); err != nil && (errors.Is(err, cluster.ErrStopped) || !a.servesBeforeCatchUp(r)) {
 			text := "Service Unavailable"
-			if a.islandNotice() != "" {
+			if a.cfg.Status.Island() != "" {
 				text += "\n" + a.islandAdvice()
 			}
 			notReady(w, err, text)
@@ -75,14 +75,14 @@ func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 
 // islandAdvice explains why an island has refused a read.
 func (a *API) islandAdvice() string {
-	return a.islandNotice() + " Use consistency=local to read its data."
+	return a.cfg.Status.Island() + " Use consistency=local to read its data."
 }
 
 // servesBeforeCatchUp reports whether r accepts the state of a node that is still replaying its log.
 // A load balancer that falls back to an island does not: it may not have noticed yet that the node
 // has restarted, and its client would get an empty result without a warning.
 func (a *API) servesBeforeCatchUp(r *http.Request) bool {
-	return requestsLocal(r) && (!fallsBackToIsland(r) || a.islandNotice() != "")
+	return requestsLocal(r) && (!fallsBackToIsland(r) || a.cfg.Status.Island() != "")
 }
 
 func notReady(w http.ResponseWriter, err error, text string) {
@@ -119,18 +119,17 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	if id := a.cfg.FSM.Settings().ClusterID; id != "" {
 		w.Header().Set(headerCluster, id)
 	}
-	notice := a.islandNotice()
+	notice := a.cfg.Status.Island()
 	err := readiness(a.cluster)
-	lines := []string{notice, a.diskWarning()}
-	switch reason, unready := a.noConfiguration(); {
+	lines := []string{notice, a.cfg.Status.Disk()}
+	reason, unready := a.cfg.Status.NoConfiguration()
+	switch {
 	case err == nil && unready:
 		err = fmt.Errorf("%w: %s", cluster.ErrNotReady, reason)
 	case err == nil && reason != "":
 		lines = append(lines, "Note: "+reason+".")
 	}
-	if a.cfg.Status.ObserveCheck != nil {
-		a.cfg.Status.ObserveCheck(r, err == nil)
-	}
+	a.cfg.Status.ObserveCheck(r, err == nil)
 	if err != nil && a.lacksQuorum() && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed) {
 		lines = append(lines, localReadsNotice)
 	}
@@ -153,18 +152,4 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodHead {
 		fmt.Fprintf(w, "%s is Ready.\n%s", appName, details)
 	}
-}
-
-func (a *API) noConfiguration() (reason string, unready bool) {
-	if a.cfg.Status.NoConfiguration == nil {
-		return "", false
-	}
-	return a.cfg.Status.NoConfiguration()
-}
-
-func (a *API) diskWarning() string {
-	if a.cfg.Status.Disk == nil {
-		return ""
-	}
-	return a.cfg.Status.Disk()
 }

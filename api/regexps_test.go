@@ -4,7 +4,6 @@
 package api_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -25,7 +24,6 @@ import (
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
-	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // Remote read and the Store API bypass the PromQL parser, but must also reject long regular
@@ -61,10 +59,7 @@ func TestExpandingRegexpsInParameters(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
 	consoles := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(consoles, "a.html"), []byte("{{ query .Params.q }}"), 0o644))
-	i := newInstance(t, func(c *api.Config) {
-		c.Pages.ConsoleTemplates = consoles
-		c.Retention.Preview = func(context.Context, expiry.Policy) (*expiry.Preview, error) { return &expiry.Preview{}, nil }
-	})
+	i := newInstance(t, func(c *api.Config) { c.Pages.ConsoleTemplates = consoles })
 	selectors := url.Values{"match[]": {mediumSelector, mediumSelector, mediumSelector}}
 	query := url.Values{"query": {`label_replace(` + mediumSelector + ` or ` + mediumSelector + `, "a", "", "b", ("` + mediumPattern + `"))`}}
 	for path, params := range map[string]url.Values{

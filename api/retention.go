@@ -22,7 +22,7 @@ import (
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
-// configuration. All functions are optional.
+// configuration.
 type RetentionOptions struct {
 	// Own returns the settings.Retention.Policy of this node, and how long the cluster keeps the series
 	// that match no rule.
@@ -39,13 +39,6 @@ type RetentionOptions struct {
 	Hidden func() *expiry.Hidden
 	// Choice tells a chosen retention from the default one.
 	Choice func() imports.Choice
-}
-
-func (o RetentionOptions) choice() imports.Choice {
-	if o.Choice == nil {
-		return imports.Choice{}
-	}
-	return o.Choice()
 }
 
 // RetentionStatus is the response of /api/v1/status/retention.
@@ -69,18 +62,12 @@ type RetentionStatus struct {
 
 // retentionStatus serves the retention that is in effect.
 func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
-	own, otherSeries := "", expiry.Forever
-	if a.cfg.Retention.Own != nil {
-		own, otherSeries = a.cfg.Retention.Own()
-	}
+	own, otherSeries := a.cfg.Retention.Own()
 	state := a.cfg.FSM.RetentionState()
 	p := state.Hiding()
-	s := RetentionStatus{Policy: expiry.Name(state.Policy.Hash()), Rules: p, NodePolicy: expiry.Name(own)}
-	if a.cfg.Retention.Limits != nil {
-		s.Limits = a.cfg.Retention.Limits()
-	}
-	if a.cfg.Retention.Hidden != nil {
-		s.Hidden = a.cfg.Retention.Hidden()
+	s := RetentionStatus{
+		Policy: expiry.Name(state.Policy.Hash()), Rules: p, NodePolicy: expiry.Name(own),
+		Paused: a.cfg.Retention.Paused(), Limits: a.cfg.Retention.Limits(), Hidden: a.cfg.Retention.Hidden(),
 	}
 	if state.Times.Known() {
 		s.UndoWindow = expiry.FormatRetention(state.UndoWindow())
@@ -88,10 +75,9 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 	if !p.HasDefault() {
 		s.Rules = append(p[:len(p):len(p)], expiry.Rule{Retention: otherSeries, Cutoff: expiry.NoCutoff})
 	}
-	s.Paused = a.cfg.Retention.Paused != nil && a.cfg.Retention.Paused()
 	switch {
 	case !s.Paused:
-	case a.cfg.Retention.NoQuorum != nil && a.cfg.Retention.NoQuorum():
+	case a.cfg.Retention.NoQuorum():
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the policy is paused because there is no quorum: node %s cannot reach a majority of the voters; "+
 			"it resumes once the quorum is restored, and `deucalion peers` shows which nodes are unreachable", a.id))
 	case a.cfg.FSM.Storage().LowDisk():
@@ -128,9 +114,6 @@ func (a *API) retentionDifferences(ctx context.Context) []string {
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.
 func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	if a.cfg.Retention.Preview == nil {
-		return adminResult{}, badData(errors.New("this node cannot preview a retention policy"))
-	}
 	text, err := io.ReadAll(io.LimitReader(r.Body, expiry.MaxFileBytes+1))
 	if err != nil {
 		return adminResult{}, badData(fmt.Errorf("read the policy: %w", err))

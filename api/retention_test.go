@@ -4,7 +4,6 @@
 package api_test
 
 import (
-	"context"
 	"net/http"
 	"testing"
 
@@ -12,13 +11,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 func TestRetentionPreviewWarnsAboutUnstoredLabels(t *testing.T) {
-	i := newInstance(t, func(c *api.Config) {
-		c.Retention.Preview = func(context.Context, expiry.Policy) (*expiry.Preview, error) { return &expiry.Preview{}, nil }
-	})
+	i := newInstance(t, nil)
 	s := i.FSM.Settings()
 	s.MinVersion, s.ReplicaLabels = entry.Level, "prometheus_replica\nreplica"
 	_, err := i.Propose(t.Context(), entry.EncodeSettings(s))

@@ -4,7 +4,6 @@
 package api
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
@@ -161,9 +159,8 @@ func (a *API) dataRoutes(mux router, prefix string) {
 	handle := func(path, name string, h http.Handler) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
-	recent := cmp.Or[storage.SampleAndChunkQueryable](a.cfg.Recent, a.cfg.FSM)
 	handle("/federate", "/federate", httputil.CompressionHandler{Handler: newFederateHandler(federateConfig{
-		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(recent), admission.FederationFootprint), a.externalLabels, false},
+		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), admission.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,

@@ -34,7 +34,7 @@ func (a ruleGroups) fileGroups(ctx context.Context, id rulestore.ID) (groups []r
 func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulestore.ID) ([]rulestore.Group, error) {
 	leader, ok := a.cluster.Roster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
-		return a.localFileGroups(id), nil
+		return a.cfg.RuleGroups.Files(id), nil
 	}
 	query := url.Values{"file": {id.Namespace}, "group": {id.Name}}
 	resp, err := a.askLeader(ctx, deadline, leader, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{})
@@ -54,12 +54,5 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 
 func (a ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	respond(w, a.localFileGroups(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
-}
-
-func (a ruleGroups) localFileGroups(id rulestore.ID) []rulestore.Group {
-	if a.cfg.RuleGroups.Files == nil {
-		return nil
-	}
-	return a.cfg.RuleGroups.Files(id)
+	respond(w, a.cfg.RuleGroups.Files(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
 }

@@ -27,9 +27,9 @@ const maxRuleParsers = 4
 type RuleGroupOptions struct {
 	// Enable enables the rules API. Backups and restores include the groups regardless.
 	Enable bool
-	// Store changes the groups. Optional unless Enable is set.
+	// Store changes the groups.
 	Store *rulestore.Store
-	// Files returns the groups of this node's rule files that an ID selects. Optional.
+	// Files returns the groups of this node's rule files that an ID selects.
 	Files func(rulestore.ID) []rulestore.Group
 }
 
@@ -88,7 +88,7 @@ func (a ruleGroups) awaitGroups(r *http.Request) error {
 }
 
 // isAlone reports whether this node serves its own state for lack of a quorum.
-func (a ruleGroups) isAlone() bool { return a.islandNotice() != "" || a.isLastPod() }
+func (a ruleGroups) isAlone() bool { return a.cfg.Status.Island() != "" || a.isLastPod() }
 
 // list returns all stored groups.
 func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -115,9 +115,6 @@ func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult
 	}
 	if len(c.Delete) > 0 {
 		return adminResult{}, badData(errors.New("a restore cannot delete rule groups"))
-	}
-	if a.cfg.RuleGroups.Store == nil {
-		return adminResult{}, errRulesAPIDisabled
 	}
 	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
 }

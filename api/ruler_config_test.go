@@ -24,7 +24,7 @@ import (
 
 const rulesPath = "/config/v1/rules"
 
-// storeCluster implements rulestore.Cluster.
+// storeCluster implements rulestore.Cluster and api.BackupCluster.
 type storeCluster struct{ api.Requests }
 
 func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) error {
@@ -32,8 +32,11 @@ func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) 
 }
 
 func withRulesAPI(c *api.Config) {
-	c.RuleGroups.Enable = true
-	c.RuleGroups.Store = rulestore.New(storeCluster{c.Cluster.Requests}, c.FSM, func(g rulestore.Group) error {
+	c.RuleGroups.Enable, c.RuleGroups.Store = true, newRuleStore(c)
+}
+
+func newRuleStore(c *api.Config) *rulestore.Store {
+	return rulestore.New(storeCluster{c.Cluster.Requests}, c.FSM, func(g rulestore.Group) error {
 		return g.Validate(model.UTF8Validation, c.Parser)
 	})
 }

@@ -55,20 +55,20 @@ type StatusOptions struct {
 	LastReload    func() (ok bool, at time.Time)
 	Notifications *notifications.Notifications
 	// Island returns a notice for users while this node is in island mode (degraded mode without
-	// quorum), and "" otherwise. Optional.
+	// quorum), and "" otherwise.
 	Island func() string
 	// NoConfiguration says why this node has no configuration, and whether that makes it unready. It
-	// returns "" if the node has one. Optional.
+	// returns "" if the node has one.
 	NoConfiguration func() (reason string, unready bool)
-	// Disk returns a warning for /-/ready while the disk is low, and otherwise "". It may be nil.
+	// Disk returns a warning for /-/ready while the disk is low, and otherwise "".
 	Disk func() string
-	// ObserveCheck is called with each readiness check and its result. It must not block. Optional.
+	// ObserveCheck is called with each readiness check and its result. It must not block.
 	ObserveCheck func(r *http.Request, passed bool)
 	// PassProbe reports whether a Kubernetes probe should succeed even though the node is not
-	// ready. island is true if the node is in island mode. Optional.
+	// ready. island is true if the node is in island mode. It is nil outside Kubernetes.
 	PassProbe func(ctx context.Context, island bool) bool
 	// LastPod reports whether this node is in island mode and serves the clients of a Kubernetes
-	// Service, because no pod has a quorum. It must not block. Optional.
+	// Service, because no pod has a quorum. It must not block. It is nil outside Kubernetes.
 	LastPod func() bool
 }
 

@@ -53,7 +53,7 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 	for i, matchers := range request.Selectors {
 		warnings = append(warnings, a.unstoredLabelWarnings(r.Form["match[]"][i], matchers)...)
 	}
-	if a.cfg.Status.Island != nil && a.cfg.Status.Island() != "" {
+	if a.cfg.Status.Island() != "" {
 		warnings = append(warnings, "this node is in island mode: the samples that it has scraped on its own are not counted")
 	}
 	status, err := a.countSeries(r.Context(), request)

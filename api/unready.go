@@ -36,7 +36,7 @@ func (a *API) closeWhileUnready(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if a.islandNotice() == "" {
+		if a.cfg.Status.Island() == "" {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r.WithContext(cluster.FailFast(r.Context())))
@@ -60,7 +60,7 @@ func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.Roster.H
 func (a *API) stalenessWarning() string {
 	var state string
 	switch {
-	case !a.hasCaughtUp() || a.islandNotice() != "":
+	case !a.hasCaughtUp() || a.cfg.Status.Island() != "":
 		return ""
 	case !a.cluster.Roster.HasQuorum():
 		state = "has no quorum"

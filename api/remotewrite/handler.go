@@ -43,7 +43,7 @@ type Options struct {
 	// must be well below the limit on connections. 0 selects the default.
 	MaxWaiting int
 	// Hold registers a request with crash-loop protection. It returns a function to call when the
-	// request has been decoded, or an error if the request is quarantined. Optional.
+	// request has been decoded, or an error if the request is quarantined.
 	Hold func(ctx context.Context, text string) (end func(), err error)
 }
 

@@ -59,6 +59,7 @@ func newReceiver(tb testing.TB, change func(*remotewrite.Config)) *receiver {
 		Logger:      slog.New(slog.DiscardHandler),
 		Registerer:  prometheus.NewRegistry(),
 	}
+	cfg.Hold = func(context.Context, string) (func(), error) { return func() {}, nil }
 	if change != nil {
 		change(&cfg)
 	}

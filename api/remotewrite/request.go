@@ -26,11 +26,11 @@ type request struct {
 	decoded    []byte
 	reserved   int64  // bytes reserved from Handler.limiter
 	needsFlush bool   // the request was rejected because samples hold the memory that it needs
-	done       func() // returned by Options.Track; may be nil
+	done       func() // returned by Options.Hold; may be nil
 	decoder    decoder
 }
 
-// finishDecoding unregisters the request from crash-loop protection (see Options.Track). Waiting
+// finishDecoding unregisters the request from crash-loop protection (see Options.Hold). Waiting
 // for the commit must not count against a request, because commits are slow precisely when nodes
 // crash.
 func (r *request) finishDecoding() {
@@ -149,9 +149,6 @@ func (b networkBody) Read(p []byte) (int, error) {
 // beginDecoding registers the request with crash-loop protection. The description identifies the
 // request, so it must be the same on every node to which the sender retries it.
 func (h *Handler) beginDecoding(req *request, r *http.Request) (err error) {
-	if h.cfg.Hold == nil {
-		return nil
-	}
 	body := req.compressed.Bytes()
 	req.done, err = h.cfg.Hold(r.Context(), fmt.Sprintf("%d bytes of %s, with the XXH64 sum %016x",
 		len(body), cmp.Or(r.UserAgent(), "an unknown sender"), xxhash.Sum64(body)))

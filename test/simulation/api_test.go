@@ -27,9 +27,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // These are the defaults of the flags.
@@ -77,6 +79,7 @@ func (p *process) newAPI() http.Handler {
 			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
 			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },
 			Island:     p.island.Notice,
+			Disk:       p.cluster.Maintenance.DiskWarning,
 			LastReload: func() (bool, time.Time) { return true, time.Now() },
 		},
 		Reads:      api.DefaultReadOptions(),
@@ -85,6 +88,11 @@ func (p *process) newAPI() http.Handler {
 		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
 		Logger:     logger, Registerer: registry, Gatherer: registry,
 	}
+	stubServer(&c)
+	c.Admin.Quarantine, c.RuleGroups.Files = p.suspects, p.rules.FileGroups
+	c.Admin.Backups = api.NewBackupSchedule(api.BackupScheduleOptions{
+		NodeID: p.m.id, Cluster: p.cluster.Requests, State: p.fsm, Now: time.Now, Logger: logger, Registerer: registry,
+	})
 	c.Reads.Timeout = time.Minute
 	if p.scrapes != nil {
 		c.Scraping, c.Scraper = p.scrapes.Manager(), p.scrapes
@@ -96,6 +104,25 @@ func (p *process) newAPI() http.Handler {
 	h, err := api.New(c)
 	require.NoError(p.m.w, err)
 	return h
+}
+
+// stubServer sets the callbacks that the simulation does not exercise. It never pushes a
+// configuration.
+func stubServer(c *api.Config) {
+	never := func() bool { return false }
+	c.Status.NoConfiguration = func() (string, bool) { return "", false }
+	c.Status.ObserveCheck = func(*http.Request, bool) {}
+	c.Retention = api.RetentionOptions{
+		Own:    func() (string, time.Duration) { return "", expiry.Forever },
+		Paused: never, NoQuorum: never,
+		Preview: func(context.Context, expiry.Policy) (*expiry.Preview, error) { return &expiry.Preview{}, nil },
+		Limits:  func() expiry.Limits { return expiry.Limits{} },
+		Hidden:  func() *expiry.Hidden { return nil },
+		Choice:  func() imports.Choice { return imports.Choice{} },
+	}
+	c.Admin.Stored, c.Admin.ChangesFull = c.Exact, never
+	c.Admin.Erase = func(context.Context, uint64, []string) []error { return nil }
+	c.Write.Hold = func(context.Context, string) (func(), error) { return func() {}, nil }
 }
 
 type handlerTransport struct{ http.Handler }
