@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // testNode is a Node with its FSM and a data directory. It can be stopped and started again.
@@ -129,7 +130,8 @@ func (n *testNode) start() {
 		interval = -1
 	}
 	n.Comparer = consistency.New(consistency.Options{Cluster: n.Node, FSM: n.fsm, Interval: interval, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer})
-	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, nil, nil, slog.New(slog.DiscardHandler), n.cfg.Registerer)
+	noPolicy, noBucket := func() expiry.Policy { return nil }, func() int64 { return math.MaxInt64 }
+	retention.Register(n.Node, n.fsm, func() (time.Duration, int64) { return limits(n.cfg.NodeID) }, noPolicy, noBucket, slog.New(slog.DiscardHandler), n.cfg.Registerer)
 	if n.beforeStart != nil {
 		n.beforeStart()
 	}

@@ -42,7 +42,7 @@ type ReplicationOptions struct {
 	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
 	// limit.
 	MaxSeries int64
-	// RetentionPolicy returns the policy whose hash is in Cluster.Retention. It may be nil.
+	// RetentionPolicy returns the policy whose hash is in Cluster.Retention.
 	RetentionPolicy func() expiry.Policy
 	// ZeroSamples enables the ingestion of a zero sample at the start timestamp of a series.
 	ZeroSamples bool

@@ -9,7 +9,6 @@ package raftnode
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"time"
 
@@ -155,25 +154,24 @@ type TransportConfig struct {
 	Advertise string                 // Address advertised to peers.
 	Address   func(id string) string // Returns a node's address, or "" if unknown.
 	Recovery  *rejoin.State
-	Disk      *disk.Monitor
-	// Space returns what decides whether entries are accepted. The default knows only Disk.
+	// Space returns what decides whether entries are accepted.
 	Space     func() disk.Reserve
 	View      TransportView
 	Committed func() uint64 // Returns Raft's commit index.
-	// CommitLimit returns the highest commit index to pass on to Raft from the leader. Optional.
+	// CommitLimit returns the highest commit index to pass on to Raft from the leader.
 	CommitLimit func() uint64
 	// Backlogged reports whether CommitLimit may be in effect on a follower, which then needs the
-	// commit index repeated. If it is nil, replication to idle followers never pauses.
+	// commit index repeated.
 	Backlogged func(id string) bool
 	// IdlePause returns how long replication to a follower pauses while there is nothing to send. It
-	// must be well below the follower's heartbeat timeout. Optional.
+	// must be well below the follower's heartbeat timeout.
 	IdlePause func(id string) time.Duration
-	// FollowerState reports whether this node replicates to id in term, and whether id is down. Optional.
+	// FollowerState reports whether this node replicates to id in term, and whether id is down.
 	FollowerState func(id string, term uint64) (isFollower, isDown bool)
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
 	Log raft.LogStore
 	// SegmentBytes limits the size of a request, because a follower can only limit the growth of its log
-	// between two requests. Optional.
+	// between two requests.
 	SegmentBytes int
 	Logger       hclog.Logger
 }
@@ -199,14 +197,11 @@ func NewTransport(c TransportConfig) Transport {
 		MaxRPCsInFlight: 1,
 		Timeout:         timeout,
 	})}
-	if c.Space == nil {
-		c.Space = func() disk.Reserve { return disk.ReserveOf(c.Disk) }
-	}
-	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
-	t.filter.commitLimit, t.log, t.followers = c.CommitLimit, c.Log, &followerWatch{c.FollowerState}
+	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.CommitLimit, c.View)
+	t.log, t.followers = c.Log, &followerWatch{c.FollowerState}
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() * 3 / 10} // Longer than an idle pause.
-	t.segmentBytes = cmp.Or(c.SegmentBytes, maxBatchBytes)
+	t.segmentBytes = c.SegmentBytes
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }

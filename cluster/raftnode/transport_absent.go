@@ -22,9 +22,6 @@ type followerWatch struct {
 
 // has reports whether this node still replicates to id in term.
 func (w *followerWatch) has(id raft.ServerID, term uint64) bool {
-	if w.state == nil {
-		return true
-	}
 	isFollower, _ := w.state(string(id), term)
 	return isFollower
 }
@@ -41,7 +38,7 @@ func (w *followerWatch) has(id raft.ServerID, term uint64) bool {
 // follower then meets it only one time in seven. Test: TestRestartedFollowerIsReadyAtOnce. The
 // workaround can be removed when a successful heartbeat ends Raft's delay.
 func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (resend bool) {
-	if isHeartbeat(m) || t.followers == nil || t.followers.state == nil {
+	if isHeartbeat(m) {
 		return false
 	}
 	wasDown := false
@@ -58,9 +55,6 @@ func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (
 // isInLog reports whether Raft could still build m. Otherwise the follower needs a snapshot, because the
 // files to which its entries refer, such as those of an import, may have been deleted with them.
 func (t Transport) isInLog(m *raft.AppendEntriesRequest) bool {
-	if t.log == nil {
-		return false
-	}
 	first, err := t.log.FirstIndex()
 	return err == nil && first > 0 && first <= max(m.PrevLogEntry, 1)
 }

@@ -42,9 +42,9 @@ type filter struct {
 	wg          sync.WaitGroup
 }
 
-func newFilter(in <-chan raft.RPC, r *rejoin.State, space func() disk.Reserve, v TransportView) *filter {
+func newFilter(in <-chan raft.RPC, r *rejoin.State, space func() disk.Reserve, commitLimit func() uint64, v TransportView) *filter {
 	return &filter{
-		recovery: r, space: space, view: v, commits: newCommitRelay(),
+		recovery: r, space: space, commitLimit: commitLimit, view: v, commits: newCommitRelay(),
 		in: in, out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
 }
@@ -109,7 +109,7 @@ func (f *filter) conclude(rpc raft.RPC, resp any, err error, hold bool) {
 func (f *filter) forward(rpc raft.RPC) {
 	if c, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 		f.commits.observe(c)
-		if c.LeaderCommitIndex > 0 && f.commitLimit != nil {
+		if c.LeaderCommitIndex > 0 {
 			c.LeaderCommitIndex = min(c.LeaderCommitIndex, f.commitLimit())
 		}
 	}

@@ -6,6 +6,7 @@ package raftnode
 import (
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -47,7 +48,8 @@ func testView(cluster *string) TransportView {
 
 func testFilter(t *testing.T, a *rejoin.State, d *disk.Monitor) (*filter, chan raft.RPC) {
 	in := make(chan raft.RPC)
-	f := newFilter(in, a, func() disk.Reserve { return disk.ReserveOf(d) }, testView(new(string)))
+	unlimited := func() uint64 { return math.MaxUint64 }
+	f := newFilter(in, a, func() disk.Reserve { return disk.ReserveOf(d) }, unlimited, testView(new(string)))
 	f.wg.Go(f.run)
 	t.Cleanup(f.close)
 	return f, in

@@ -12,9 +12,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
 
-// defaultIdlePause applies without TransportConfig.IdlePause.
-const defaultIdlePause = 200 * time.Millisecond
-
 // idler pauses replication to followers that have all entries and know that they are committed.
 //
 // Workaround: hashicorp/raft 1.7.3 does not send the commit index when it moves, but repeats it in
@@ -27,8 +24,8 @@ const defaultIdlePause = 200 * time.Millisecond
 // pause longer. Test: TestIdleClusterIsQuiet. The workaround can be removed when Raft notifies
 // followers of a new commit index.
 type idler struct {
-	backlogged func(id string) bool          // See TransportConfig.Backlogged. May be nil.
-	pause      func(id string) time.Duration // See TransportConfig.IdlePause. May be nil.
+	backlogged func(id string) bool          // See TransportConfig.Backlogged.
+	pause      func(id string) time.Duration // See TransportConfig.IdlePause.
 
 	mu      sync.Mutex    // Protects the fields below.
 	last    uint64        // Index of the entry that was stored last.
@@ -39,7 +36,7 @@ type idler struct {
 // afterEmptyAppend is called when a follower has accepted m, which has no entries. It blocks for as
 // long as the response should be withheld from Raft.
 func (i *idler) afterEmptyAppend(id raft.ServerID, m *raft.AppendEntriesRequest) {
-	if isHeartbeat(m) || m.LeaderCommitIndex < m.PrevLogEntry || i.backlogged == nil || i.backlogged(string(id)) {
+	if isHeartbeat(m) || m.LeaderCommitIndex < m.PrevLogEntry || i.backlogged(string(id)) {
 		return
 	}
 	i.mu.Lock()
@@ -49,12 +46,8 @@ func (i *idler) afterEmptyAppend(id raft.ServerID, m *raft.AppendEntriesRequest)
 	idle, wake := !i.stopped && i.last == m.PrevLogEntry, i.wake
 	i.mu.Unlock()
 	if idle {
-		pause := defaultIdlePause
-		if i.pause != nil {
-			pause = i.pause(string(id))
-		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(i.pause(string(id))):
 		case <-wake:
 		}
 	}

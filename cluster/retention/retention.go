@@ -77,18 +77,11 @@ type controller struct {
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
-// policy returns the retention policy whose hash is in cluster.Config.Retention, and may be nil. A nil
-// needed means that there is no bucket.
+// policy returns the retention policy whose hash is in cluster.Config.Retention.
 func Register(
 	n *cluster.Node, f *fsm.FSM, limits Limits, policy func() expiry.Policy, needed OldestNotUploaded,
 	logger *slog.Logger, reg prometheus.Registerer,
 ) {
-	if policy == nil {
-		policy = func() expiry.Policy { return nil }
-	}
-	if needed == nil {
-		needed = func() int64 { return math.MaxInt64 }
-	}
 	size := &fittedSize{limits: limits, volume: n.Settings.Volume, logger: logger}
 	used := node{Requests: n.Requests, RetentionVotes: n.Settings.RetentionVotes, Newest: n.Clock.Newest, FirstLogIndex: n.Log.FirstLogIndex}
 	rc := &controller{cluster: used, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, size.bytes), lastEntry: time.Now()}

@@ -106,7 +106,7 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
 			n.Scraper, err = New(Options{
-				Cluster: FakeCluster(n), Appendable: n, Mode: modes[i], SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+				Cluster: FakeCluster(n), Appendable: n, StoredLabels: nothingStored, Mode: modes[i], SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 			})
 			require.NoError(t, err)

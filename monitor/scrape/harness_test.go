@@ -88,7 +88,7 @@ func (n *scrapeNode) start(mode scrape.ShardMode) {
 		components.Roster = spreadRoster{n.Roster}
 	}
 	n.scraper, err = scrape.New(scrape.Options{
-		Records: n.FSM,
+		Records: n.FSM, StoredLabels: n.FSM.StoredLabels,
 		Cluster: components, Mode: mode, SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
 		Appendable: appender.New(appender.Options{
 			FSM: n.FSM, Clock: testnode.Lone("n1"), Proposer: n.Requests, Registerer: n.Registry, ZeroSamples: true,

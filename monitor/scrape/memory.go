@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -42,9 +41,6 @@ func newScrapeMemory(o Options) *scrapeMemory {
 			Name: "deucalion_scrape_given_up_total",
 			Help: "Scrapes that failed because this node did not have enough memory for them.",
 		}),
-	}
-	if o.StoredLabels == nil {
-		m.caches.stored = func(ls labels.Labels) (labels.Labels, bool) { return ls, false }
 	}
 	o.Memory.Track(memory.ScrapeCache, m.caches.needed.Load)
 	o.Memory.Track(memory.ScrapeCache, m.caches.dropped.Load)

@@ -46,8 +46,10 @@ func (a slowAppender) Commit() error {
 	}
 }
 
+func nothingStored(ls labels.Labels) (labels.Labels, bool) { return ls, false }
+
 func newTestQueue(usable int64) *commitQueue {
-	o := Options{Memory: testnode.MemoryPolicy(usable), Logger: slog.New(slog.DiscardHandler)}
+	o := Options{Memory: testnode.MemoryPolicy(usable), StoredLabels: nothingStored, Logger: slog.New(slog.DiscardHandler)}
 	return newCommitQueue(o, defaultMaxStall, newScrapeMemory(o), &commitTracker{})
 }
 

@@ -42,7 +42,7 @@ type Options struct {
 	// Records is the state machine that Appendable writes to. It knows the scrapes of all nodes.
 	Records *fsm.FSM
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
-	// then share that copy. Optional.
+	// then share that copy.
 	StoredLabels func(labels.Labels) (labels.Labels, bool)
 	// MaxStall is the longest time without commits that the scraper bridges, such as a failover. A
 	// scrape waits that long to be committed. The default is 15 seconds.

@@ -206,7 +206,8 @@ func offsetSeed(t *testing.T, host, cluster string) uint64 {
 	require.NoError(t, prompatch.SetScrapeHostname(&o, host))
 	s, err := New(Options{
 		Cluster: FakeCluster(newFakeCluster()), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
-		Appendable: appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
+		StoredLabels: nothingStored,
+		Appendable:   appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
 	})
 	require.NoError(t, err)
 	t.Cleanup(s.cancel)
