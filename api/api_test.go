@@ -46,6 +46,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // fakeComponents is a node, or a wrapper that overrides some of its methods.
@@ -107,7 +108,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Reads:      api.DefaultReadOptions(),
 		RemoteRead: api.RemoteReadLimits{Samples: 1000, Concurrency: 2, BytesInFrame: 1 << 20},
 		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
-		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n},
+		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n, Quarantine: testnode.NewQuarantine(t)},
 		Logger:     slog.New(slog.DiscardHandler),
 		Registerer: registry,
 		Gatherer:   registry,

@@ -55,9 +55,6 @@ func sortedWork(byID map[uint64]QuarantinedWork) []QuarantinedWork {
 }
 
 func (q *Quarantine) quarantined() map[uint64]QuarantinedWork {
-	if q == nil {
-		return nil
-	}
 	q.mu.Lock()
 	crashes := q.crashesLocked()
 	q.mu.Unlock()

@@ -100,8 +100,8 @@ type Options struct {
 	Memory     *memory.Policy // Optional.
 }
 
-// Quarantine tracks running work and crashes, and quarantines work that may crash nodes. A nil
-// *Quarantine admits all work. Safe for concurrent use.
+// Quarantine tracks running work and crashes, and quarantines work that may crash nodes. Safe
+// for concurrent use.
 type Quarantine struct {
 	opts           Options
 	id             string // Local node ID.
@@ -172,9 +172,6 @@ func New(o Options) *Quarantine {
 // quarantined, it returns an error that wraps ErrQuarantined. New work blocks until it has been
 // announced to the peers.
 func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end func(), err error) {
-	if q == nil {
-		return func() {}, nil
-	}
 	id := InflightID(string(kind), name)
 	q.mu.Lock()
 	for peerID, p := range q.peers { // A client may retry here sooner than followMembers wakes up.
@@ -208,9 +205,6 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 // Check returns the error of Begin for quarantined work, without recording a start. It is for work
 // that first waits for another system, which cannot crash a node and must not be blamed for a crash.
 func (q *Quarantine) Check(kind Kind, name string) error {
-	if q == nil {
-		return nil
-	}
 	id := InflightID(string(kind), name)
 	q.mu.Lock()
 	known := q.isKnownLocked(id)

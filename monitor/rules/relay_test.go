@@ -97,7 +97,8 @@ func startRelayIn(t *testing.T, o TermOptions, configs ...string) *relayHarness 
 		r, err := New(Options{
 			Cluster: p, Peers: p.components(), Watcher: emptyState{}, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
 			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
-			Parser: parser.NewParser(parser.Options{}),
+			Parser:   parser.NewParser(parser.Options{}),
+			Suspects: testnode.NewQuarantine(t),
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { r.Stop(context.Background()) })

@@ -59,7 +59,7 @@ type Options struct {
 	Pushes PushState
 	// Watcher signals changes of the rule groups that are stored in State.
 	Watcher kv.Watcher
-	// Suspects quarantines rules that may have crashed other nodes. Optional.
+	// Suspects quarantines rules that may have crashed other nodes.
 	Suspects *quarantine.Quarantine
 	// Scraper tells when this node, as an island, has stored a scrape of every target.
 	Scraper interface{ AwaitIslandScrapes(context.Context) error }

@@ -105,6 +105,7 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 			StoredLabels: c.FSM.StoredLabels,
 			Appendable:   appender.New(appender.Options{FSM: c.FSM, Clock: testnode.Lone("n1"), Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
 			Scrape:       promscrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+			Suspects:     testnode.NewQuarantine(t),
 		})
 		require.NoError(t, err)
 		n.Guard()

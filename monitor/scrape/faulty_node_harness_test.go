@@ -107,7 +107,8 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 			require.NoError(t, err)
 			n.Scraper, err = New(Options{
 				Cluster: FakeCluster(n), Appendable: n, StoredLabels: nothingStored, Mode: modes[i], SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
-				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+				Scrape:   scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
+				Suspects: testnode.NewQuarantine(t),
 			})
 			require.NoError(t, err)
 			n.records = n

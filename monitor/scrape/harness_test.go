@@ -94,7 +94,8 @@ func (n *scrapeNode) start(mode scrape.ShardMode) {
 			FSM: n.FSM, Clock: testnode.Lone("n1"), Proposer: n.Requests, Registerer: n.Registry, ZeroSamples: true,
 			Timeout: time.Hour, // Stop must not wait for this timeout, even on the last node.
 		}),
-		Scrape: promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},
+		Scrape:   promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},
+		Suspects: testnode.NewQuarantine(n.t),
 	})
 	require.NoError(n.t, err)
 	n.scraper.EndRemovedTargets(n.Node.Node, n.FSM, n.Registry)

@@ -49,7 +49,7 @@ type Options struct {
 	MaxStall time.Duration
 	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
 	Memory *memory.Policy
-	// Suspects quarantines targets that may have crashed other nodes. Optional.
+	// Suspects quarantines targets that may have crashed other nodes.
 	Suspects *quarantine.Quarantine
 	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread,
 	// which all nodes use if any live node has it.

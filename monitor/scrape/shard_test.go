@@ -208,6 +208,7 @@ func offsetSeed(t *testing.T, host, cluster string) uint64 {
 		Cluster: FakeCluster(newFakeCluster()), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		StoredLabels: nothingStored,
 		Appendable:   appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
+		Suspects:     testnode.NewQuarantine(t),
 	})
 	require.NoError(t, err)
 	t.Cleanup(s.cancel)

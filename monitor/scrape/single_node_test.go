@@ -43,6 +43,7 @@ func startSingleNode(t *testing.T, yaml string, modify ...func(*scrape.Options))
 		Cluster: scrape.FakeCluster(a), Records: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
 		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Clock: testnode.Lone("n1"), Proposer: a, Registerer: a.registry})},
 		Scrape:     promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
+		Suspects:   testnode.NewQuarantine(t),
 	}
 	for _, m := range modify {
 		m(&o)

@@ -6,14 +6,19 @@ package testnode
 import (
 	"context"
 	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"net/netip"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -78,4 +83,13 @@ func (Lone) HandlePeers(string, http.Handler) {}
 // AskPeer fails, because there is no peer.
 func (Lone) AskPeer(context.Context, string, string, string, http.Header, io.Reader) (*http.Response, error) {
 	return nil, transport.ErrNoHandler
+}
+
+// NewQuarantine returns the Quarantine of a Lone node that has never crashed, so it admits all work.
+func NewQuarantine(tb testing.TB) *quarantine.Quarantine {
+	tb.Helper()
+	l := Lone("n1")
+	q := quarantine.New(quarantine.Options{Roster: l, RPC: l, Reporter: l, Dir: tb.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	tb.Cleanup(func() { require.NoError(tb, q.Stop()) })
+	return q
 }
