@@ -28,6 +28,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -48,6 +49,8 @@ type failoverHarness struct {
 	commits     atomic.Int64
 	commitHook  atomic.Pointer[func(commit int64) bool] // Running groups read it.
 	peersExited atomic.Bool
+
+	lone Peers // Its only voter has the rules of config. Some tests give the ruler other peers.
 }
 
 // failCommits sets the function that decides whether the n-th commit fails. It may be nil.
@@ -58,6 +61,14 @@ func (*failoverHarness) WhileRuling(func(context.Context, TermOptions)) {}
 func (*failoverHarness) ConfirmLeader(context.Context) error { return nil }
 func (*failoverHarness) MergePending() bool                  { return false }
 func (s *failoverHarness) MayHaveLeader() bool               { return !s.peersExited.Load() }
+
+// StalledScraper never stores the first scrapes of an island.
+type StalledScraper struct{}
+
+func (StalledScraper) AwaitIslandScrapes(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
 
 // failingAppendable fails the commits that failoverHarness.failCommits selects.
 type failingAppendable struct {
@@ -84,7 +95,7 @@ func (a failingAppender) Commit() error {
 // newFailoverHarness starts the term of the first leader. content is either the rules of a single
 // group named g, or a complete rule file.
 func newFailoverHarness(t *testing.T, content string) *failoverHarness {
-	s := &failoverHarness{t: t, file: ruleFileName(t)}
+	s := &failoverHarness{t: t, file: ruleFileName(t), lone: LonePeers()}
 	log := testnode.NewSolo(t)
 	s.fsm, s.log = log.FSM, log
 	reg := prometheus.NewRegistry()
@@ -94,11 +105,11 @@ func newFailoverHarness(t *testing.T, content string) *failoverHarness {
 	appendable := appender.New(appender.Options{FSM: s.fsm, Clock: testnode.Lone("n1"), Proposer: log, Registerer: reg})
 	s.ruler, err = New(Options{
 		Cluster: s, Appendable: failingAppendable{appendable, s}, State: s.fsm, Source: s.fsm, Parser: parse,
-		Peers: LonePeers(), LocalSource: s.fsm, Pushes: s.fsm, Watcher: s.fsm,
+		Peers: s.lone, LocalSource: s.fsm, Pushes: s.fsm, Watcher: s.fsm,
 		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
 		OutageTolerance: 10 * time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: time.Minute,
 		QueueCapacity: 10, MaxBatchSize: 10, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
-		Suspects: testnode.NewQuarantine(t),
+		Suspects: testnode.NewQuarantine(t), Scraper: StalledScraper{},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { s.ruler.Stop(context.Background()) })
@@ -142,6 +153,7 @@ func (s *failoverHarness) load(content string) error {
 	p, err := loadConfig(conf, &url.URL{}, s.ruler.opts.Parser, s.ruler.logger)
 	if err == nil {
 		s.config = p
+		s.lone.Agreement.Set(rollout.Rules, rollout.Hashes{rollout.Whole: p.hash})
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (n *ruleNode) startRuler() {
 		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: time.Second,
 		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true,
 		SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
-		Suspects: testnode.NewQuarantine(n.t),
+		Suspects: testnode.NewQuarantine(n.t), Scraper: rules.StalledScraper{},
 	})
 	require.NoError(n.t, err)
 	n.apply()

@@ -98,7 +98,7 @@ func startRelayIn(t *testing.T, o TermOptions, configs ...string) *relayHarness 
 			Cluster: p, Peers: p.components(), Watcher: emptyState{}, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
 			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
 			Parser:   parser.NewParser(parser.Options{}),
-			Suspects: testnode.NewQuarantine(t),
+			Suspects: testnode.NewQuarantine(t), Scraper: StalledScraper{},
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { r.Stop(context.Background()) })
