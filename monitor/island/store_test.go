@@ -22,7 +22,7 @@ func islandOn(t *testing.T, f *fsm.FSM) *Island {
 	t.Helper()
 	i := &Island{
 		ctx: t.Context(), logger: slog.New(slog.DiscardHandler), shortage: func() bool { return false },
-		opts:    Options{Dir: t.TempDir(), FSM: f, Appendable: appender.New(appender.Options{FSM: f}), StartTimestamps: true},
+		opts:    Options{Dir: t.TempDir(), FSM: f, Appendable: appender.New(appender.Options{FSM: f, Clock: testnode.Lone("n1")}), StartTimestamps: true},
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped_total"}),
 	}
 	s := i.openStore()

@@ -207,7 +207,7 @@ func offsetSeed(t *testing.T, host, cluster string) uint64 {
 	s, err := New(Options{
 		Cluster: FakeCluster(newFakeCluster()), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		StoredLabels: nothingStored,
-		Appendable:   appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Registerer: registry}),
+		Appendable:   appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Clock: testnode.Lone("n1"), Registerer: registry}),
 		Suspects:     testnode.NewQuarantine(t),
 	})
 	require.NoError(t, err)
