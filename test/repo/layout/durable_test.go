@@ -4,13 +4,9 @@
 package layout_test
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"path"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,11 +53,11 @@ func TestFilesAreWrittenDurably(t *testing.T) {
 			if mayWriteRaw.MatchString(path.Join(p.path(), filepath.Base(name))) {
 				continue
 			}
-			for function, call := range rawWrites(t, name) {
-				function = p.path() + "." + function
+			for _, u := range uses(t, name, rawWrite) {
+				function := p.path() + "." + u.function
 				found[function] = true
 				if disposableWriters[function] == "" {
-					t.Errorf("%s uses %s: use package durable, or add it to disposableWriters", function, call)
+					t.Errorf("%s uses %s: use package durable, or add it to disposableWriters", function, u.name)
 				}
 			}
 		}
@@ -69,37 +65,4 @@ func TestFilesAreWrittenDurably(t *testing.T) {
 	for function := range disposableWriters {
 		require.True(t, found[function], "%s no longer writes files: remove it from disposableWriters", function)
 	}
-}
-
-// rawWrites returns one match of rawWrite for each function of a source file that has any.
-func rawWrites(t *testing.T, name string) map[string]string {
-	f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
-	require.NoError(t, err)
-	imported := map[string]string{}
-	for _, spec := range f.Imports {
-		pkg := path.Base(strings.Trim(spec.Path.Value, `"`))
-		if spec.Name != nil {
-			imported[spec.Name.Name] = pkg
-		} else {
-			imported[pkg] = pkg
-		}
-	}
-	calls := map[string]string{}
-	for _, decl := range f.Decls {
-		function := "(package level)"
-		if d, ok := decl.(*ast.FuncDecl); ok {
-			function = d.Name.Name
-		}
-		for n := range ast.Preorder(decl) {
-			selector, ok := n.(*ast.SelectorExpr)
-			if !ok {
-				continue
-			}
-			pkg, ok := selector.X.(*ast.Ident)
-			if ok && rawWrite.MatchString(imported[pkg.Name]+"."+selector.Sel.Name) {
-				calls[function] = pkg.Name + "." + selector.Sel.Name
-			}
-		}
-	}
-	return calls
 }
