@@ -73,7 +73,7 @@ func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, err
 
 // createCopies commits the entry of a snapshot, and waits for the nodes.
 func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminResult, error) {
-	res, err := a.commit(ctx, entry.EncodeUserSnapshot(s))
+	res, err := a.commit(ctx, entry.EncodeUserSnapshot(s), entry.Mode{})
 	if err != nil {
 		return res, err
 	}
@@ -107,7 +107,7 @@ func (a admin) putAndApply(ctx context.Context, changes kv.Changes) error {
 	if err != nil {
 		return err
 	}
-	res, err := a.commit(ctx, data)
+	res, err := a.commit(ctx, data, entry.Mode{})
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
 	}
 	e := entry.EncodeDelete(entry.Delete{ID: requestID(), Selectors: selectors, Mint: mint, Maxt: maxt})
-	res, _, err := a.onAllNodes(ctx, e, "", deleteTimeout)
+	res, _, err := a.onAllNodes(ctx, e, entry.Mode{}, "", deleteTimeout)
 	committed := res.index > 0 // Even if the wait for the other nodes has failed.
 	if committed {
 		var selectorTexts []string
@@ -73,7 +73,7 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 		return adminResult{}, err
 	}
 	ctx, id := context.WithoutCancel(ctx), requestID()
-	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, progress.StallTimeout)
+	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), entry.Mode{}, id, progress.StallTimeout)
 	if err != nil {
 		return res, err
 	}
@@ -91,9 +91,9 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its
 // background task, if any. It returns the IDs of the nodes that are down.
 func (a admin) onAllNodes(
-	parent context.Context, entry []byte, task string, maxStall time.Duration,
+	parent context.Context, data []byte, mode entry.Mode, task string, maxStall time.Duration,
 ) (res adminResult, down []string, err error) {
-	res, err = a.commit(parent, entry)
+	res, err = a.commit(parent, data, mode)
 	if err != nil {
 		return res, nil, err
 	}
@@ -104,10 +104,10 @@ func (a admin) onAllNodes(
 }
 
 // commit commits an entry, and returns its index.
-func (a admin) commit(ctx context.Context, entry []byte) (adminResult, error) {
+func (a admin) commit(ctx context.Context, data []byte, mode entry.Mode) (adminResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	result, err := a.cluster.Requests.Propose(ctx, entry)
+	result, err := a.cluster.Requests.ProposeWith(ctx, data, mode)
 	if err != nil {
 		return adminResult{}, err
 	}

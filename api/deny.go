@@ -202,7 +202,7 @@ func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (k
 		return adminResult{}, err
 	}
 	// The entry must not queue behind the flood of samples that it is meant to end.
-	res, away, err := a.onAllNodes(entry.WithUrgency(ctx), data, "", denyTimeout)
+	res, away, err := a.onAllNodes(ctx, data, entry.Mode{Urgent: true}, "", denyTimeout)
 	for _, id := range away {
 		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down or lagging, and follows once it has caught up", id))
 	}

@@ -134,24 +134,24 @@ func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 			{From: leader.ID(), To: followers[0].ID()}: 10 * time.Millisecond,
 			{From: leader.ID(), To: followers[1].ID()}: 10 * time.Millisecond,
 		})
-		write := func(ctx context.Context, id, size int) uint64 {
+		write := func(mode entry.Mode, id, size int) uint64 {
 			b := leader.fsm.NewBatch()
 			defer b.Release()
 			b.Series(labels.FromStrings("__name__", "m", "id", strconv.Itoa(id), "padding", strings.Repeat("x", size)))
 			b.Add(storage.Sample{T: 1_000_000, V: 1})
-			out, err := b.Commit(ctx, leader.Requests)
+			out, err := b.Commit(t.Context(), inMode{leader.Requests, mode})
 			assert.NoError(t, err)
 			return out.Index
 		}
 		const backlog, large = 64, 32 << 10
-		before := write(t.Context(), -1, 1)
+		before := write(entry.Mode{}, -1, 1)
 		var writers sync.WaitGroup
 		for id := range backlog {
-			writers.Go(func() { write(t.Context(), id, large) })
+			writers.Go(func() { write(entry.Mode{}, id, large) })
 		}
 		time.Sleep(5 * time.Millisecond)
-		writers.Go(func() { assert.Less(t, write(t.Context(), -2, 1), before+backlog/2) })
-		index := write(entry.WithUrgency(t.Context()), backlog, large)
+		writers.Go(func() { assert.Less(t, write(entry.Mode{}, -2, 1), before+backlog/2) })
+		index := write(entry.Mode{Urgent: true}, backlog, large)
 		writers.Wait()
 		require.Less(t, index, before+backlog/2)
 		require.Equal(t, backlog+3, leader.samples())
@@ -169,11 +169,11 @@ func TestUrgentWritesHaveSeparateInflightLimit(t *testing.T) {
 			{From: leader.ID(), To: followers[1].ID()}: 20 * time.Millisecond,
 		})
 		const backlog = 100
-		flood := func(ctx context.Context, first int) error {
+		flood := func(mode entry.Mode, first int) error {
 			var writers errgroup.Group
 			for i := range backlog {
 				writers.Go(func() error {
-					_, err := leader.write(ctx, first+i)
+					_, err := leader.writeIn(t.Context(), mode, first+i)
 					return err
 				})
 			}
@@ -181,14 +181,14 @@ func TestUrgentWritesHaveSeparateInflightLimit(t *testing.T) {
 		}
 		before := leader.mustWrite(0)
 		flooded := make(chan error)
-		go func() { flooded <- flood(t.Context(), backlog) }()
+		go func() { flooded <- flood(entry.Mode{}, backlog) }()
 		time.Sleep(5 * time.Millisecond)
-		index, err := leader.write(entry.WithUrgency(t.Context()), 1)
+		index, err := leader.writeIn(t.Context(), entry.Mode{Urgent: true}, 1)
 		require.ErrorIs(t, <-flooded, cluster.ErrOverloaded)
 		require.NoError(t, err)
 		require.Less(t, index, before+backlog/10)
 
-		require.ErrorIs(t, flood(entry.WithUrgency(t.Context()), 2*backlog), cluster.ErrOverloaded)
+		require.ErrorIs(t, flood(entry.Mode{Urgent: true}, 2*backlog), cluster.ErrOverloaded)
 	})
 }
 

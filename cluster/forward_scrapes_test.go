@@ -53,7 +53,7 @@ func TestBadEntryFailsNoOtherScrape(t *testing.T) {
 		leader, followers := startScraping(t, 1)
 		var scrapes sync.WaitGroup
 		scrapes.Go(func() { followers[0].scrapeTarget(0, 1, 1_015_000) })
-		_, err := followers[0].Requests.Propose(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), []byte("bad"))
+		_, err := followers[0].Requests.ProposeWith(t.Context(), []byte("bad"), entry.OnBeat(entry.ScheduleFor(time.Now(), time.Minute)))
 		scrapes.Wait()
 		require.ErrorIs(t, err, cluster.ErrBadEntry)
 		require.Equal(t, 2, leader.samples())
@@ -63,9 +63,9 @@ func TestBadEntryFailsNoOtherScrape(t *testing.T) {
 func TestCanceledScrapeIsNotForwarded(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := startScraping(t, 0)
-		ctx, cancel := context.WithTimeout(entry.WithSchedule(t.Context(), entry.ScheduleFor(time.Now(), time.Minute)), time.Second/2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
-		_, err := followers[0].write(ctx, 0)
+		_, err := followers[0].writeIn(ctx, entry.OnBeat(entry.ScheduleFor(time.Now(), time.Minute)), 0)
 		require.Error(t, err)
 		time.Sleep(2 * time.Second)
 		require.Zero(t, leader.samples())
@@ -97,7 +97,7 @@ func TestRuleGroupsShareSyncs(t *testing.T) {
 		var commits sync.WaitGroup
 		for i := range groups {
 			commits.Go(func() {
-				_, err := leader.write(entry.WithWriter(t.Context(), w), i)
+				_, err := leader.writeIn(t.Context(), entry.Mode{Writer: w}, i)
 				assert.NoError(t, err)
 			})
 			time.Sleep(3 * time.Millisecond)
@@ -113,7 +113,8 @@ func (n *testNode) writeOnBeat(target int) error {
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m", "target", strconv.Itoa(target), "i", "0"))
 	b.Add(storage.Sample{T: 1_015_000, V: 1})
-	_, err := b.Commit(entry.WithOffer(n.t.Context(), entry.ScheduleFor(time.Now(), 15*time.Second)), n.Requests)
+	b.OfferToWait(entry.ScheduleFor(time.Now(), 15*time.Second))
+	_, err := b.Commit(n.t.Context(), n.Requests)
 	return err
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -180,11 +181,25 @@ func (n *testNode) metric(name string) (sum float64) {
 
 // write commits one sample through n.
 func (n *testNode) write(ctx context.Context, i int) (uint64, error) {
+	return n.writeIn(ctx, entry.Mode{}, i)
+}
+
+// inMode proposes every entry in one mode.
+type inMode struct {
+	fsm.Proposer
+	mode entry.Mode
+}
+
+func (p inMode) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return p.Proposer.ProposeWith(ctx, data, p.mode)
+}
+
+func (n *testNode) writeIn(ctx context.Context, mode entry.Mode, i int) (uint64, error) {
 	b := n.fsm.NewBatch()
 	defer b.Release()
 	b.Series(labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)))
 	b.Add(storage.Sample{T: 1_000_000 + int64(i), V: float64(i)})
-	out, err := b.Commit(ctx, n.Requests)
+	out, err := b.Commit(ctx, inMode{n.Requests, mode})
 	return out.Index, err
 }
 

@@ -43,6 +43,7 @@ type Batch struct {
 	fresh   map[freshKey]int      // Indexes in entry.Series.
 
 	denial denial
+	offer  entry.Mode // See OfferToWait.
 
 	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
 

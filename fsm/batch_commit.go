@@ -20,10 +20,10 @@ import (
 
 // Proposer appends entries to the replicated log. It is implemented by package cluster.
 type Proposer interface {
-	// Propose returns once the entry is committed and applied on the leader, or when ctx is done.
-	// It may append the entry more than once, which is safe because entries are idempotent. It
-	// takes ownership of entry.
-	Propose(ctx context.Context, entry []byte) (Result, error)
+	// ProposeWith returns once the entry in data is committed and applied on the leader, or when ctx
+	// is done. It may append the entry more than once, which is safe because entries are idempotent.
+	// It takes ownership of data.
+	ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (Result, error)
 	// ReadIndex returns a log index that covers every entry acknowledged before
 	// the call.
 	ReadIndex(ctx context.Context) (uint64, error)
@@ -88,22 +88,25 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	return out, nil
 }
 
-// withBeat returns a context that commits e on the beat, if e is an ordinary scrape, or a small
-// write whose sender can wait.
-func withBeat(ctx context.Context, e *entry.Append) context.Context {
+// OfferToWait notes that the sender of the batch can afford to wait for the beat of s. Whether the
+// batch does wait depends on its log entries.
+func (b *Batch) OfferToWait(s entry.Schedule) { b.offer = entry.OnBeat(s) }
+
+// beatMode returns a mode that commits e on the beat, if e is an ordinary scrape, or a small write
+// whose sender can wait.
+func (b *Batch) beatMode(e *entry.Append) entry.Mode {
 	// New series hold a reservation against the series limit until they are committed. The leader
 	// waits for its fenced writes.
 	if len(e.Series) > 0 || e.Claim.Term != 0 || e.Len() > largeScrapeSamples {
-		return ctx
+		return entry.Mode{}
 	}
 	if slot := e.Claim.Slot; slot.Target != 0 {
-		return entry.WithSchedule(ctx, entry.ScheduleFor(time.Now(), time.Duration(slot.Every)*time.Millisecond))
+		return entry.OnBeat(entry.ScheduleFor(time.Now(), time.Duration(slot.Every)*time.Millisecond))
 	}
-	schedule, offered := entry.OfferOf(ctx)
-	if offered && e.Len() < largeWriteSamples {
-		return entry.WithSchedule(ctx, schedule)
+	if e.Len() < largeWriteSamples {
+		return b.offer
 	}
-	return ctx
+	return entry.Mode{}
 }
 
 // commitEntry commits e and collects its result. round is the number of times that its samples were
@@ -131,11 +134,11 @@ func (b *Batch) commitEntry(ctx context.Context, p Proposer, e *entry.Append, ro
 			return b.commitEntry(ctx, p, second, round)
 		}
 	}
-	proposalCtx := ctx
+	var mode entry.Mode
 	if e == &b.entry { // The delays of several entries would add up.
-		proposalCtx = withBeat(ctx, e)
+		mode = b.beatMode(e)
 	}
-	r, err := b.propose(proposalCtx, p, data)
+	r, err := b.propose(ctx, p, data, mode)
 	if err != nil {
 		return err
 	}
@@ -162,13 +165,11 @@ func (b *Batch) mustSplit(e *entry.Append, size int) bool {
 
 // propose proposes an entry of the batch. It returns an error if the entry was rejected as a whole,
 // unless that is because of an unknown series ID.
-func (b *Batch) propose(ctx context.Context, p Proposer, data []byte) (Result, error) {
+func (b *Batch) propose(ctx context.Context, p Proposer, data []byte, mode entry.Mode) (Result, error) {
 	// Fenced writes are the leader's own work; for example, the next rule of a group waits for this
 	// one.
-	if b.entry.Claim.Term != 0 {
-		ctx = entry.WithUrgency(ctx)
-	}
-	r, err := p.Propose(ctx, data)
+	mode.Urgent = b.entry.Claim.Term != 0
+	r, err := p.ProposeWith(ctx, data, mode)
 	if err != nil {
 		return r, err
 	}

@@ -128,8 +128,8 @@ type lossyLog struct {
 	lose int
 }
 
-func (l *lossyLog) Propose(ctx context.Context, entry []byte) (Result, error) {
-	r, err := l.raftLog.Propose(ctx, entry)
+func (l *lossyLog) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (Result, error) {
+	r, err := l.raftLog.ProposeWith(ctx, data, mode)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lose--; l.lose == 0 {

@@ -228,7 +228,7 @@ func TestBatchGivesUpOnUnknownIDs(t *testing.T) {
 
 type alwaysUnknown struct{}
 
-func (alwaysUnknown) Propose(context.Context, []byte) (Result, error) {
+func (alwaysUnknown) ProposeWith(context.Context, []byte, entry.Mode) (Result, error) {
 	return Result{Unknown: true}, nil
 }
 
@@ -237,7 +237,7 @@ func (alwaysUnknown) ReadIndex(context.Context) (uint64, error) { return 0, erro
 // stoppedProposer responds like a leader whose state machine has stopped.
 type stoppedProposer struct{}
 
-func (stoppedProposer) Propose(context.Context, []byte) (Result, error) {
+func (stoppedProposer) ProposeWith(context.Context, []byte, entry.Mode) (Result, error) {
 	return Result{Err: "stopped"}, nil
 }
 func (stoppedProposer) ReadIndex(context.Context) (uint64, error) { return 0, nil }

@@ -91,7 +91,7 @@ func (b *Batch) define(ctx context.Context, p Proposer, e *entry.Append) (*entry
 			part.Series = append(part.Series, record.RefSeries{Ref: chunks.HeadSeriesRef(len(part.Series)), Labels: ls})
 			labelBytes += ls.ByteSize()
 		}
-		r, err := b.propose(ctx, p, part.Encode())
+		r, err := b.propose(ctx, p, part.Encode(), entry.Mode{})
 		if err != nil {
 			return nil, err
 		}

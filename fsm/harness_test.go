@@ -72,6 +72,10 @@ func (l *raftLog) Propose(_ context.Context, entry []byte) (Result, error) {
 	return l.applyLocked(entry), nil
 }
 
+func (l *raftLog) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (Result, error) {
+	return l.Propose(ctx, data)
+}
+
 func (l *raftLog) applyLocked(entry []byte) Result {
 	l.entries = append(l.entries, entry)
 	i := uint64(len(l.entries))

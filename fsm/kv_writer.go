@@ -25,6 +25,8 @@ type KVWriter struct {
 	Proposer Proposer
 	// Timeout limits each Put, even if its context has a later deadline. The default is 10 seconds.
 	Timeout time.Duration
+	// Mode applies to each Put, except that fenced writes are always urgent.
+	Mode entry.Mode
 }
 
 // Put implements kv.Writer. It returns an error that wraps ErrTermOver if the fencing term is
@@ -40,11 +42,12 @@ func (w KVWriter) Put(ctx context.Context, term uint64, changes kv.Changes) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	mode := w.Mode
 	if term != kv.Unfenced {
 		// Fenced writes are the leader's own work, whose next step waits for this write.
-		ctx = entry.WithUrgency(ctx)
+		mode.Urgent = true
 	}
-	result, err := w.Proposer.Propose(ctx, data)
+	result, err := w.Proposer.ProposeWith(ctx, data, mode)
 	if err == nil {
 		err = result.appendError()
 	}

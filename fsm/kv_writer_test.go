@@ -63,12 +63,13 @@ func TestPutMatchesBatchWithoutSamples(t *testing.T) {
 // failingProposer records the context of a proposal and fails it.
 type failingProposer struct {
 	Proposer
-	ctx context.Context
-	err error
+	ctx  context.Context
+	mode entry.Mode
+	err  error
 }
 
-func (p *failingProposer) Propose(ctx context.Context, _ []byte) (Result, error) {
-	p.ctx = ctx
+func (p *failingProposer) ProposeWith(ctx context.Context, _ []byte, mode entry.Mode) (Result, error) {
+	p.ctx, p.mode = ctx, mode
 	return Result{}, p.err
 }
 
@@ -78,6 +79,6 @@ func TestPutSetsDeadlineAndPriority(t *testing.T) {
 		require.ErrorIs(t, KVWriter{Proposer: p}.Put(t.Context(), term, uploadedUntil(1)), p.err)
 		at, _ := p.ctx.Deadline()
 		require.WithinDuration(t, time.Now().Add(10*time.Second), at, 5*time.Second)
-		require.Equal(t, term != kv.Unfenced, entry.IsUrgent(p.ctx))
+		require.Equal(t, term != kv.Unfenced, p.mode.Urgent)
 	}
 }

@@ -47,6 +47,10 @@ func (m *cacheModel) Propose(_ context.Context, e []byte) (fsm.Result, error) {
 	return m.f.Apply(m.index, 1, e), m.f.Err()
 }
 
+func (m *cacheModel) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return m.Propose(ctx, data)
+}
+
 func (m *cacheModel) ReadIndex(context.Context) (uint64, error) { return m.index, nil }
 
 func (m *cacheModel) Ensure(context.Context, uint64, entry.Import) (string, error) {

@@ -85,7 +85,7 @@ func (b *deltaBatch) Commit(ctx context.Context, p fsm.Proposer) (fsm.Outcome, e
 // barrier waits until this node has applied all earlier proposals, and returns the term. Its entry
 // also subjects the request to the backpressure on clients, from which fenced writes are exempt.
 func (b *deltaBatch) barrier(ctx context.Context, p fsm.Proposer) (term uint64, err error) {
-	result, err := p.Propose(ctx, new(entry.Append).Encode())
+	result, err := p.ProposeWith(ctx, new(entry.Append).Encode(), entry.Mode{})
 	if err != nil {
 		return 0, err
 	}
@@ -293,9 +293,9 @@ func (b *deltaBatch) stored(ls labels.Labels, t int64) (storage.Sample, error) {
 // hands it to Raft. A canceled proposal could still enter the log after the next request's barrier.
 type uncanceledProposer struct{ fsm.Proposer }
 
-func (p uncanceledProposer) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
+func (p uncanceledProposer) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	return p.Proposer.Propose(ctx, data)
+	return p.Proposer.ProposeWith(ctx, data, mode)
 }

@@ -65,10 +65,10 @@ func (c *deltaCluster) elect(node int32) {
 	close(*c.elected.Swap(new(make(chan struct{}))))
 }
 
-func (c *deltaCluster) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
+func (c *deltaCluster) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	if pending := c.pending; pending != nil {
 		c.pending = nil
-		if _, err := c.Node.Propose(ctx, pending); err != nil {
+		if _, err := c.Node.ProposeWith(ctx, pending, mode); err != nil {
 			return fsm.Result{}, err
 		}
 	}
@@ -81,7 +81,7 @@ func (c *deltaCluster) Propose(ctx context.Context, data []byte) (fsm.Result, er
 			return fsm.Result{}, err
 		}
 	}
-	return c.Node.Propose(ctx, data)
+	return c.Node.ProposeWith(ctx, data, mode)
 }
 
 // send sends a delta of the counter a_total to a node.

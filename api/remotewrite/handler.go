@@ -213,9 +213,9 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	if d.clockSkew {
 		return fsm.Outcome{}, errClockSkew
 	}
-	ctx, end := h.commits.begin(r, batch.Labels().Hash()) // The last series stands for all.
+	end := h.commits.begin(r, batch)
 	defer end()
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
 	defer cancel()
 	outcome, err := batch.Commit(ctx, h.cfg.Proposer)
 	if err != nil {

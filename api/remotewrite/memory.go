@@ -53,7 +53,7 @@ func (h *Handler) flush(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	if _, err := h.cfg.Proposer.Propose(ctx, new(entry.Append).Encode()); err != nil {
+	if _, err := h.cfg.Proposer.ProposeWith(ctx, new(entry.Append).Encode(), entry.Mode{}); err != nil {
 		h.cfg.Logger.Debug("Cannot start a flush for a large request; its retry will try again", "err", err)
 	}
 }

@@ -22,6 +22,7 @@ type batch interface {
 	NewestTime() int64
 	IgnoreDenyRules()
 	SetWriteOptions(o entry.WriteOptions)
+	OfferToWait(s entry.Schedule)
 	Commit(ctx context.Context, p fsm.Proposer) (fsm.Outcome, error)
 	Release()
 }
@@ -44,9 +45,10 @@ type replicaBatch struct {
 	*fsm.Batch // batch of the current series
 
 	fsm        *fsm.FSM
-	labelNames []string   // names of the replica labels
-	first      *fsm.Batch // the only batch that receives the symbol table
-	replicas   []string   // replica names, parallel to batches
+	offer      *entry.Schedule // argument of OfferToWait, or nil
+	labelNames []string        // names of the replica labels
+	first      *fsm.Batch      // the only batch that receives the symbol table
+	replicas   []string        // replica names, parallel to batches
 	batches    []*fsm.Batch
 
 	symbols        [][]byte
@@ -208,12 +210,21 @@ func (b *replicaBatch) Series(ls labels.Labels) {
 	b.Batch.Series(left.Labels())
 }
 
+// OfferToWait implements batch. The offer also covers the batches that are added later.
+func (b *replicaBatch) OfferToWait(s entry.Schedule) {
+	b.first.OfferToWait(s)
+	b.offer = &s
+}
+
 // Commit implements batch. After an error, the sender should retry the whole request.
 func (b *replicaBatch) Commit(ctx context.Context, p fsm.Proposer) (all fsm.Outcome, err error) {
 	if len(b.batches) == 0 { // The request has only metadata.
 		return b.first.Commit(ctx, p)
 	}
 	for _, x := range b.batches { // Commit sequentially, in the order of the request.
+		if b.offer != nil {
+			x.OfferToWait(*b.offer)
+		}
 		out, err := x.Commit(ctx, p)
 		if err != nil {
 			return all, err

@@ -4,7 +4,6 @@
 package remotewrite
 
 import (
-	"context"
 	"net/http"
 	"sync"
 	"time"
@@ -43,20 +42,21 @@ func newSharedCommits(maxWaiting int, limiter *memoryLimiter) *sharedCommits {
 	return &sharedCommits{maxWaiting: maxWaiting, limiter: limiter, senders: newSenderTable()}
 }
 
-// begin returns the context with which to commit r, and a function to call after the commit. series
-// is a fingerprint of the series in r.
-func (c *sharedCommits) begin(r *http.Request, series uint64) (ctx context.Context, end func()) {
+// begin offers to let b, the batch of r, wait for a beat if r can afford that. It returns a function
+// to call after the commit.
+func (c *sharedCommits) begin(r *http.Request, b batch) (end func()) {
+	series := b.Labels().Hash() // The last series stands for all.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ctx, now := r.Context(), time.Now()
+	now := time.Now()
 	from := c.senders.identify(r)
 	pause := c.senders.wrote(from, series, now)
 	schedule, offered := c.scheduleLocked(now, pause)
 	if offered {
 		c.waiting++
-		ctx = entry.WithOffer(ctx, schedule)
+		b.OfferToWait(schedule)
 	}
-	return ctx, func() {
+	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.senders.answered(from, time.Now())

@@ -60,13 +60,13 @@ func simulateReceiver(t *testing.T, change func(*remotewrite.Config), test func(
 	})
 }
 
-func (r *beatReceiver) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
-	if schedule, ok := entry.ScheduleOf(ctx); ok {
-		<-r.queue.Add(schedule.Gathered, len(data), struct{}{}).Done()
+func (r *beatReceiver) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
+	if mode.OnBeat {
+		<-r.queue.Add(mode.Schedule.Gathered, len(data), struct{}{}).Done()
 	} else {
 		r.commit(1)
 	}
-	return r.Proposer.Propose(ctx, data)
+	return r.Proposer.ProposeWith(ctx, data, mode)
 }
 
 func (r *beatReceiver) commit(entries int) {

@@ -63,6 +63,10 @@ func (c *fakeNode) Propose(_ context.Context, entry []byte) (fsm.Result, error) 
 	return c.apply(entry), nil
 }
 
+func (c *fakeNode) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return c.Propose(ctx, data)
+}
+
 func (c *fakeNode) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return c.Propose(ctx, entry)
 }

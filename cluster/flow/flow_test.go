@@ -14,28 +14,26 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 func TestInflight(t *testing.T) {
 	f := NewInflight(2*minWeight, prometheus.NewGauge(prometheus.GaugeOpts{}))
-	a, err := f.Admit(t.Context(), 1)
+	a, err := f.Admit(t.Context(), 1, false)
 	require.NoError(t, err)
 	a.Hold()
-	b, err := f.Admit(t.Context(), minWeight)
+	b, err := f.Admit(t.Context(), minWeight, false)
 	require.NoError(t, err)
-	_, err = f.Admit(t.Context(), 1)
+	_, err = f.Admit(t.Context(), 1, false)
 	require.ErrorIs(t, err, ErrOverloaded)
 	a.Release()
-	_, err = f.Admit(t.Context(), 1)
+	_, err = f.Admit(t.Context(), 1, false)
 	require.ErrorIs(t, err, ErrOverloaded, "the ticket still has a second reference")
 	a.Release()
-	c, err := f.Admit(t.Context(), 1)
+	c, err := f.Admit(t.Context(), 1, false)
 	require.NoError(t, err)
 	b.Release()
 	c.Release()
-	d, err := f.Admit(t.Context(), 1<<30)
+	d, err := f.Admit(t.Context(), 1<<30, false)
 	require.NoError(t, err, "an entry above the limit must be admitted when nothing else is in flight")
 	d.Release()
 	require.Zero(t, testutil.ToFloat64(f.bytes))
@@ -81,7 +79,7 @@ func TestSmallEntriesOvertakeABacklog(t *testing.T) {
 		var backlog sync.WaitGroup
 		for range 5 * limit / large {
 			backlog.Go(func() {
-				if ticket, err := f.Admit(t.Context(), large); err == nil {
+				if ticket, err := f.Admit(t.Context(), large, false); err == nil {
 					time.Sleep(admitTimeout * 2 / 5)
 					ticket.Release()
 				}
@@ -89,9 +87,9 @@ func TestSmallEntriesOvertakeABacklog(t *testing.T) {
 		}
 		synctest.Wait()
 		start := time.Now()
-		small, err := f.Admit(t.Context(), smallBytes)
+		small, err := f.Admit(t.Context(), smallBytes, false)
 		require.NoError(t, err)
-		onBeat, err := f.Admit(entry.WithSchedule(t.Context(), entry.Schedule{}), large)
+		onBeat, err := f.Admit(t.Context(), large, true)
 		require.NoError(t, err)
 		require.Zero(t, time.Since(start))
 		require.LessOrEqual(t, testutil.ToFloat64(f.bytes), float64(limit))
@@ -99,7 +97,7 @@ func TestSmallEntriesOvertakeABacklog(t *testing.T) {
 		small.Release()
 		onBeat.Release()
 		backlog.Wait()
-		_, err = f.Admit(t.Context(), limit)
+		_, err = f.Admit(t.Context(), limit, false)
 		require.NoError(t, err, "the entries that were rejected must hold no capacity")
 	})
 }

@@ -12,8 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 const (
@@ -67,12 +65,11 @@ type Ticket struct {
 }
 
 // Admit reserves capacity for an entry of the given size. It returns ErrOverloaded if none becomes
-// available within a short time.
-func (f *Inflight) Admit(ctx context.Context, size int) (*Ticket, error) {
+// available within a short time. An entry that is committed on the beat never counts as large.
+func (f *Inflight) Admit(ctx context.Context, size int, onBeat bool) (*Ticket, error) {
 	t := &Ticket{limiter: f, weight: min(max(int64(size), minWeight), f.max)}
 	t.refs.Store(1)
 	deadline := time.Now().Add(admitTimeout)
-	_, onBeat := entry.ScheduleOf(ctx)
 	if size > smallBytes && !onBeat {
 		t.isLarge, t.weight = true, min(t.weight, f.maxLarge)
 		if !acquire(ctx, f.large, t.weight, deadline) {

@@ -14,14 +14,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // entryRecorder is an fsm.Proposer that records entries instead of proposing them.
 type entryRecorder struct{ entries [][]byte }
 
-func (r *entryRecorder) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
-	r.entries = append(r.entries, entry)
+func (r *entryRecorder) ProposeWith(_ context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	r.entries = append(r.entries, data)
 	return fsm.Result{}, nil
 }
 

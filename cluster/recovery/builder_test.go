@@ -67,6 +67,10 @@ func (b *builder) Propose(_ context.Context, data []byte) (fsm.Result, error) {
 	return b.apply(data), nil
 }
 
+func (b *builder) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return b.Propose(ctx, data)
+}
+
 func (b *builder) ReadIndex(context.Context) (uint64, error) { return b.next() - 1, nil }
 
 func seriesLabels(i int) labels.Labels {

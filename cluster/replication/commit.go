@@ -16,25 +16,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// writeMode chooses the queues that an entry passes through. It arrives in context values, because
-// Prometheus's Appender has no parameter for it.
-type writeMode struct {
-	onBeat   bool // The entry is committed together with the other scrapes of a beat.
-	schedule entry.Schedule
-
-	hasWriter bool // The entry is committed together with the results of other rule groups.
-	writer    entry.Writer
-
-	urgent bool // The entry overtakes a backlog of external writes.
-}
-
-func writeModeOf(ctx context.Context) writeMode {
-	mode := writeMode{urgent: entry.IsUrgent(ctx)}
-	mode.schedule, mode.onBeat = entry.ScheduleOf(ctx)
-	mode.writer, mode.hasWriter = entry.WriterOf(ctx)
-	return mode
-}
-
 // proposal is an entry that the leader has queued for Raft.
 type proposal struct {
 	entry    []byte
@@ -50,7 +31,7 @@ type proposal struct {
 
 // commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done
 // with the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
-func (p *proposer) commit(ctx context.Context, mode writeMode, data []byte, t *flow.Ticket) (fsm.Result, error) {
+func (p *proposer) commit(ctx context.Context, mode entry.Mode, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	prop := newProposal(ctx, data, t)
 	t.Hold()
 	done, err := p.enqueue(ctx, mode, prop)
@@ -76,15 +57,15 @@ func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
 
 // enqueue adds a proposal to the queue for its kind of writer. Entries on the beat need no window,
 // because they are cheap to apply, and each target or sender has at most one in flight.
-func (p *proposer) enqueue(ctx context.Context, mode writeMode, prop *proposal) (done <-chan struct{}, err error) {
+func (p *proposer) enqueue(ctx context.Context, mode entry.Mode, prop *proposal) (done <-chan struct{}, err error) {
 	bytes := len(prop.entry)
-	if mode.onBeat {
-		return p.scrapes.Add(mode.schedule.Gathered, bytes, prop).Done(), nil
+	if mode.OnBeat {
+		return p.scrapes.Add(mode.Schedule.Gathered, bytes, prop).Done(), nil
 	}
-	if mode.hasWriter {
-		return p.ruleResults.AddFor(mode.writer, bytes, prop).Done(), nil
+	if mode.Writer.Among != nil {
+		return p.ruleResults.AddFor(mode.Writer, bytes, prop).Done(), nil
 	}
-	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || mode.urgent
+	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || mode.Urgent
 	if !isUrgent {
 		wait, cancel := context.WithDeadline(ctx, prop.deadline)
 		defer cancel()

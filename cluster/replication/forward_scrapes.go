@@ -146,7 +146,7 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 	if err := p.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
-	ticket, err := p.inflight.Admit(entry.WithSchedule(ctx, entry.Schedule{Gathered: due}), len(body))
+	ticket, err := p.inflight.Admit(ctx, len(body), true)
 	if err != nil {
 		return nil, err
 	}

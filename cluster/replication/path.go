@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
@@ -100,9 +101,14 @@ func (p *Path) SetMajorityBehind(behind bool) {
 // if it has no deadline. The error then wraps ErrNoLeader, and the entry may or may not be in the
 // log. After ErrOverloaded or ErrDiskFull, the entry was not proposed. The other errors are
 // ErrTooLarge, ErrBadEntry, ErrStopped and ErrFSMFailed.
-func (p *Path) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+func (p *Path) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
+	return p.ProposeWith(ctx, data, entry.Mode{})
+}
+
+// ProposeWith is like Propose, with a choice of queues. It implements fsm.Proposer.
+func (p *Path) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	start := time.Now()
-	res, err := p.proposer.propose(ctx, entry)
+	res, err := p.proposer.propose(ctx, data, mode)
 	p.metrics.proposalDuration.Observe(time.Since(start).Seconds())
 	p.metrics.proposals.WithLabelValues(proposalResultLabel(err)).Inc()
 	return res, err
@@ -111,8 +117,8 @@ func (p *Path) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 // ProposeAsLeader is like Propose, but fails unless this node is the leader, and retries only after
 // a failed leadership transfer. Use it for a leader's decisions, which must not be forwarded to its
 // successor. If the FSM rejects the entry, ProposeAsLeader returns that as an error.
-func (p *Path) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
-	return p.proposer.proposeAsLeader(ctx, entry)
+func (p *Path) ProposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
+	return p.proposer.proposeAsLeader(ctx, data, entry.Mode{})
 }
 
 // CheckEntries registers a check that the leader runs on each entry before it proposes the entry.
@@ -134,11 +140,16 @@ func (p *Path) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 // PutAsLeader is like Put, but fails unless this node is the leader. As with ProposeAsLeader, the entry
 // is never forwarded or retried, and needs no fencing term.
 func (p *Path) PutAsLeader(ctx context.Context, changes kv.Changes) error {
+	return p.PutAsLeaderWith(ctx, changes, entry.Mode{})
+}
+
+// PutAsLeaderWith is like PutAsLeader, with a choice of queues.
+func (p *Path) PutAsLeaderWith(ctx context.Context, changes kv.Changes, mode entry.Mode) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data == nil {
 		return err
 	}
-	_, err = p.proposer.proposeAsLeader(ctx, data)
+	_, err = p.proposer.proposeAsLeader(ctx, data, mode)
 	return err
 }
 

@@ -86,11 +86,10 @@ func proposalResultLabel(err error) string {
 	}
 }
 
-func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error) {
+func (p *proposer) propose(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	if len(data) > MaxEntryBytes {
 		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", raftnode.ErrTooLarge, len(data), MaxEntryBytes)
 	}
-	mode := writeModeOf(ctx)
 	ticket, err := p.admit(ctx, mode, data)
 	if err != nil {
 		return fsm.Result{}, err
@@ -110,12 +109,11 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	return res, err
 }
 
-func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
+func (p *proposer) proposeAsLeader(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	term := p.raft.Term()
 	if !p.raft.IsLeader() {
 		return fsm.Result{}, raftnode.ErrNotLeader
 	}
-	mode := writeModeOf(ctx)
 	ticket, err := p.admit(ctx, mode, data)
 	if err != nil {
 		return fsm.Result{}, err
@@ -139,23 +137,23 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 }
 
 // admit waits briefly until the entry fits into the limit on in-flight bytes.
-func (p *proposer) admit(ctx context.Context, mode writeMode, data []byte) (*flow.Ticket, error) {
-	if mode.urgent {
-		return p.urgentInflight.Admit(ctx, len(data))
+func (p *proposer) admit(ctx context.Context, mode entry.Mode, data []byte) (*flow.Ticket, error) {
+	if mode.Urgent {
+		return p.urgentInflight.Admit(ctx, len(data), mode.OnBeat)
 	}
-	return p.inflight.Admit(ctx, len(data))
+	return p.inflight.Admit(ctx, len(data), mode.OnBeat)
 }
 
 // forward sends the entry to the leader.
-func (p *proposer) forward(ctx, leaderCtx context.Context, mode writeMode, data []byte) (res fsm.Result, err error) {
+func (p *proposer) forward(ctx, leaderCtx context.Context, mode entry.Mode, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
 	var b []byte
-	if mode.onBeat {
-		b, err = p.forwardOnBeat(ctx, mode.schedule, data)
+	if mode.OnBeat {
+		b, err = p.forwardOnBeat(ctx, mode.Schedule, data)
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
-	if !mode.onBeat || errors.Is(err, raftnode.ErrBadEntry) {
+	if !mode.OnBeat || errors.Is(err, raftnode.ErrBadEntry) {
 		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
 	}
 	if err != nil {
@@ -180,20 +178,19 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 	if err := p.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
-	mode := writeModeOf(ctx)
-	ticket, err := p.admit(ctx, mode, data)
+	ticket, err := p.admit(ctx, entry.Mode{}, data)
 	if err != nil {
 		return nil, err
 	}
 	defer ticket.Release()
-	res, err := p.checkAndCommit(ctx, mode, data, ticket)
+	res, err := p.checkAndCommit(ctx, entry.Mode{}, data, ticket)
 	if err != nil {
 		return nil, err
 	}
 	return res.MarshalBinary()
 }
 
-func (p *proposer) checkAndCommit(ctx context.Context, mode writeMode, data []byte, t *flow.Ticket) (fsm.Result, error) {
+func (p *proposer) checkAndCommit(ctx context.Context, mode entry.Mode, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	if err := p.check(ctx, data); err != nil {
 		return fsm.Result{}, err
 	}

@@ -88,6 +88,10 @@ func (c *fakeCluster) PutAsLeader(ctx context.Context, changes kv.Changes) error
 func (c *fakeCluster) Propose(ctx context.Context, b []byte) (fsm.Result, error) {
 	return c.ProposeAsLeader(ctx, b)
 }
+
+func (c *fakeCluster) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return c.Propose(ctx, data)
+}
 func (c *fakeCluster) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
 
 // elect replaces the leader with one that knows only the replicated state.

@@ -17,10 +17,7 @@ package entry
 //
 // An interval of 10 s has 2 beats per second, one of 5 s has 4, and one of 1 s has 16.
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 const (
 	maxDelay          = time.Second
@@ -51,31 +48,4 @@ func ScheduleFor(ready time.Time, interval time.Duration) Schedule {
 	wait := period - ready.Sub(ready.Truncate(period))
 	gathered := min(wait+period/gathersPerPeriod, delay)
 	return Schedule{Beat: ready.Add(wait), Gathered: ready.Add(gathered), Deadline: ready.Add(delay)}
-}
-
-type scheduleKey struct{}
-
-// WithSchedule returns a context whose log entries are committed on the beat of s.
-func WithSchedule(ctx context.Context, s Schedule) context.Context {
-	return context.WithValue(ctx, scheduleKey{}, s)
-}
-
-// ScheduleOf returns the argument of WithSchedule, if there was one.
-func ScheduleOf(ctx context.Context) (Schedule, bool) {
-	s, ok := ctx.Value(scheduleKey{}).(Schedule)
-	return s, ok
-}
-
-type offerKey struct{}
-
-// WithOffer returns a context for a client's write that can afford to wait for the beat of s.
-// Whether it does wait depends on its log entries.
-func WithOffer(ctx context.Context, s Schedule) context.Context {
-	return context.WithValue(ctx, offerKey{}, s)
-}
-
-// OfferOf returns the argument of WithOffer, if there was one.
-func OfferOf(ctx context.Context) (Schedule, bool) {
-	s, ok := ctx.Value(offerKey{}).(Schedule)
-	return s, ok
 }

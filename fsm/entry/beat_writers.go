@@ -4,7 +4,6 @@
 package entry
 
 import (
-	"context"
 	"sync"
 	"time"
 )
@@ -55,17 +54,4 @@ func (q *Queue[E]) AddFor(w Writer, bytes int, item E) *Batch {
 	all.waiting++
 	all.flushIfCompleteLocked()
 	return b
-}
-
-type writerKey struct{}
-
-// WithWriter returns a context whose log entries are those of w.
-func WithWriter(ctx context.Context, w Writer) context.Context {
-	return context.WithValue(ctx, writerKey{}, w)
-}
-
-// WriterOf returns the argument of WithWriter, if there was one.
-func WriterOf(ctx context.Context) (Writer, bool) {
-	w, ok := ctx.Value(writerKey{}).(Writer)
-	return w, ok
 }

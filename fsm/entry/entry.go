@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package entry defines the format of Raft log entries, and when writers propose them (beat*.go,
-// urgent.go). Package fsm applies them.
+// mode.go). Package fsm applies them.
 //
 // An entry consists of a version byte, a kind byte, a payload, and a CRC-32C of all preceding bytes
 // (little endian). Each kind has a Go type and an Encode function, and is read with Decode.

@@ -129,6 +129,10 @@ func (h *harness) Propose(_ context.Context, e []byte) (fsm.Result, error) {
 	return h.fsm.Apply(index+1, 1, e), h.fsm.Err()
 }
 
+func (h *harness) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return h.Propose(ctx, data)
+}
+
 func (h *harness) ReadIndex(context.Context) (uint64, error) {
 	index, _ := h.fsm.Applied()
 	return index, nil

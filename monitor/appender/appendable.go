@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/logging"
@@ -113,13 +114,17 @@ const diskFullRetryDelay = time.Second
 
 // timeoutProposer applies the timeout to each call. A scrape of many new series needs dozens of
 // entries in sequence, and must not fail while it is making progress.
-type timeoutProposer struct{ *Appendable }
+type timeoutProposer struct {
+	*Appendable
+	round entry.Writer // See Params.Round.
+}
 
-func (p timeoutProposer) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+func (p timeoutProposer) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
+	mode.Writer = p.round
 	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
 	defer cancel()
 	for {
-		result, err := p.opts.Proposer.Propose(ctx, entry)
+		result, err := p.opts.Proposer.ProposeWith(ctx, data, mode)
 		if !errors.Is(err, durable.ErrDiskFull) {
 			return result, err
 		}
@@ -143,5 +148,10 @@ var _ kv.Writer = (*Appendable)(nil)
 // Put writes changes to the replicated key-value store, with term as the fencing term. It uses the
 // same proposer and timeout as a commit of samples.
 func (a *Appendable) Put(ctx context.Context, term uint64, changes kv.Changes) error {
-	return fsm.KVWriter{Proposer: a.opts.Proposer, Timeout: a.opts.Timeout}.Put(ctx, term, changes)
+	return a.PutWith(ctx, term, changes, entry.Mode{})
+}
+
+// PutWith is like Put, with a choice of queues.
+func (a *Appendable) PutWith(ctx context.Context, term uint64, changes kv.Changes, mode entry.Mode) error {
+	return fsm.KVWriter{Proposer: a.opts.Proposer, Timeout: a.opts.Timeout, Mode: mode}.Put(ctx, term, changes)
 }

@@ -286,7 +286,7 @@ func (b *appender) commitToLog() (fsm.Outcome, error) {
 	ctx, cancel := context.WithCancel(b.ctx)
 	defer cancel()
 	defer context.AfterFunc(b.abort, cancel)()
-	return b.batch.Commit(ctx, timeoutProposer{b.appendable})
+	return b.batch.Commit(ctx, timeoutProposer{b.appendable, ParamsOf(b.ctx).Round})
 }
 
 // logMessage returns the log message for samples that were rejected for reason r. It is the same as

@@ -27,7 +27,7 @@ type slowLog struct {
 	remaining atomic.Int64
 }
 
-func (l *slowLog) Propose(ctx context.Context, e []byte) (fsm.Result, error) {
+func (l *slowLog) ProposeWith(ctx context.Context, e []byte, mode entry.Mode) (fsm.Result, error) {
 	if l.remaining.Add(-1) < 0 {
 		<-ctx.Done()
 	}
@@ -35,7 +35,7 @@ func (l *slowLog) Propose(ctx context.Context, e []byte) (fsm.Result, error) {
 	case <-ctx.Done():
 		return fsm.Result{}, ctx.Err()
 	case <-time.After(4 * time.Second):
-		return l.Solo.Propose(ctx, e)
+		return l.Solo.ProposeWith(ctx, e, mode)
 	}
 }
 

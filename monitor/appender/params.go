@@ -28,6 +28,8 @@ type Params struct {
 
 	// Interval and QueryOffset are those of a rule group.
 	Interval, QueryOffset time.Duration
+	// Round, if its Among is set, lets the commit share a disk sync with those of other rule groups.
+	Round entry.Writer
 }
 
 type paramsKey struct{}

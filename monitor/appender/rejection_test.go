@@ -128,9 +128,9 @@ type lastEntry struct {
 	data []byte
 }
 
-func (l *lastEntry) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
+func (l *lastEntry) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	l.data = bytes.Clone(data)
-	return l.Solo.Propose(ctx, data)
+	return l.Solo.ProposeWith(ctx, data, mode)
 }
 
 func TestInvalidExemplarsAreNotForwarded(t *testing.T) {

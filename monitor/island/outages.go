@@ -131,12 +131,12 @@ func (i *Island) currentRecord() (outageRecord, error) {
 }
 
 // heartbeat records that the cluster commits samples.
-func (i *Island) heartbeat(ctx context.Context, term uint64) (outageRecord, error) {
+func (i *Island) heartbeat(ctx context.Context, term uint64, mode entry.Mode) (outageRecord, error) {
 	if i.observeShortage() {
 		return outageRecord{}, errNotYet
 	}
 	_, minOutage := i.opts.heartbeatTiming()
-	return i.updateRecord(ctx, term, kv.Changes{}, func(r *outageRecord) {
+	return i.updateRecord(ctx, term, mode, kv.Changes{}, func(r *outageRecord) {
 		if i.lastShortage.Load() > r.Alive.UnixMilli() {
 			minOutage = 0 // Even the shortest disk shortage has islands.
 		} else if i.wasFailover(r.Alive) {
@@ -161,14 +161,16 @@ func (i *Island) runHeartbeats(ctx context.Context, term uint64) {
 	every, _ := i.opts.heartbeatTiming()
 	for timeutil.Sleep(ctx, timeutil.Until(every)); ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(every)) {
 		// It shares a disk sync with the scrapes of this beat.
-		_, err := i.heartbeat(entry.WithSchedule(ctx, entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}), term)
+		_, err := i.heartbeat(ctx, term, entry.OnBeat(entry.Schedule{Gathered: time.Now().Add(entry.MaxGather)}))
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
 	}
 }
 
 // updateRecord applies update to the record, and commits the result together with changes. It fails
 // if the term is over.
-func (i *Island) updateRecord(ctx context.Context, term uint64, changes kv.Changes, update func(*outageRecord)) (outageRecord, error) {
+func (i *Island) updateRecord(
+	ctx context.Context, term uint64, mode entry.Mode, changes kv.Changes, update func(*outageRecord),
+) (outageRecord, error) {
 	select {
 	case i.updating <- struct{}{}:
 		defer func() { <-i.updating }()
@@ -188,5 +190,5 @@ func (i *Island) updateRecord(ctx context.Context, term uint64, changes kv.Chang
 	}
 	r.forgetMerged(i.opts.Cluster.Roster.Members(), servers)
 	recordKey.Set(&changes, r)
-	return r, i.opts.Appendable.Put(ctx, term, changes)
+	return r, i.opts.Appendable.PutWith(ctx, term, changes, mode)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -119,8 +120,8 @@ func (i *Island) Recovered(term uint64) bool {
 func (i *Island) awaitRuleState(ctx context.Context, term uint64) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout+readTimeout) // In case nothing commits.
 	defer cancel()
-	r, err := i.heartbeat(ctx, term)
-	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx, term) {
+	r, err := i.heartbeat(ctx, term, entry.Mode{})
+	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx, term, entry.Mode{}) {
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
 		timeutil.Sleep(ctx, checkInterval)
 	}
@@ -216,7 +217,7 @@ func (i *Island) ruleState() kv.Snapshot {
 
 // replaceRuleState commits changes to the rule state, and records that it is the latest one.
 func (i *Island) replaceRuleState(ctx context.Context, term uint64, changes kv.Changes) error {
-	_, err := i.updateRecord(ctx, term, changes, func(r *outageRecord) { r.RulesDue, r.FirstDue = false, outage{} })
+	_, err := i.updateRecord(ctx, term, entry.Mode{}, changes, func(r *outageRecord) { r.RulesDue, r.FirstDue = false, outage{} })
 	return err
 }
 

@@ -28,8 +28,8 @@ type silentLog struct {
 	applied func()
 }
 
-func (l silentLog) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
-	if _, err := l.Solo.Propose(ctx, data); err != nil {
+func (l silentLog) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
+	if _, err := l.Solo.ProposeWith(ctx, data, mode); err != nil {
 		return fsm.Result{}, err
 	}
 	l.applied()

@@ -76,10 +76,10 @@ func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
 	encoded, _ := changes.Encoded() // Encoding a position cannot fail.
 	values := map[string][]byte{}
 	maps.Copy(values, encoded)
-	ctx := entry.WithWriter(c.term.ctx, entry.Writer{Among: &c.state.turn.round.writers, Deadline: c.state.turn.deadline})
-	return c.term.fencedAppender(ctx, appender.Params{
+	return c.term.fencedAppender(c.term.ctx, appender.Params{
 		Claim:    entry.WriteOptions{Owner: ownerName(key), Values: values},
 		Interval: c.state.group.Interval(), QueryOffset: c.state.group.QueryOffset(),
+		Round: entry.Writer{Among: &c.state.turn.round.writers, Deadline: c.state.turn.deadline},
 	}), values
 }
 

@@ -61,14 +61,14 @@ func (*failoverNode) AskPeer(context.Context, string, string, string, http.Heade
 	return nil, cluster.ErrStopped
 }
 
-func (n *failoverNode) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+func (n *failoverNode) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	if n.crashed.Load() {
 		return fsm.Result{}, cluster.ErrStopped
 	}
 	if timeutil.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load()))); ctx.Err() != nil {
 		return fsm.Result{}, ctx.Err()
 	}
-	return n.Solo.Propose(ctx, entry)
+	return n.Solo.ProposeWith(ctx, data, mode)
 }
 
 // dial connects to a target. Each response has one series that no other response has.

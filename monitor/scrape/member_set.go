@@ -73,7 +73,7 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set memberSet) {
 	var changes kv.Changes
 	membersKey.Set(&changes, set)
-	err := node.Requests.PutAsLeader(entry.WithUrgency(term), changes)
+	err := node.Requests.PutAsLeaderWith(term, changes, entry.Mode{Urgent: true})
 	if err == nil {
 		return
 	}

@@ -59,6 +59,10 @@ func openCluster(t *testing.T, level uint32, window time.Duration) *node {
 
 func (n *node) Propose(_ context.Context, e []byte) (fsm.Result, error) { return n.apply(e), nil }
 
+func (n *node) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return n.Propose(ctx, data)
+}
+
 func (n *node) ReadIndex(context.Context) (uint64, error) {
 	index, _ := n.Applied()
 	return index, nil

@@ -29,6 +29,10 @@ func (l directLog) Propose(_ context.Context, data []byte) (fsm.Result, error) {
 	return result, nil
 }
 
+func (l directLog) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return l.Propose(ctx, data)
+}
+
 func (l directLog) ReadIndex(context.Context) (uint64, error) {
 	index, _ := l.Applied()
 	return index, nil

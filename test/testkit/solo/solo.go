@@ -70,6 +70,11 @@ func (n *Node) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	return r, n.FSM.Err()
 }
 
+// ProposeWith implements fsm.Proposer. It ignores the mode, because nothing is queued.
+func (n *Node) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return n.Propose(ctx, data)
+}
+
 // ReadIndex returns the index of the last entry.
 func (n *Node) ReadIndex(context.Context) (uint64, error) {
 	n.mu.Lock()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -48,6 +49,11 @@ func (l *Solo) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	r := l.FSM.Apply(index, 1, entry)
 	l.FSM.Publish(index, 1)
 	return r, nil
+}
+
+// ProposeWith implements fsm.Proposer. It ignores the mode, because nothing is queued.
+func (l *Solo) ProposeWith(ctx context.Context, data []byte, _ entry.Mode) (fsm.Result, error) {
+	return l.Propose(ctx, data)
 }
 
 // ReadIndex returns the index of the latest entry.
