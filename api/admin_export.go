@@ -22,10 +22,10 @@ import (
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // maxConcurrentExports limits how many blocks are written for backups at once. Exported blocks are
@@ -162,7 +162,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	if rejection := read.Refusal(); rejection != nil {
 		return rejection
 	}
-	dir, m, err := a.writeBlock(admission.Unmetered(ctx), m, r.FormValue("long_term") == "true")
+	dir, m, err := a.writeBlock(querylimit.Unmetered(ctx), m, r.FormValue("long_term") == "true")
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	switch {
 	case err != nil:

@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
-// withAdmission runs each request as an admission.Read, which holds its memory reservation until
+// withAdmission runs each request as a querylimit.Read, which holds its memory reservation until
 // the response has been sent. text returns the query or selectors of the request.
 func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -47,7 +47,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 			})
 			defer stop()
 		}
-		var task *admission.Task
+		var task *querylimit.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
 			ctx, task = a.schedule(ctx, read)
 			defer task.End()
@@ -57,8 +57,8 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 }
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
-// scheduler. read may be nil if the task never calls admission.Block.
-func (a *API) schedule(ctx context.Context, read *admission.Read) (context.Context, *admission.Task) {
+// scheduler. read may be nil if the task never calls querylimit.Block.
+func (a *API) schedule(ctx context.Context, read *querylimit.Read) (context.Context, *querylimit.Task) {
 	if engine, ok := a.cfg.Engine.(*query.Engine); ok {
 		return engine.Schedule(ctx, read)
 	}
@@ -75,8 +75,8 @@ func queryText(r *http.Request) string {
 // aborted. Prometheus's handlers report errors that they do not recognize as 500.
 type admissionStatusWriter struct {
 	http.ResponseWriter
-	read *admission.Read
-	task *admission.Task // May be nil.
+	read *querylimit.Read
+	task *querylimit.Task // May be nil.
 }
 
 var _ http.Flusher = (*admissionStatusWriter)(nil)

@@ -28,7 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/query/usage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -47,7 +47,7 @@ type Config struct {
 	// even if this node cannot read it.
 	Oldest func() int64
 	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
-	Budget *admission.Budget
+	Budget *querylimit.Budget
 	// Queries records the active and the finished queries. It is nil in the baseline of
 	// "make bench-recording".
 	Queries *querystats.Recorder

@@ -43,7 +43,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -138,8 +138,8 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 	}
 }
 
-func newBudget(t *testing.T, registry prometheus.Registerer, limit int64) *admission.Budget {
-	b := admission.New(admission.Options{
+func newBudget(t *testing.T, registry prometheus.Registerer, limit int64) *querylimit.Budget {
+	b := querylimit.New(querylimit.Options{
 		MaxWait: 30 * time.Second, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Memory: memory.NewWithHeap(fakeheap.Empty(limit)),
 	})

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -71,5 +71,5 @@ func (w *cancelWriter) finish() {
 	}
 	w.Header().Del("Content-Length")
 	w.Header()["Content-Encoding"] = w.encoding
-	respondError(w.ResponseWriter, apiError{error: admission.ErrCanceled, code: admission.ErrCanceled.Status(), typ: "canceled"})
+	respondError(w.ResponseWriter, apiError{error: querylimit.ErrCanceled, code: querylimit.ErrCanceled.Status(), typ: "canceled"})
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	own "github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -67,7 +67,7 @@ func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	case !out.started:
 		respondError(w, err)
 	case querystats.FromContext(r.Context()).Canceled():
-		out.finish(fmt.Sprintf(`{"error":%q}`, admission.ErrCanceled.Error()))
+		out.finish(fmt.Sprintf(`{"error":%q}`, querylimit.ErrCanceled.Error()))
 	default:
 		// If the cause persists, the request that resumes the export gets it as its response.
 		a.logger.Warn("Export broke off", "err", err)

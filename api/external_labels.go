@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -110,7 +110,7 @@ func splitMatchers(ms []*labels.Matcher, external labels.Labels) (stored, filter
 }
 
 type filteredSet[S storage.Labels] struct {
-	admission.SeriesSet[S]
+	querylimit.SeriesSet[S]
 	externalView
 	matchers []*labels.Matcher
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/metadata"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // metadataSortBytes is the memory needed per record to sort the metadata.
@@ -36,7 +36,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		})
 		return
 	}
-	if err := admission.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
+	if err := querylimit.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
 		respondError(w, err)
 		return
 	}

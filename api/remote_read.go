@@ -23,8 +23,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -42,7 +42,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 	source := compatibleChunks{externalLabelsQueryable{struct {
 		storage.Queryable
 		storage.ChunkQueryable // not metered, because chunks are streamed
-	}{a.cfg.Budget.Charge(exact, admission.RemoteReadFootprint), exact}, a.externalLabels, true}}
+	}{a.cfg.Budget.Charge(exact, querylimit.RemoteReadFootprint), exact}, a.externalLabels, true}}
 	handler := remote.NewReadHandler(a.logger.With("component", "remote read"), a.cfg.Registerer, source, a.remoteReadConfig,
 		// The handler's gate would admit nothing with a limit of 0.
 		limits.Samples, cmp.Or(limits.Concurrency, math.MaxInt32), limits.BytesInFrame)

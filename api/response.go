@@ -15,7 +15,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // errorTypes maps HTTP status codes to the errorType values of Prometheus's API. The types
@@ -50,7 +50,7 @@ func badData(err error) error { return apiError{error: err, code: http.StatusBad
 // cluster is temporarily unavailable.
 func toAPIError(err error) apiError {
 	var f apiError
-	var admissionErr *admission.Error
+	var admissionErr *querylimit.Error
 	switch {
 	case errors.As(err, &f):
 		return f

@@ -16,9 +16,9 @@ import (
 	"github.com/prometheus/prometheus/model/timestamp"
 
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // cardinalityParams are the parameters of /api/v1/status/tsdb that Prometheus lacks.
@@ -69,7 +69,7 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 func (a *API) countSeries(ctx context.Context, request querier.CardinalityRequest) (*querier.CardinalityStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.cfg.Reads.Timeout, maxConsistencyWait))
 	defer cancel()
-	read := admission.FromContext(ctx)
+	read := querylimit.FromContext(ctx)
 	defer read.ReleaseTurn()
 	ctx, task := a.schedule(ctx, read)
 	defer task.End()

@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 var errSilentNode = errors.New("timed out waiting for its response")
@@ -28,7 +28,7 @@ type collector interface {
 // collect forwards a request for one of targetRoutes to all live nodes. It returns the collectors of
 // those that responded, this node first, and a warning for each of the others.
 func collect[C collector](a *API, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
-	task := admission.TaskFromContext(r.Context())
+	task := querylimit.TaskFromContext(r.Context())
 	task.Release()
 	defer task.Yield(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
@@ -43,7 +43,7 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	for _, failure := range failures {
 		warnings = append(warnings, failure.Error())
 	}
-	err = cmp.Or(c.refused, admission.FromContext(ctx).Err(), err)
+	err = cmp.Or(c.refused, querylimit.FromContext(ctx).Err(), err)
 	if err == nil && len(failures) == 0 {
 		warnings = a.movingTargetWarnings(r, ids, start)
 	}
@@ -66,7 +66,7 @@ type collection struct {
 	api *API
 	uri string
 
-	mu      sync.Mutex // serializes the use of the request's admission.Read, and protects refused
+	mu      sync.Mutex // serializes the use of the request's querylimit.Read, and protects refused
 	refused error      // why memory could not be reserved
 }
 
@@ -75,7 +75,7 @@ func (c *collection) reserve(ctx context.Context, size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.refused == nil {
-		c.refused = admission.Reserve(ctx, int64(size+size/2))
+		c.refused = querylimit.Reserve(ctx, int64(size+size/2))
 	}
 	return c.refused
 }
@@ -105,7 +105,7 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 }
 
 func (c *collection) read(ctx context.Context, resp *http.Response, into collector) error {
-	ctx, task := c.api.schedule(ctx, admission.FromContext(ctx))
+	ctx, task := c.api.schedule(ctx, querylimit.FromContext(ctx))
 	defer task.End()
 	responses := FrameReader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
 	for {

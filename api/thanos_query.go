@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -197,7 +197,7 @@ func (s queryServer) serve(
 // queryStatus converts an error of the engine to a gRPC status, by default with the given code.
 func queryStatus(err error, code codes.Code) error {
 	switch {
-	case errors.As(err, new(*admission.Error)):
+	case errors.As(err, new(*querylimit.Error)):
 		return admissionStatus(err)
 	case errors.As(err, new(promql.ErrQueryTimeout)), errors.Is(err, context.DeadlineExceeded):
 		code = codes.DeadlineExceeded

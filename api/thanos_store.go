@@ -25,8 +25,8 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -59,7 +59,7 @@ func (s *storeServer) beginRead(
 		recorded.End()
 		read.End()
 		if recorded.Canceled() {
-			*err = admissionStatus(admission.ErrCanceled)
+			*err = admissionStatus(querylimit.ErrCanceled)
 		}
 	}
 	recorded.SetQueued(true)
@@ -76,11 +76,11 @@ func (s *storeServer) beginRead(
 // admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
 // on another node may succeed. Other errors are returned unchanged.
 func admissionStatus(err error) error {
-	var rejection *admission.Error
+	var rejection *querylimit.Error
 	switch {
 	case !errors.As(err, &rejection):
 		return err
-	case rejection == admission.ErrCanceled:
+	case rejection == querylimit.ErrCanceled:
 		return status.Error(codes.Canceled, rejection.Error())
 	case rejection.Status() == http.StatusServiceUnavailable:
 		return status.Error(codes.Unavailable, rejection.Error())
@@ -160,7 +160,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if r.GetSkipChunks() {
 		ctx, hints.Func = seriesutil.WithFlags(ctx, seriesutil.LabelsOnly), "series"
 	}
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
+	q, err := s.cfg.Budget.Charge(s.cfg.Exact, querylimit.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
-	admission.TaskFromContext(ctx).Release() // The client may be slow.
+	querylimit.TaskFromContext(ctx).Release() // The client may be slow.
 	for _, x := range all {
 		if ctx.Err() != nil {
 			return admissionStatus(context.Cause(ctx))
@@ -276,7 +276,7 @@ func (s *storeServer) labels(
 		return nil, err
 	}
 	defer done(&err)
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(mint, maxt)
+	q, err := s.cfg.Budget.Charge(s.cfg.Exact, querylimit.StoreAPIFootprint).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}

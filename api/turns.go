@@ -12,7 +12,7 @@ import (
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -42,7 +42,7 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 		}
 		prepared := sync.OnceFunc(gate.Done)
 		defer prepared()
-		ctx, task := a.schedule(r.Context(), admission.FromContext(r.Context()))
+		ctx, task := a.schedule(r.Context(), querylimit.FromContext(r.Context()))
 		defer task.End()
 		task.Yield(ctx)
 		if ctx.Err() != nil { // Prometheus's handlers would build the list for nobody.
@@ -57,7 +57,7 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 type turnWriter struct {
 	http.ResponseWriter
 	ctx      context.Context
-	task     *admission.Task // May be nil.
+	task     *querylimit.Task // May be nil.
 	prepared func()
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/query/stream"
+	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -60,7 +60,7 @@ type CachePart struct {
 	PeakSamples int
 	// Combinable reports that the steps depend on their range only through Order.
 	Combinable bool
-	Order      stream.Order
+	Order      eval.Order
 }
 
 // entry is the immutable result of a request.

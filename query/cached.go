@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/query/stream"
+	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // This file connects a plan to the result cache. The query still passes through Prometheus's engine
@@ -64,7 +64,7 @@ func (p *plan) startCached() {
 	c := p.cached
 	q := CachedQuery{
 		HasSubquery: hasSubquery(p.statement.Expr), MaxSamples: p.engine.engineOpts.MaxSamples, Evaluate: p.evaluateRun,
-		Reserve: func(bytes int64) bool { return bytes <= p.read.Available() && admission.Reserve(p.ctx, bytes) == nil },
+		Reserve: func(bytes int64) bool { return bytes <= p.read.Available() && querylimit.Reserve(p.ctx, bytes) == nil },
 	}
 	for _, s := range p.ordered {
 		q.Reads = append(q.Reads, storage.ChangeRange{From: s.hints.Start, To: s.hints.End})
@@ -158,7 +158,7 @@ func (p *plan) partOf(result *promql.Result) CachePart {
 	part := CachePart{Matrix: result.Value.(promql.Matrix), Annotations: result.Warnings, PeakSamples: p.Stats().Samples.PeakSamples}
 	part.Combinable, part.Order = p.cached.independent, p.order
 	if p.cached.reordered && p.method == ByEngine {
-		part.Order = stream.UnknownOrder
+		part.Order = eval.UnknownOrder
 	}
 	if p.method != Streamed {
 		part.Matrix = slices.Clone(part.Matrix) // The engine recycles its points.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -59,7 +59,7 @@ const parsingUser, parsingRule = -1, -2
 func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	p, executing := ctx.Value(permitKey{}).(*permit)
 	slots := t.users
-	if read := admission.FromContext(ctx); read == nil || read.IsRule() {
+	if read := querylimit.FromContext(ctx); read == nil || read.IsRule() {
 		if !executing {
 			return parsingRule, nil
 		}
@@ -93,7 +93,7 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 // awaitCPU waits for the first time slice of a query without occupying a thread. Many rule groups
 // start on the same beat, and handing a thread over costs as much as a small rule.
 func awaitCPU(ctx context.Context) {
-	task, recorded := admission.TaskFromContext(ctx), querystats.FromContext(ctx)
+	task, recorded := querylimit.TaskFromContext(ctx), querystats.FromContext(ctx)
 	if task.IsContended() {
 		recorded.SetQueued(true)
 		task.Yield(ctx)

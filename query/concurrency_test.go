@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -68,7 +68,7 @@ type remoteQuerier struct {
 
 func (q remoteQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	if ms[0].Value == "remote" {
-		defer admission.Block(ctx)()
+		defer querylimit.Block(ctx)()
 		q.node.waiting.Add(1)
 		defer q.node.waiting.Add(-1)
 		time.Sleep(q.node.latency)
@@ -79,8 +79,8 @@ func (q remoteQuerier) Select(ctx context.Context, sorted bool, h *storage.Selec
 // query runs an instant query and returns its duration.
 func (n *busyNode) query(t *testing.T, kind, text string) time.Duration {
 	ctx, began := t.Context(), time.Now()
-	if kind != admission.KindRule {
-		var r *admission.Read
+	if kind != querylimit.KindRule {
+		var r *querylimit.Read
 		ctx, r = n.budget.Begin(ctx, kind, text)
 		defer r.End()
 	}
@@ -106,9 +106,9 @@ func TestRulesOvertakeDashboards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 800*mib, 0)
 		const text = "sum(dense_total)"
-		alone, began := n.query(t, admission.KindRule, text), time.Now()
+		alone, began := n.query(t, querylimit.KindRule, text), time.Now()
 		wait := n.start(t, 10, "query", text)
-		assert.Less(t, n.query(t, admission.KindRule, text), 2*alone)
+		assert.Less(t, n.query(t, querylimit.KindRule, text), 2*alone)
 		wait()
 		assert.GreaterOrEqual(t, time.Since(began), 10*alone, "queries must take turns on one CPU")
 	})
@@ -117,9 +117,9 @@ func TestRulesOvertakeDashboards(t *testing.T) {
 func TestStalledQueriesDoNotDelayLocalQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 800*mib, 30*time.Second)
-		defer n.start(t, 5*maxConcurrency, admission.KindRule, "remote")()
+		defer n.start(t, 5*maxConcurrency, querylimit.KindRule, "remote")()
 		defer n.start(t, maxConcurrency, "query", "remote")()
-		assert.Less(t, n.query(t, admission.KindRule, "native"), 100*seriesTime)
+		assert.Less(t, n.query(t, querylimit.KindRule, "native"), 100*seriesTime)
 		assert.Less(t, n.query(t, "query", "native"), stallTime+100*seriesTime)
 	})
 }
@@ -141,7 +141,7 @@ func TestConcurrencyLimitHoldsWhileStorageResponds(t *testing.T) {
 func TestQueriesFinishWithLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 16*mib, 2*stallTime)
-		for _, kind := range []string{"query", admission.KindRule} {
+		for _, kind := range []string{"query", querylimit.KindRule} {
 			defer n.start(t, 5, kind, "max_over_time(rate(dense_total[5m])[1d:1m])")()
 			defer n.start(t, 5, kind, "sum(sparse) or remote")()
 		}
@@ -157,7 +157,7 @@ func TestFullQueueIsVisibleAndDoesNotDelayRules(t *testing.T) {
 		defer n.start(t, 2*maxConcurrency, "query", "remote")()
 		assert.EqualValues(t, maxConcurrency, n.budget.metric(t, "prometheus_engine_queries_concurrent_max"))
 		assert.GreaterOrEqual(t, n.budget.metric(t, "prometheus_engine_queries"), float64(maxConcurrency))
-		assert.Less(t, n.query(t, admission.KindRule, "native"), 100*seriesTime)
+		assert.Less(t, n.query(t, querylimit.KindRule, "native"), 100*seriesTime)
 
 		ctx, cancel := context.WithTimeout(t.Context(), stallTime/10)
 		defer cancel()

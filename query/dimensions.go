@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/query/stream"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/query/eval"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // dimensions counts the steps, series and labels of a statement. They give a coarse size for the
@@ -66,7 +66,7 @@ func (p *plan) dimensions(forEngine bool) *dimensions {
 // streamingBytes returns the memory that streaming does not report.
 func (d *dimensions) streamingBytes(workers int) int64 {
 	n := max(1, min(float64(workers), d.series))
-	buffers := min(d.points*floatBytes, (n-1)*stream.WorkerBytes)
+	buffers := min(d.points*floatBytes, (n-1)*eval.WorkerBytes)
 	return toBytes(n*d.nodeSteps*streamedStepBytes + d.nodeSeries*streamedSeriesBytes + d.newLabelBytes + buffers)
 }
 
@@ -176,7 +176,7 @@ func (d *dimensions) histogramBytes(n parser.Node) (bytes float64) {
 			}
 			d.plan.task.Yield(d.plan.ctx)
 			it = s.Iterator(it)
-			if size := admission.SampleBytes(it, it.Next()); size > floatBytes {
+			if size := querylimit.SampleBytes(it, it.Next()); size > floatBytes {
 				bytes = max(bytes, float64(size))
 			}
 		}
@@ -255,7 +255,7 @@ func (p *plan) smoothedBytes(s smoothedSelector) (bytes float64) {
 		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
 			t := float64(it.AtT())
 			covered, previous = covered+min(t-previous, reach), t
-			pointBytes = max(pointBytes, admission.SampleBytes(it, kind))
+			pointBytes = max(pointBytes, querylimit.SampleBytes(it, kind))
 		}
 		bytes += min(s.steps, covered/s.interval) * float64(pointBytes)
 	}

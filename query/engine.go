@@ -9,7 +9,7 @@
 //	cache*.go   the result cache
 //
 // Prometheus's engine sees every query once. It queues it, selects its series, times it out, logs
-// it and counts it. The planner may only take over the evaluation in between: package stream
+// it and counts it. The planner may only take over the evaluation in between: package eval
 // evaluates as much as it can, and a second engine the rest.
 //
 // Prometheus's engine evaluates the whole query if it reads from remote_read or deduplicates HA
@@ -28,15 +28,15 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Options configures an Engine.
 type Options struct {
-	Budget *admission.Budget
-	// CPUs returns the number of CPUs for queries. The default is admission.CPUs.
+	Budget *querylimit.Budget
+	// CPUs returns the number of CPUs for queries. The default is querylimit.CPUs.
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
 	NoFastPaths bool
@@ -46,14 +46,14 @@ type Options struct {
 	RecordRule func(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query)
 }
 
-// Engine implements promql.QueryEngine. A query whose context carries no admission.Read is a rule
+// Engine implements promql.QueryEngine. A query whose context carries no querylimit.Read is a rule
 // query.
 type Engine struct {
 	*promql.Engine
 	worker     *promql.Engine // the template for runWorker; has no queue, metrics or query log
 	opts       Options
 	engineOpts promql.EngineOpts
-	scheduler  *admission.Scheduler
+	scheduler  *querylimit.Scheduler
 	arenas     chan *arenas // those that no query is using
 }
 
@@ -71,12 +71,12 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 	prompatch.InstallPointPools()
 	prompatch.InstallScrapeHook()
 	if o.CPUs == nil {
-		o.CPUs = admission.CPUs
+		o.CPUs = querylimit.CPUs
 	}
 	if engineOpts.Logger == nil {
 		engineOpts.Logger = slog.New(slog.DiscardHandler)
 	}
-	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: admission.NewScheduler(o.CPUs)}
+	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: querylimit.NewScheduler(o.CPUs)}
 	e.arenas = make(chan *arenas, idleArenas)
 	for range idleArenas {
 		e.arenas <- &arenas{}
@@ -94,8 +94,8 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 
 // Schedule lets a read other than a PromQL query take turns with the queries. The caller must end
 // the task.
-func (e *Engine) Schedule(ctx context.Context, read *admission.Read) (context.Context, *admission.Task) {
-	return e.scheduler.Begin(ctx, admission.TaskOptions{Stalled: read.ReleaseTurn, StallTime: stallTime})
+func (e *Engine) Schedule(ctx context.Context, read *querylimit.Read) (context.Context, *querylimit.Task) {
+	return e.scheduler.Begin(ctx, querylimit.TaskOptions{Stalled: read.ReleaseTurn, StallTime: stallTime})
 }
 
 // withArena returns a context with an arena, and an arena for streaming, if any are idle.

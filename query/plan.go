@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/query/stream"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/query/eval"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // plan is one execution of a query. Its steps are:
@@ -39,8 +39,8 @@ import (
 type plan struct {
 	*query
 	ctx     context.Context
-	task    *admission.Task
-	read    *admission.Read
+	task    *querylimit.Task
+	read    *querylimit.Read
 	storage storage.Querier
 
 	statement  parser.EvalStmt // what remains to be evaluated
@@ -58,11 +58,11 @@ type plan struct {
 	heapChecked    time.Time
 
 	cached *cachedPlan // nil if the query bypasses the result cache
-	order  stream.Order
+	order  eval.Order
 }
 
-func newPlan(ctx context.Context, q *query, read *admission.Read, s parser.EvalStmt) *plan {
-	p := &plan{query: q, ctx: ctx, task: admission.TaskFromContext(ctx), read: read, statement: s, heapChecked: time.Now()}
+func newPlan(ctx context.Context, q *query, read *querylimit.Read, s parser.EvalStmt) *plan {
+	p := &plan{query: q, ctx: ctx, task: querylimit.TaskFromContext(ctx), read: read, statement: s, heapChecked: time.Now()}
 	p.findSelectors()
 	return p
 }
@@ -94,10 +94,10 @@ func (p *plan) prepare() error {
 			return err
 		}
 	}
-	var claim admission.Claim
+	var claim querylimit.Claim
 	switch d := p.dimensions(!p.mayTakeOver()); {
 	case !p.mayTakeOver(): // No sample limit applies, so only checkpoint can stop the engine.
-		claim = admission.Claim{Bytes: d.engineBytes(), Optional: toBytes(p.initialSampleBytes(d))}
+		claim = querylimit.Claim{Bytes: d.engineBytes(), Optional: toBytes(p.initialSampleBytes(d))}
 		claim.Bytes += toBytes(d.subquerySteps * subqueryStepBytes)
 		if d.fixesTime {
 			claim.Bytes += toBytes(d.points * engineSampleBytes)
@@ -205,18 +205,18 @@ func (p *plan) attempt() (*promql.Result, *stats.QuerySamples) {
 func (p *plan) addSamples(streamed *stats.QuerySamples) {
 	s := p.Stats().Samples
 	if streamed != nil {
-		stream.AddSamples(s, streamed)
+		eval.AddSamples(s, streamed)
 	}
 	if p.remainder != nil {
-		stream.AddSamples(s, p.remainder.Stats().Samples)
+		eval.AddSamples(s, p.remainder.Stats().Samples)
 	}
 	// Streaming subtracts the samples of its operands, and the engine can fail before it reads them.
 	// A negative number would make the engine's counters panic.
 	s.TotalSamples, s.SamplesRead, s.TotalSeries = max(s.TotalSamples, 0), max(s.SamplesRead, 0), max(s.TotalSeries, 0)
 }
 
-func (p *plan) stream() (stream.Result, error) {
-	o := stream.Options{
+func (p *plan) stream() (eval.Result, error) {
+	o := eval.Options{
 		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.growStreaming, Scratch: p.scratch,
 		TrackOrder: p.cached != nil && p.cached.reordered,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
@@ -224,10 +224,10 @@ func (p *plan) stream() (stream.Result, error) {
 		},
 	}
 	p.cloneStatement()
-	result, err := stream.Evaluate(p.ctx, &p.statement, o)
+	result, err := eval.Evaluate(p.ctx, &p.statement, o)
 	p.order = result.Order
 	if o.TrackOrder && result.Value == nil && aggregatesReordered(p.statement.Expr) { // The engine aggregates.
-		p.order = stream.UnknownOrder
+		p.order = eval.UnknownOrder
 	}
 	return result, err
 }

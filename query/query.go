@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/query/stream"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/query/eval"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -34,9 +34,9 @@ type query struct {
 
 // Exec implements promql.Query.
 func (q *query) Exec(ctx context.Context) *promql.Result {
-	read := admission.FromContext(ctx)
+	read := querylimit.FromContext(ctx)
 	if read == nil {
-		ctx, read = q.engine.opts.Budget.Begin(ctx, admission.KindRule, q.String())
+		ctx, read = q.engine.opts.Budget.Begin(ctx, querylimit.KindRule, q.String())
 		defer read.End()
 		if q.engine.opts.RecordRule != nil {
 			var recorded *querystats.Query
@@ -59,7 +59,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 
 // run executes the query as a task of the scheduler. If the query stalls, it gives up everything
 // that queries of local samples may need, except for its memory.
-func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
+func (q *query) run(ctx context.Context, read *querylimit.Read) *promql.Result {
 	var cached *cachedPlan
 	if r, ok := q.cacheRequest(ctx); ok {
 		cached = &cachedPlan{CacheLookup: q.engine.opts.Cache.Begin(r)}
@@ -68,7 +68,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	ctx, scratch, release := q.engine.withArena(ctx)
 	defer release()
 	held := &permit{}
-	o := admission.TaskOptions{Rule: read.IsRule(), Stalled: func() {
+	o := querylimit.TaskOptions{Rule: read.IsRule(), Stalled: func() {
 		held.release()
 		read.ReleaseTurn()
 	}}
@@ -95,17 +95,17 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	}
 	p.reportMemory(result.Err)
 	switch cause := read.Err(); {
-	case errors.Is(cause, admission.ErrCanceled): // An interrupted remote read is only a warning.
+	case errors.Is(cause, querylimit.ErrCanceled): // An interrupted remote read is only a warning.
 		result.Value, result.Err = nil, cause
 	case result.Err == nil && cached != nil:
 		p.store(result)
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
-	case errors.As(p.err, new(*admission.Error)): // Or that it has timed out, but not on what.
+	case errors.As(p.err, new(*querylimit.Error)): // Or that it has timed out, but not on what.
 		result.Err = p.err
 	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):
-		result.Err = stream.ContextError(p.ctx) // The storage has noticed the timeout first.
+		result.Err = eval.ContextError(p.ctx) // The storage has noticed the timeout first.
 	}
 	return result
 }

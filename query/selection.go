@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/query/stream"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/query/eval"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -34,13 +34,13 @@ const selectedSeriesBytes = 200
 const seriesPerCheck = 64
 
 // load reads the series and charges them to m. A storage error is left for the engine to find.
-func (s *selection) load(p *plan, m *admission.Meter) error {
+func (s *selection) load(p *plan, m *querylimit.Meter) error {
 	a := seriesutil.ArenaFromContext(p.ctx)
 	s.shared = true
 	for n := 1; !s.unused && s.set.Next(); n++ {
 		if n%seriesPerCheck == 0 {
 			p.task.Yield(p.ctx)
-			if err := stream.ContextError(p.ctx); err != nil {
+			if err := eval.ContextError(p.ctx); err != nil {
 				return err
 			}
 		}
@@ -60,7 +60,7 @@ func (s *selection) load(p *plan, m *admission.Meter) error {
 }
 
 // operandSelection returns the selection for a selector that stands for a streamed operand.
-func operandSelection(v *parser.VectorSelector, o stream.Operand) *selection {
+func operandSelection(v *parser.VectorSelector, o eval.Operand) *selection {
 	s := &selection{set: storage.EmptySeriesSet(), selector: v, series: o.Series}
 	for _, series := range o.Series {
 		s.labelBytes += int64(series.Labels().ByteSize())

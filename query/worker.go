@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/query/stream"
+	"github.com/deucaliondb/deucalion/query/eval"
 )
 
 // evaluateRemainder lets the engine evaluate the statement, beside streamed operands of the given
@@ -68,7 +68,7 @@ func (p *plan) runWorker(maxSamples int) *promql.Result {
 	p.remainder.Statement().(*parser.EvalStmt).Expr = nil // It refers to the series.
 	// The worker may name an earlier phase than the query has reached.
 	if errors.As(result.Err, new(promql.ErrQueryTimeout)) || errors.As(result.Err, new(promql.ErrQueryCanceled)) {
-		result.Err = cmp.Or(stream.ContextError(p.ctx), result.Err)
+		result.Err = cmp.Or(eval.ContextError(p.ctx), result.Err)
 	}
 	return result
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 )
 
 // SampleChanges implements query.CacheSource for LongTerm.Queryable. Local storage records its own
@@ -80,7 +80,7 @@ func (s *SampleChanges) Since(version uint64) []storage.ChangeRange {
 
 // electionsAround returns the range in which a change can alter the election of an HA replica.
 func electionsAround(r storage.ChangeRange) storage.ChangeRange {
-	from, to := replicas.Widen(0, 0)
+	from, to := blockdedup.Widen(0, 0)
 	reach := to - from
 	return storage.ChangeRange{From: max(r.From, math.MinInt64+reach) - reach, To: min(r.To, math.MaxInt64-reach) + reach}
 }
@@ -142,7 +142,7 @@ func (s *SampleChanges) compareCatalog() {
 	for _, b := range c.Blocks { // They are sorted by time.
 		end := b.MaxTime
 		if b.Replica != "" {
-			s.replicas, end = cmp.Or(s.replicas, &storage.ChangeRange{From: b.MinTime}), end+replicas.Lookback
+			s.replicas, end = cmp.Or(s.replicas, &storage.ChangeRange{From: b.MinTime}), end+blockdedup.Lookback
 			s.replicas.To = max(s.replicas.To, end)
 		}
 		s.newest = max(s.newest, end)

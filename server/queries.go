@@ -19,13 +19,13 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/query/usage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // queryPath serves the reads of the HTTP API and of rules.
 type queryPath struct {
-	budget *admission.Budget
+	budget *querylimit.Budget
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
 	engine *query.Engine
@@ -38,8 +38,8 @@ type queryPath struct {
 var unrecorded string
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *admission.Budget {
-	budget := admission.New(admission.Options{
+func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *querylimit.Budget {
+	budget := querylimit.New(querylimit.Options{
 		MaxWait: cfg.Engine.Timeout, Memory: env.Memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
 			return q.Begin(ctx, quarantine.Read, text)
@@ -52,10 +52,10 @@ func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *admissio
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *admission.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
+func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *querylimit.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
 	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
 	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remote.CheckReadConfig, reader.ApplyConfig)})
-	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
+	q := &queryPath{budget: budget, source: budget.Charge(reader, querylimit.SeriesAPIFootprint)}
 
 	o := cfg.Engine
 	o.Logger = env.ComponentLogger("query engine")
@@ -109,7 +109,7 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *admiss
 func (q *queryPath) recordRule(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query) {
 	origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 	group, _ := origin["ruleGroup"].(map[string]string)
-	subject := querystats.Subject{Kind: admission.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
+	subject := querystats.Subject{Kind: querylimit.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
 	return q.stats.Begin(ctx, querystats.Request{Subject: subject}, read)
 }
 
@@ -118,7 +118,7 @@ func cancelDeniedQueries(ctx context.Context, f *fsm.FSM, stats *querystats.Reco
 	for {
 		changed := f.Changed(deny.Stored.Prefix())
 		for _, q := range stats.Active().Queries {
-			if q.Kind != admission.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil {
+			if q.Kind != querylimit.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil {
 				stats.Cancel(q.ID)
 			}
 		}

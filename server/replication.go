@@ -16,8 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // configHashField shows the hash of each node's configuration in /api/v1/cluster.
@@ -33,7 +33,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	cfg := &s.cfg
 	c := cfg.Cluster.Node
 	if c.QuotaExhausted == nil {
-		c.QuotaExhausted = new(admission.QuotaMeter).IsExhausted
+		c.QuotaExhausted = new(querylimit.QuotaMeter).IsExhausted
 	}
 	c.HTTPAddress = s.web.PublishedAddress(c.NodeID)
 	c.Version = nodeVersion(ownVersion(), version.GetRevision())

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/memtable"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // prepareInterval is how often new series are added to the postings of the active memtable. See
@@ -78,7 +78,7 @@ func (s *storeState) newMemtable() *memtableTier {
 // prepareLoop periodically adds new series to the postings of the active memtable. After a start or
 // a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
-	var quota admission.QuotaMeter
+	var quota querylimit.QuotaMeter
 	for {
 		select {
 		case <-s.ctx.Done():

@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
@@ -256,12 +256,12 @@ func TestLabelCallsStopAndYield(t *testing.T) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
-			cpus := admission.NewScheduler(func() int { return 1 })
-			ruleCtx, rule := cpus.Begin(t.Context(), admission.TaskOptions{Rule: true})
+			cpus := querylimit.NewScheduler(func() int { return 1 })
+			ruleCtx, rule := cpus.Begin(t.Context(), querylimit.TaskOptions{Rule: true})
 			defer rule.End()
 			rule.Yield(ruleCtx)
 			ctx, cancel := context.WithCancel(t.Context())
-			ctx, task := cpus.Begin(ctx, admission.TaskOptions{})
+			ctx, task := cpus.Begin(ctx, querylimit.TaskOptions{})
 			defer task.End()
 			done := make(chan error, 1)
 			go func() { done <- call(ctx, 0) }()

@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/query/stream"
-	"github.com/deucaliondb/deucalion/storage/admission"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/query/eval"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -60,7 +60,7 @@ type seriesSet struct {
 // load returns the sorted series. It reserves their new labels and the memory that they hide from
 // the planner, which accounts for the rest.
 func (s *seriesSet) load() (all []viewSeries, _ error) {
-	meter, task := admission.FromContext(s.ctx).NewMeter(s.ctx), admission.TaskFromContext(s.ctx)
+	meter, task := querylimit.FromContext(s.ctx).NewMeter(s.ctx), querylimit.TaskFromContext(s.ctx)
 	memory, b := seriesutil.ArenaFromContext(s.ctx), labels.NewBuilder(labels.EmptyLabels())
 	for s.stored.Next() {
 		stored := s.stored.At()
@@ -76,7 +76,7 @@ func (s *seriesSet) load() (all []viewSeries, _ error) {
 		}
 		if len(all)%seriesPerCheck == 0 {
 			task.Yield(s.ctx)
-			if err := stream.ContextError(s.ctx); err != nil {
+			if err := eval.ContextError(s.ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -132,7 +132,7 @@ func (s *seriesSet) merge(equal []viewSeries) storage.Series {
 		}
 	}
 	if areReplicas {
-		return replicas.Elect(s.ctx, copies, s.mint, s.maxt)
+		return blockdedup.Elect(s.ctx, copies, s.mint, s.maxt)
 	}
 	return storage.ChainedSeriesMerge(copies...)
 }

@@ -24,7 +24,7 @@ import (
 )
 
 // View is the storage.Queryable of one PromQL query. It changes only Select, which needs hints and
-// an admission.Read in its context.
+// a querylimit.Read in its context.
 type View struct {
 	source   storage.Queryable
 	external labels.Labels

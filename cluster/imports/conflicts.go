@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/replicas"
 )
 
 // SetPreceding sets the existing samples that queries prefer to imported ones, if there are more than
@@ -91,7 +91,7 @@ func (j *preparation) writeResolved(ctx context.Context, p storage.Prepared, dir
 }
 
 // countConflicts reads only the chunks of the series that both selectors have.
-func (j *preparation) countConflicts(ctx context.Context, existing, added replicas.Selector) error {
+func (j *preparation) countConflicts(ctx context.Context, existing, added blockdedup.Selector) error {
 	set := newFirstWrites(ctx, existing, added)
 	for set.hasExisting && set.Next() {
 		if err := progress.Advance(ctx); err != nil {
@@ -149,7 +149,7 @@ type firstWrites struct {
 	tracker     *progress.Tracker
 }
 
-func newFirstWrites(ctx context.Context, existing, added replicas.Selector) *firstWrites {
+func newFirstWrites(ctx context.Context, existing, added blockdedup.Selector) *firstWrites {
 	set := existing(ctx, everySeries)
 	return &firstWrites{added(ctx, everySeries), set, set.Next(), progress.From(ctx)}
 }

@@ -20,10 +20,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/replicas"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -77,7 +77,7 @@ type seenBlock struct {
 }
 
 // decide reports whether a block is from a second replica.
-func (s *dedupState) decide(mode Dedup, b seenBlock, c replicas.Comparison) bool {
+func (s *dedupState) decide(mode Dedup, b seenBlock, c blockdedup.Comparison) bool {
 	// Out-of-order and imported samples are in blocks that overlap the others of their own server.
 	overlapsOwn := slices.ContainsFunc(s.seen, func(x seenBlock) bool {
 		return x.replica == b.replica && x.minTime < b.maxTime && b.minTime < x.maxTime
@@ -165,14 +165,14 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 	if err != nil {
 		return s, err
 	}
-	before, err := replicas.Compare(ctx, existing(ctx, everySeries), added(ctx, everySeries))
+	before, err := blockdedup.Compare(ctx, existing(ctx, everySeries), added(ctx, everySeries))
 	if err == nil && before.Alternating {
 		err = j.checkOrigin(b)
 	}
 	if err != nil || !j.decide(j.opts.Dedup, b, before) || before.Shared == whole.Samples {
 		return s, err
 	}
-	from, to := replicas.Widen(mint, maxt)
+	from, to := blockdedup.Widen(mint, maxt)
 	around, err := j.existing(&open, j.stored, from, to)
 	if err != nil {
 		return s, err
@@ -182,7 +182,7 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 		return s, err
 	}
 	defer space.Release()
-	merge := &replicas.Merge{Stored: around, Replicas: []replicas.Selector{added}, MinTime: mint, MaxTime: maxt}
+	merge := &blockdedup.Merge{Stored: around, Replicas: []blockdedup.Selector{added}, MinTime: mint, MaxTime: maxt}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: whole.ULID, MinTime: whole.MinTime, MaxTime: whole.MaxTime},
 		func() promstorage.SeriesSet { return merge.Select(ctx, everySeries) })
 	if err != nil {
@@ -197,20 +197,20 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 	if err != nil {
 		return s, err
 	}
-	after, err := replicas.Compare(ctx, union(existing, fill)(ctx, everySeries), added(ctx, everySeries))
+	after, err := blockdedup.Compare(ctx, union(existing, fill)(ctx, everySeries), added(ctx, everySeries))
 	s.leftOut = whole.Samples - after.Shared
 	return s, err
 }
 
 // existing returns the samples in a closed range that take precedence over the next block: the
 // stored ones, and those of the earlier blocks of the import.
-func (j *preparation) existing(open *openBlocks, stored promstorage.Queryable, mint, maxt int64) (replicas.Selector, error) {
+func (j *preparation) existing(open *openBlocks, stored promstorage.Queryable, mint, maxt int64) (blockdedup.Selector, error) {
 	q, err := stored.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	*open = append(*open, q)
-	all := []replicas.Selector{replicas.SelectorOf(q)}
+	all := []blockdedup.Selector{blockdedup.SelectorOf(q)}
 	for i, b := range slices.Concat(j.old, j.entry.Blocks) {
 		parent := j.path(j.entry.ID)
 		if i < len(j.old) {
@@ -227,7 +227,7 @@ func (j *preparation) existing(open *openBlocks, stored promstorage.Queryable, m
 	return union(all...), nil
 }
 
-func union(all ...replicas.Selector) replicas.Selector {
+func union(all ...blockdedup.Selector) blockdedup.Selector {
 	return func(ctx context.Context, ms ...*labels.Matcher) promstorage.SeriesSet {
 		var sets []promstorage.SeriesSet
 		for _, one := range all {
@@ -241,13 +241,13 @@ func union(all ...replicas.Selector) replicas.Selector {
 type openBlocks []io.Closer
 
 // block opens the closed range [mint, maxt] of the block in dir.
-func (o *openBlocks) block(dir string, mint, maxt int64) (replicas.Selector, error) {
+func (o *openBlocks) block(dir string, mint, maxt int64) (blockdedup.Selector, error) {
 	q, err := blockfile.OpenQuerier(dir, mint, maxt)
 	if err != nil {
 		return nil, err
 	}
 	*o = append(*o, q)
-	return replicas.SelectorOf(q), nil
+	return blockdedup.SelectorOf(q), nil
 }
 
 func (o openBlocks) close() (err error) {

@@ -23,8 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/replicas"
 )
 
 // source provides the blocks of an import. Its stage function writes them to the subdirectories 0
@@ -91,7 +91,7 @@ type stagedBlock struct {
 // stagedBlocks returns the n blocks in dir. The blocks of each HA replica stay together, so that
 // the same replica takes precedence at all times.
 func (m *Importer) stagedBlocks(dir string, n int) []stagedBlock {
-	names := slices.Concat(replicas.CommonLabels, m.fsm.Settings().ReplicaLabelNames())
+	names := slices.Concat(blockdedup.CommonLabels, m.fsm.Settings().ReplicaLabelNames())
 	all := make([]stagedBlock, n)
 	for i := range all {
 		b := &all[i]

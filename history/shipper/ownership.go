@@ -12,7 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 )
 
 // originOf returns the current position in the cluster's log.
@@ -61,7 +61,7 @@ type identity struct {
 func identityOf(o Options, c bucket.Catalog, external labels.Labels) identity {
 	id := identity{
 		clusters: c.Clusters, labels: external, scope: bucket.ScopeOf(external),
-		replica: slices.Concat(replicas.CommonLabels, o.FSM.Settings().ReplicaLabelNames()),
+		replica: slices.Concat(blockdedup.CommonLabels, o.FSM.Settings().ReplicaLabelNames()),
 		shared:  func(origin *bucket.Origin) (uint64, bool) { return sharedIndex(o.FSM, origin) },
 	}
 	// A label that is in this node's configuration file but not in effect differs between the

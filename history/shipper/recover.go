@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 )
 
 // DescribeRange returns the part of the catalog that a backup records, or nil if the cluster has
@@ -121,7 +121,7 @@ func Recover(ctx context.Context, in objstore.BucketReader, metas []*bucket.Meta
 func readRecords(ctx context.Context, in objstore.BucketReader, s Source) (map[string]ownerRecord, error) {
 	// If the labels select one replica of an HA pair, the deletes of the cluster that served the
 	// whole pair still apply.
-	pair := labels.NewBuilder(s.Labels).Del(replicas.CommonLabels...).Del(s.ReplicaLabels...).Labels()
+	pair := labels.NewBuilder(s.Labels).Del(blockdedup.CommonLabels...).Del(s.ReplicaLabels...).Labels()
 	exact, ofPair := recordPrefix(bucket.ScopeOf(s.Labels)), recordPrefix(bucket.ScopeOf(pair))
 	records := map[string]ownerRecord{}
 	err := in.Iter(ctx, recordDir, func(name string) error {
@@ -212,7 +212,7 @@ func (s Source) identity(metas []*bucket.Meta, listed map[ulid.ULID]bucket.Block
 		id.clusters = []string{state.Cluster}
 	}
 	if !s.Labels.IsEmpty() {
-		id.replica = slices.Concat(replicas.CommonLabels, s.ReplicaLabels)
+		id.replica = slices.Concat(blockdedup.CommonLabels, s.ReplicaLabels)
 	}
 	// Older backups do not record the terms of their log. Use the terms of the block that the
 	// cluster wrote last.

@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // block is a block in the bucket. The parts of its index that every query needs, the symbol table
@@ -221,7 +221,7 @@ func (b *block) fetchHeader(ctx context.Context, x *indexBytes) (err error) {
 	defer end()
 	space, fits := b.store.Disk.ReserveToCache(bytes)
 	if !fits {
-		if err := admission.Reserve(ctx, bytes); err != nil {
+		if err := querylimit.Reserve(ctx, bytes); err != nil {
 			return err
 		}
 		return x.loadHeader(ctx, b.store)

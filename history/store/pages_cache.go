@@ -34,7 +34,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/progress"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -238,7 +238,7 @@ func (c *Cache) await(ctx context.Context, r *fetchResult) error {
 	if r.finished() {
 		return r.err
 	}
-	defer admission.Block(ctx)()
+	defer querylimit.Block(ctx)()
 	check := time.NewTimer(pageOutageWait - time.Since(r.began))
 	defer check.Stop()
 	for {

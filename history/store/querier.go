@@ -19,8 +19,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -83,13 +83,13 @@ func (q *bucketQuerier) fail(ctx context.Context, err error) error {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
 	err = fmt.Errorf("samples before %s cannot be read from object storage: %w", timeutil.FormatMillis(end+1), err)
-	return admission.AbortIncomplete(ctx, err, !errors.Is(err, ErrCorrupt))
+	return querylimit.AbortIncomplete(ctx, err, !errors.Is(err, ErrCorrupt))
 }
 
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a
 // block that fails is left out and reported in a warning.
 func (q *bucketQuerier) each(ctx context.Context, mint, maxt int64, partial bool, f func(i int, r *reader, s *querier.Source) error) (warnings annotations.Annotations, err error) {
-	defer admission.Block(ctx)()
+	defer querylimit.Block(ctx)()
 	opening := ctx
 	if partial && q.store != nil && q.store.pages.Unavailable() {
 		// Requests outlive this deadline, so the first one that succeeds ends the outage.

@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -38,7 +38,7 @@ func withoutReplicas(c bucket.Catalog) bucket.Catalog {
 func replicaRange(blocks []bucket.Block, mint, maxt int64) (from, to int64) {
 	from, to = math.MaxInt64, math.MinInt64
 	for _, b := range blocks {
-		if end := b.MaxTime + replicas.Lookback; isReplica(b) && b.MinTime <= maxt && mint < end {
+		if end := b.MaxTime + blockdedup.Lookback; isReplica(b) && b.MinTime <= maxt && mint < end {
 			from, to = min(from, b.MinTime), max(to, end-1)
 		}
 	}
@@ -51,7 +51,7 @@ func needsDedup(blocks []bucket.Block, mint, maxt, localStart int64) bool {
 	if mint, maxt = replicaRange(blocks, mint, maxt); mint > maxt {
 		return false
 	}
-	from, to := replicas.Widen(mint, maxt)
+	from, to := blockdedup.Widen(mint, maxt)
 	names := map[string]bool{}
 	for _, b := range blocks {
 		if b.Overlaps(from, to) {
@@ -102,8 +102,8 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 	if mint, maxt = replicaRange(q.blocks, mint, maxt); mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	from, to := replicas.Widen(mint, maxt)
-	sources, warnings, err := q.sources(ctx, from, to, q.partial, nil, replicas.FamilyMatchers(ms))
+	from, to := blockdedup.Widen(mint, maxt)
+	sources, warnings, err := q.sources(ctx, from, to, q.partial, nil, blockdedup.FamilyMatchers(ms))
 	if err != nil {
 		return storage.ErrSeriesSet(err)
 	}
@@ -123,7 +123,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 	q.mu.Lock()
 	q.opened = append(q.opened, stored)
 	q.mu.Unlock()
-	merge := &replicas.Merge{Stored: replicas.SelectorOf(stored), MinTime: mint, MaxTime: maxt, Reserve: batchedReserve(ctx)}
+	merge := &blockdedup.Merge{Stored: blockdedup.SelectorOf(stored), MinTime: mint, MaxTime: maxt, Reserve: batchedReserve(ctx)}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		one := &querier.Querier{Sources: byName[name], MinTime: from, MaxTime: to, Exact: true, Note: func(err error) error { return q.fail(ctx, err) }}
 		merge.Replicas = append(merge.Replicas, func(ctx context.Context, ms ...*labels.Matcher) storage.SeriesSet {
@@ -144,6 +144,6 @@ func batchedReserve(ctx context.Context) func(bytes int64) error {
 		if unreserved.Add(bytes) < reserveBatchBytes {
 			return nil
 		}
-		return admission.Reserve(ctx, unreserved.Swap(0))
+		return querylimit.Reserve(ctx, unreserved.Swap(0))
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 type slowBucket struct{ objstore.Bucket }
@@ -33,7 +33,7 @@ func TestSlowBucketStallsQueries(t *testing.T) {
 		s := openStore(t, f, t.TempDir(), 1<<30)
 		defer s.Close()
 		var stalls atomic.Int64
-		ctx, task := admission.NewScheduler(admission.CPUs).Begin(t.Context(), admission.TaskOptions{StallTime: time.Second, Stalled: func() { stalls.Add(1) }})
+		ctx, task := querylimit.NewScheduler(querylimit.CPUs).Begin(t.Context(), querylimit.TaskOptions{StallTime: time.Second, Stalled: func() { stalls.Add(1) }})
 		defer task.End()
 		q := s.Querier(known, 0, span, false)
 		defer q.Close()

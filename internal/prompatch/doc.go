@@ -48,7 +48,7 @@
 // This code relies on the behavior or the formats of Prometheus, so it can still compile after an
 // upgrade that breaks it. The guarding tests are in parentheses.
 //
-//   - query/stream: the engine's arithmetic, series order, sample counts and annotations
+//   - query/eval: the engine's arithmetic, series order, sample counts and annotations
 //     (make test-conformance).
 //   - query: the engine's rough memory per sample, and the order of its Select
 //     calls (TestChargeFollowsHeap, TestQueriesOfPrometheusTests).

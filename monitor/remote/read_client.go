@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	own "github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // recoveringClient turns panics of a remote-read client into errors of that endpoint. Prometheus
@@ -25,7 +25,7 @@ type recoveringClient struct{ remote.ReadClient }
 
 func (c recoveringClient) Read(ctx context.Context, query *prompb.Query, sorted bool) (set storage.SeriesSet, err error) {
 	defer recoverAsError(&err)
-	defer admission.Block(ctx)()
+	defer querylimit.Block(ctx)()
 	set, err = c.ReadClient.Read(ctx, query, sorted)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s *recoveringSeriesSet) Next() (more bool) {
 		return false
 	}
 	defer recoverAsError(&s.err)
-	defer admission.Block(s.ctx)() // A streamed response is still arriving.
+	defer querylimit.Block(s.ctx)() // A streamed response is still arriving.
 	for s.SeriesSet.Next() {
 		ls := s.At().Labels()
 		if ls.ByteSize() <= own.MaxLabelBytes {

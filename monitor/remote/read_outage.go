@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/internal/redact"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -69,7 +69,7 @@ func (c *failFastClient) awaitResponsive(ctx context.Context, query *prompb.Quer
 	if outage == nil {
 		return nil
 	}
-	defer admission.Block(ctx)()
+	defer querylimit.Block(ctx)()
 	select {
 	case <-outage:
 		return nil

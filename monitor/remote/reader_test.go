@@ -25,7 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -172,7 +172,7 @@ func TestSlowEndpointStallsQuery(t *testing.T) {
 	t.Cleanup(server.Close)
 	r := NewReader(local, local, testnode.Logger(t))
 	require.NoError(t, r.ApplyConfig(loadConfig(t, fmt.Sprintf("remote_read: [{url: '%s'}]\n", server.URL))))
-	ctx, task := admission.NewScheduler(admission.CPUs).Begin(t.Context(), admission.TaskOptions{Stalled: sync.OnceFunc(func() { close(stalled) })})
+	ctx, task := querylimit.NewScheduler(querylimit.CPUs).Begin(t.Context(), querylimit.TaskOptions{Stalled: sync.OnceFunc(func() { close(stalled) })})
 	defer task.End()
 	q, err := r.Querier(0, 100)
 	require.NoError(t, err)

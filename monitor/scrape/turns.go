@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // A series that is not in its scrape cache costs this node many times as much as a cached one, and a
@@ -56,7 +56,7 @@ type turns struct {
 }
 
 func newTurns(policy *memory.Policy) *turns {
-	capacity := turnBytesPerCPU * int64(admission.CPUs())
+	capacity := turnBytesPerCPU * int64(querylimit.CPUs())
 	return &turns{policy: policy, capacity: capacity, small: semaphore.NewWeighted(capacity), large: semaphore.NewWeighted(capacity)}
 }
 

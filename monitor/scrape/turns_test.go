@@ -16,7 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // blockedNode has a first scrape that takes all turns for large responses, and does not commit.
@@ -27,7 +27,7 @@ type blockedNode struct {
 
 // turnFiller returns a response that needs all turns.
 func turnFiller() []byte {
-	return append(exposition("filler{n=\"%d\"} 1", 600), comment(int64(admission.CPUs())<<19)...)
+	return append(exposition("filler{n=\"%d\"} 1", 600), comment(int64(querylimit.CPUs())<<19)...)
 }
 
 func comment(bytes int64) string { return "# " + strings.Repeat("x", int(bytes)) + "\n" }

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -99,7 +99,7 @@ func (t *Tracker) Gather(ctx context.Context, ask func(ctx context.Context, node
 			s.series[name] = 0
 		}
 	}
-	return s, admission.Reserve(ctx, reportBytesPerMetric*int64(len(s.series)))
+	return s, querylimit.Reserve(ctx, reportBytesPerMetric*int64(len(s.series)))
 }
 
 func (t *Tracker) addRecent(ctx context.Context, s *Snapshot, ask func(context.Context, string) (NodeUsage, error)) {

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -51,7 +51,7 @@ func (s *indexScan) step(n int) error {
 		return nil
 	}
 	s.steps = 0
-	admission.TaskFromContext(s.ctx).Yield(s.ctx)
+	querylimit.TaskFromContext(s.ctx).Yield(s.ctx)
 	return context.Cause(s.ctx)
 }
 

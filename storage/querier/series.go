@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -307,7 +307,7 @@ func (i *iterator) failure() error {
 }
 
 var (
-	_ admission.SourceCounter = (*series)(nil)
-	_ admission.SourceCounter = (*overlappingSeries)(nil)
-	_ admission.SourceCounter = (*labelsOnlySeries)(nil)
+	_ querylimit.SourceCounter = (*series)(nil)
+	_ querylimit.SourceCounter = (*overlappingSeries)(nil)
+	_ querylimit.SourceCounter = (*labelsOnlySeries)(nil)
 )

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -167,7 +167,7 @@ func chargeForNewSeries(p *process, o *nodeOptions, slow *atomic.Pointer[machine
 func (w *world) serveLargeTargets() (stop func()) {
 	var body strings.Builder
 	for n := range seriesPerTarget {
-		fmt.Fprintf(&body, "large{n=\"%d\"} 1\n#%s\n", n, strings.Repeat(" ", 400*admission.CPUs())) // Two responses fill a node's turns.
+		fmt.Fprintf(&body, "large{n=\"%d\"} 1\n#%s\n", n, strings.Repeat(" ", 400*querylimit.CPUs())) // Two responses fill a node's turns.
 	}
 	l, err := w.net.Host("outside", targetIP).Listen(targetIP + ":8000")
 	require.NoError(w, err)

@@ -44,8 +44,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/admission"
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
@@ -94,7 +94,7 @@ type process struct {
 
 	apiOnce sync.Once // sets the next two fields; see api
 	handler http.Handler
-	budget  *admission.Budget
+	budget  *querylimit.Budget
 
 	configUsers  []func(*config.Config) error // the components that apply a configuration, in order
 	bucketDenied atomic.Bool                  // whether all requests to the object storage fail

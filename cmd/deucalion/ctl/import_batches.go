@@ -12,7 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/storage/replicas"
+	"github.com/deucaliondb/deucalion/storage/blockdedup"
 )
 
 // importLimit is the size of one request of the import command.
@@ -46,7 +46,7 @@ func sizeOfBlocks(blocks []importBlock) (total backup.BatchSize) {
 // replica takes precedence at all times. The overlapping blocks of one replica stay together, because
 // the server would otherwise take out-of-order samples for those of a second replica.
 func splitImport(blocks []importBlock, replicaLabels []string, limit backup.BatchSize) (batches [][]importBlock) {
-	names := slices.Concat(replicas.CommonLabels, replicaLabels)
+	names := slices.Concat(blockdedup.CommonLabels, replicaLabels)
 	byReplica := map[string][]importBlock{}
 	for _, b := range blocks {
 		replica := ""

@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/admission"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -76,7 +76,7 @@ type RuleReport struct {
 // Options holds the dependencies of Evaluate.
 type Options struct {
 	Engine        promql.QueryEngine
-	Budget        *admission.Budget
+	Budget        *querylimit.Budget
 	Memory        *Memory
 	LookbackDelta time.Duration
 	// Source is the storage that rules query, and Stored has the samples that must be preserved.

@@ -48,13 +48,13 @@ var contextValues = map[string]string{
 	"query.query.run":       "promql.Engine, to its QueryTracker",
 	"query/usage.WithSaved": "Prometheus's v1.API and promql.QueryEngine",
 
-	"storage/admission.Budget.Begin":    "promql.Engine and storage.Querier",
-	"storage/admission.Scheduler.Begin": "promql.Engine and storage.Querier",
-	"storage/admission.Unmetered":       "storage.Querier",
-	"storage/admission.WithFootprint":   "storage.Querier",
-	"storage/querystats.Recorder.Begin": "http.Handler and promql.Query",
-	"storage/seriesutil.WithArena":      "storage.Querier",
-	"storage/seriesutil.replaceFlags":   "storage.Querier",
+	"storage/querylimit.Budget.Begin":    "promql.Engine and storage.Querier",
+	"storage/querylimit.Scheduler.Begin": "promql.Engine and storage.Querier",
+	"storage/querylimit.Unmetered":       "storage.Querier",
+	"storage/querylimit.WithFootprint":   "storage.Querier",
+	"storage/querystats.Recorder.Begin":  "http.Handler and promql.Query",
+	"storage/seriesutil.WithArena":       "storage.Querier",
+	"storage/seriesutil.replaceFlags":    "storage.Querier",
 }
 
 func TestContextValuesOnlyCrossLibraries(t *testing.T) {

@@ -33,8 +33,8 @@ var tiers = []tier{
 	{0, []string{"ui"}},
 	{1, []string{
 		"storage/blockfile storage/seriesutil",
-		"storage/admission storage/compaction storage/diskbudget storage/expiry storage/querystats",
-		"storage/memtable storage/querier storage/replicas",
+		"storage/querylimit storage/compaction storage/diskbudget storage/expiry storage/querystats",
+		"storage/memtable storage/querier storage/blockdedup",
 		"storage/blocks",
 		"storage",
 		"storage/samplefile",
@@ -63,7 +63,7 @@ var tiers = []tier{
 		"cluster/capacity cluster/consistency cluster/imports cluster/quarantine cluster/retention",
 		"cluster/recovery",
 	}},
-	{3, []string{"query/stream", "query", "query/usage"}},
+	{3, []string{"query/eval", "query", "query/usage"}},
 	{4, []string{
 		"monitor/appender monitor/discovery monitor/rules/rulestore",
 		"monitor/remote monitor/rules/backfill monitor/scrape",
