@@ -31,7 +31,9 @@ const self = "test/tools/onestep/main.go"
 
 var (
 	allowedName = regexp.MustCompile(`^(ok|err|errs|.*Err)$`)
-	hunkHeader  = regexp.MustCompile(`^@@ -\S+ \+(\d+)(?:,(\d+))? @@`)
+	hunkHeader  = regexp.MustCompile(`^@@ -\S+ \+(\d+)\S* @@`)
+	// assigned matches a line of a diff up to the variables that the header of its "if" assigns.
+	assigned = regexp.MustCompile(`^[-+]\s*((?:} else )?if [\w., ]+ :?=)`)
 )
 
 // changes maps a file to its changed lines. A nil set stands for all lines.
@@ -95,7 +97,7 @@ func changedLines() (changes, error) {
 	}
 	paths := []string{"--", "*.go", ":!*/testdata/*"}
 	diff, err := git(append([]string{
-		"diff", "--unified=0", "--find-renames", "--no-color", "--no-ext-diff", "--no-prefix", cmp.Or(baseline, "HEAD"),
+		"diff", "--unified=0", "--find-renames", "-l0", "--no-color", "--no-ext-diff", "--no-prefix", cmp.Or(baseline, "HEAD"),
 	}, paths...)...)
 	if err != nil {
 		return nil, err
@@ -111,24 +113,30 @@ func changedLines() (changes, error) {
 	return changed, nil
 }
 
-// parseDiff returns the added lines of a diff without context and prefixes.
+// parseDiff returns the added lines of a diff without context and prefixes. It omits an "if" that
+// replaces one with the same variables, so that renaming what an old line calls keeps it exempt.
 func parseDiff(diff string) changes {
-	changed, file := changes{}, ""
+	changed, file, number := changes{}, "", 0
+	removed := map[string]int{}
 	for line := range strings.Lines(diff) {
-		if name, ok := strings.CutPrefix(line, "+++ "); ok {
-			file = strings.TrimSpace(name)
-		}
-		hunk := hunkHeader.FindStringSubmatch(line)
-		if hunk == nil {
-			continue
-		}
-		first, _ := strconv.Atoi(hunk[1])
-		count, _ := strconv.Atoi(cmp.Or(hunk[2], "1"))
-		for i := range count {
+		hunk, variables := hunkHeader.FindStringSubmatch(line), assigned.FindStringSubmatch(line)
+		switch {
+		case strings.HasPrefix(line, "+++ "):
+			file = strings.TrimSpace(line[len("+++ "):])
+		case hunk != nil:
+			number, _ = strconv.Atoi(hunk[1])
+			clear(removed)
+		case variables != nil && line[0] == '-':
+			removed[variables[1]]++
+		case variables != nil && removed[variables[1]] > 0:
+			removed[variables[1]]--
+			number++
+		case line[0] == '+':
 			if changed[file] == nil {
 				changed[file] = map[int]bool{}
 			}
-			changed[file][first+i] = true
+			changed[file][number] = true
+			number++
 		}
 	}
 	return changed

@@ -36,16 +36,18 @@ func TestOnlyNewHiddenStatementsAreReported(t *testing.T) {
 	write(self)
 	write("changed.go", old)
 	write("before.go", old, old, old)
+	write("qualified.go", old)
 	mustGit("add", ".")
 	mustGit("commit", "--quiet", "--message=baseline")
 
 	mustGit("mv", "before.go", "renamed.go")
 	write("changed.go", old, "s.limit = limit; s.unknown", "v, ok := m[k]; ok", "_, err = f(); err != nil", "closeErr := f(); closeErr != nil")
+	write("qualified.go", "n := p.Len(s); n > 0", "n := cap(s); n > 0")
 	mustGit("commit", "--quiet", "--all", "--message=change")
 	write("untracked.go", "sleep(); done", "n--; n == 0", "n, err := 1, f(); err != nil", "plain")
 
 	got, err := run(nil)
-	want := strings.Fields("changed.go:4 untracked.go:3 untracked.go:4 untracked.go:5")
+	want := strings.Fields("changed.go:4 qualified.go:4 untracked.go:3 untracked.go:4 untracked.go:5")
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %v, %v; want %v", got, err, want)
 	}
