@@ -156,7 +156,8 @@ func (m *cacheModel) refresh() (hits int) {
 	for _, qry := range panels {
 		want, _ := m.answer(m.Context(), qry, 3*time.Hour, 2*time.Minute)
 		got, cached := m.answer(query.WithCacheable(m.Context()), qry, 3*time.Hour, 2*time.Minute)
-		if require.Equal(m, want, got, "%s at index %d", qry, m.index); cached {
+		require.Equal(m, want, got, "%s at index %d", qry, m.index)
+		if cached {
 			hits++
 		}
 	}

@@ -48,7 +48,8 @@ func (m *Importer) acquireTurn(ctx context.Context, id string) error {
 		}
 		// The import ID is random, so two nodes that collide pause for different times.
 		jitter := crc32.ChecksumIEEE(fmt.Append(nil, attempt, id))
-		if timeutil.Sleep(ctx, turnBackoff/2+time.Duration(jitter)%turnBackoff); ctx.Err() != nil {
+		timeutil.Sleep(ctx, turnBackoff/2+time.Duration(jitter)%turnBackoff)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}

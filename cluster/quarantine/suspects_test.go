@@ -85,7 +85,8 @@ func (n *testNode) AskPeer(ctx context.Context, id, method, uri string, _ http.H
 	n.cluster.mu.Lock()
 	to, delay := n.cluster.up[id], n.cluster.delay
 	n.cluster.mu.Unlock()
-	if timeutil.Sleep(ctx, delay); ctx.Err() != nil {
+	timeutil.Sleep(ctx, delay)
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if to == nil || to.exited.Err() != nil || n.exited.Err() != nil {

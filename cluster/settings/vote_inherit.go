@@ -96,7 +96,8 @@ func (in Inheritance) Vote(voter rollout.InheritingVoter, own Values) Values {
 func (in Inheritance) LabelVote(voter rollout.InheritingVoter, own, inEffect labels.Labels) labels.Labels {
 	record, vote := in.Records[rollout.ExternalLabels], labels.NewBuilder(own)
 	for _, name := range slices.AppendSeq(labelNames(own, inEffect), maps.Keys(record.Settings)) {
-		if value, inherits := record.Inherited(voter, name, inEffect.Get(name)); inherits {
+		value, inherits := record.Inherited(voter, name, inEffect.Get(name))
+		if inherits {
 			vote.Set(name, value)
 		}
 	}

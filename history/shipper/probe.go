@@ -195,7 +195,8 @@ func (p prober) examine(ctx context.Context, id ulid.ULID, o *observation) (err 
 	if o.noCompact, err = bucket.NoCompact(ctx, p.store, id); err != nil {
 		return err
 	}
-	if o.sizes = known.Sizes; len(o.sizes) < 2 && o.meta != nil {
+	o.sizes = known.Sizes
+	if len(o.sizes) < 2 && o.meta != nil {
 		if o.sizes, err = o.meta.Sizes(ctx, p.store); err != nil && !p.store.IsObjNotFoundErr(err) {
 			return err
 		}
@@ -208,7 +209,8 @@ func (p prober) examine(ctx context.Context, id ulid.ULID, o *observation) (err 
 	if err = bucket.CheckSizes(ctx, p.store, id, o.sizes); !errors.Is(err, bucket.ErrCorrupt) {
 		return err
 	}
-	if o.broken = err; o.meta != nil || o.badMeta != nil {
+	o.broken = err
+	if o.meta != nil || o.badMeta != nil {
 		return nil
 	}
 	hasIndex, err := p.store.Exists(ctx, id.String()+"/"+bucket.IndexFile)

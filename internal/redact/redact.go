@@ -54,7 +54,8 @@ func YAML(text string) string {
 			continue
 		}
 		hidden = ""
-		if m := yamlKey.FindStringSubmatch(line); m != nil {
+		m := yamlKey.FindStringSubmatch(line)
+		if m != nil {
 			indent := len(m[1])
 			s := setting{key: m[2], value: strings.Trim(line[len(m[0]):], "\"'\n"), parent: latest[indent-2].key, grandparent: latest[indent-4].key}
 			startsElement := strings.HasSuffix(m[1], "- ")

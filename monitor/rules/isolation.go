@@ -133,7 +133,8 @@ func (i *isolation) await(ctx context.Context, queue string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, maxHoldTime, errIsolated)
 	defer cancel()
 	for i.holdsAlerts() && !i.isOnThisMachine(queue) {
-		if timeutil.Sleep(ctx, holdPollInterval); ctx.Err() != nil {
+		timeutil.Sleep(ctx, holdPollInterval)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}

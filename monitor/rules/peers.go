@@ -66,7 +66,8 @@ func (r *Ruler) joinPeers(p Peers) {
 	}
 	startedAttr.Publish(p.Reporter, func() time.Time { return r.createdAt })
 	alertmanagersAttr.Publish(p.Reporter, func() []string {
-		if t := r.current.Load(); t != nil && t.IslandMode {
+		t := r.current.Load()
+		if t != nil && t.IslandMode {
 			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.
 		}
 		return r.discovery.relayURLs()
@@ -74,7 +75,8 @@ func (r *Ruler) joinPeers(p Peers) {
 	p.Health.AddHealthCheck(health.RulesDiffer, r.checkRules)
 	p.Health.AddHealthCheck(health.StoredRules, r.stored.check)
 	p.Health.AddHealthCheck(health.CannotNotify, func() health.Result {
-		if t := r.current.Load(); t != nil {
+		t := r.current.Load()
+		if t != nil {
 			return t.notifier.relay.health()
 		}
 		return health.Result{}

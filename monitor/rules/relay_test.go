@@ -189,7 +189,8 @@ func (f fakeAlertmanagers) RoundTrip(req *http.Request) (*http.Response, error) 
 		}
 	}
 	h.mu.Unlock()
-	if timeutil.Sleep(req.Context(), latency); req.Context().Err() != nil {
+	timeutil.Sleep(req.Context(), latency)
+	if req.Context().Err() != nil {
 		return nil, req.Context().Err()
 	}
 	return &http.Response{StatusCode: status, Body: http.NoBody}, nil

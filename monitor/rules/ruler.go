@@ -266,7 +266,8 @@ func (r *Ruler) confirmLeader(ctx context.Context, retryFor time.Duration) error
 		if err == nil || time.Since(start) >= retryFor {
 			return err
 		}
-		if timeutil.Sleep(ctx, confirmRetryDelay); ctx.Err() != nil {
+		timeutil.Sleep(ctx, confirmRetryDelay)
+		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -24,7 +24,8 @@ func (s *failoverHarness) store(namespace, name, rules string) {
 	g, err := rulestore.Parse(namespace, fmt.Appendf(nil, "{name: %s, rules: [%s]}", name, rules))
 	require.NoError(s.t, err)
 	var changes kv.Changes
-	if rulestore.Stored.Set(&changes, g.Key(), g); rules == "" {
+	rulestore.Stored.Set(&changes, g.Key(), g)
+	if rules == "" {
 		rulestore.Stored.Delete(&changes, g.Key())
 	}
 	require.NoError(s.t, s.leader.put(s.t.Context(), changes))

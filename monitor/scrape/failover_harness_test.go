@@ -65,7 +65,8 @@ func (n *failoverNode) ProposeWith(ctx context.Context, data []byte, mode entry.
 	if n.crashed.Load() {
 		return fsm.Result{}, cluster.ErrStopped
 	}
-	if timeutil.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load()))); ctx.Err() != nil {
+	timeutil.Sleep(ctx, time.Until(time.Unix(0, n.cluster.stalledUntil.Load())))
+	if ctx.Err() != nil {
 		return fsm.Result{}, ctx.Err()
 	}
 	return n.Solo.ProposeWith(ctx, data, mode)

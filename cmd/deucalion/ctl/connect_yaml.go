@@ -50,7 +50,8 @@ func decodeConfig(text []byte) (*config.HTTPClientConfig, error) {
 // checkURLs rejects URLs in which a piece of a password would be taken for the host.
 func checkURLs(cfg *config.HTTPClientConfig) error {
 	urls := [][2]string{{"proxy_url", proxyURL(cfg.ProxyConfig)}}
-	if o := cfg.OAuth2; o != nil {
+	o := cfg.OAuth2
+	if o != nil {
 		urls = append(urls, [2]string{"oauth2.proxy_url", proxyURL(o.ProxyConfig)}, [2]string{"oauth2.token_url", o.TokenURL})
 	}
 	for _, u := range urls {

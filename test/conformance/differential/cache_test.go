@@ -50,7 +50,8 @@ func TestRandomRefreshes(t *testing.T) {
 				cached := q
 				cached.cache = cache
 				want, got := askOurs(t, store, q), askOurs(t, store, cached)
-				if requests++; got.method == query.Cached {
+				requests++
+				if got.method == query.Cached {
 					hits++
 				}
 				failIf(t, compareCached(q, want, got), q, got, "our store, without the cache")

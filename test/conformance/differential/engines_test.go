@@ -79,7 +79,8 @@ func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (
 	}
 	repeat()
 	exec(ctx, e, data, q, func(qry promql.Query, result *promql.Result) {
-		if repeat(); qry != nil {
+		repeat()
+		if qry != nil {
 			method = query.MethodOf(qry)
 		}
 		observe(qry, result)
