@@ -109,8 +109,7 @@ func (n *termNotifier) applyConfig(c *config.Config) error {
 // watch updates the manager whenever this node or a peer discovers other Alertmanagers.
 func (n *termNotifier) watch(discovered <-chan struct{}) {
 	for ownChanged := false; n.ctx.Err() == nil; {
-		var membersChanged <-chan struct{}
-		membersChanged = n.relay.peers.Roster.MembersChanged()
+		membersChanged := n.relay.peers.Roster.MembersChanged()
 		n.mu.Lock()
 		if ownChanged || !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
 			n.updateLocked()
