@@ -159,7 +159,7 @@ func TestDeleteRemovesOnlyTheObject(t *testing.T) {
 	put(t, b, "a/b", "x")
 	require.NoError(t, b.Delete(t.Context(), "a"))
 	require.NoError(t, b.Delete(t.Context(), "a/missing"))
-	for _, name := range []string{"", "..", "internal/" + filepath.Base(elsewhere)} {
+	for _, name := range []string{"", "..", "../" + filepath.Base(elsewhere)} {
 		require.ErrorContains(t, b.Delete(t.Context(), name), "invalid object name")
 	}
 	require.Equal(t, "x", get(t, b, "a/b"))
