@@ -14,7 +14,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 )
 
 // registerProcessMetrics registers the metrics that Prometheus also exports about itself: Go
@@ -23,7 +23,7 @@ import (
 // prometheus_build_info.
 func registerProcessMetrics(r prometheus.Registerer) {
 	r.MustRegister(
-		prompatch.GlobalMetrics(),
+		libmetrics.Global(),
 		versioncollector.NewCollector("deucalion", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": ownVersion()})),
 		versioncollector.NewCollector("prometheus", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": buildInfo().Version})),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),

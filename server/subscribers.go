@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/util/logging"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 )
 
 // scrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
@@ -34,7 +34,7 @@ func scrapeSubscriber(apply applyFunc, options []common.HTTPClientOption) subscr
 func checkJobs(c, previous *configuration, options []common.HTTPClientOption) error {
 	// A client under the job's name would leave connection metrics behind if the reload fails.
 	const clientName = "deucalion_config_check"
-	defer prompatch.DeleteDialerMetrics(func(name string) bool { return name == clientName })
+	defer libmetrics.DeleteDialers(func(name string) bool { return name == clientName })
 	before := map[string]*config.ScrapeConfig{}
 	if previous != nil {
 		for _, job := range previous.jobs {

@@ -86,5 +86,5 @@
 //   - storage/errors.go, internal/durable: "checksum" (TestScrubOnDemand).
 //   - history/migrate/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
 //   - monitor/rules/rulestore: rule validation errors (TestInvalidGroups).
-//   - libmetrics*.go in this package: globally registered metrics (TestSideBySide).
+//   - internal/libmetrics: globally registered metrics (TestSideBySide).
 package prompatch

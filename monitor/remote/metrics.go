@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -33,9 +33,9 @@ type shipMetrics struct {
 	unsent   prometheus.Counter
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
-	queues *prompatch.Collector
+	queues *libmetrics.Collector
 	// replaced collects our versions of the metrics that queues omits. See exportQueue.
-	replaced prompatch.Collector
+	replaced libmetrics.Collector
 
 	mu         sync.Mutex // Protects the fields below.
 	running    []*feed
@@ -79,7 +79,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			Name: "deucalion_island_unsent_samples_total",
 			Help: "Samples that this node merged after island mode, that the leader did not send before the live ones, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
 		}),
-		queues: &prompatch.Collector{Filter: func(name string) bool {
+		queues: &libmetrics.Collector{Filter: func(name string) bool {
 			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp && name != queueHighestTimestamp && name != queueHighestSent
 		}},
 	}

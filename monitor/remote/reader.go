@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -37,7 +37,7 @@ type Reader struct {
 
 // NewReader returns a Reader that merges remote data with local, which must include the data of f.
 // It has no endpoints until ApplyConfig is called. The metrics of its clients are collected by
-// prompatch.GlobalMetrics.
+// libmetrics.Global.
 func NewReader(f *fsm.FSM, local storage.SampleAndChunkQueryable, _ *slog.Logger) *Reader {
 	r := &Reader{fsm: f}
 	r.endpoints.Store(&[]storage.SampleAndChunkQueryable{})
@@ -69,7 +69,7 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 	if err != nil {
 		return err
 	}
-	prompatch.DeleteGlobalMetrics("prometheus_remote_read_client_", func(ls prometheus.Labels) bool {
+	libmetrics.DeleteGlobal("prometheus_remote_read_client_", func(ls prometheus.Labels) bool {
 		return ls["url"] != urls[ls["remote_name"]]
 	})
 	return nil

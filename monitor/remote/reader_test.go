@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -75,7 +75,7 @@ func TestReaderMerges(t *testing.T) {
 	}))
 	defer server.Close()
 	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(prompatch.GlobalMetrics())
+	reg.MustRegister(libmetrics.Global())
 	r := NewReader(local, local, testnode.Logger(t))
 	recent := []int64{10, 11, 12, 13, 14}
 	all := append([]int64{1, 2, 3, 4, 5, 6, 7, 8, 9}, recent...)

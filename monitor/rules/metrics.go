@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 )
 
 type rulerMetrics struct {
@@ -21,11 +21,11 @@ type rulerMetrics struct {
 	relayed      *prometheus.CounterVec
 	// term collects the metrics of the current term's rule manager and notifier. Followers do not
 	// export them, because a metric such as the time of the last evaluation would look stuck.
-	term *prompatch.Collector
+	term *libmetrics.Collector
 }
 
 func newRulerMetrics(reg prometheus.Registerer, current func() *term) *rulerMetrics {
-	term := &prompatch.Collector{}
+	term := &libmetrics.Collector{}
 	reg.MustRegister(term)
 	f := promauto.With(reg)
 	f.NewGaugeFunc(prometheus.GaugeOpts{

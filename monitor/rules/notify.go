@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -133,7 +133,7 @@ func (n *termNotifier) updateLocked() {
 	queues := n.queues()
 	n.relay.setQueues(queues)
 	// The manager deletes the metrics of a removed queue, but a request in flight creates them again.
-	prompatch.DeleteMetrics(n.metrics, "prometheus_notifications_", func(ls prometheus.Labels) bool {
+	libmetrics.Delete(n.metrics, "prometheus_notifications_", func(ls prometheus.Labels) bool {
 		return !slices.Contains(queues, ls["alertmanager"])
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/libmetrics"
 )
 
 // Prometheus never deletes the net_conntrack_dialer_* series of a job. Deleting them once is not
@@ -44,9 +44,9 @@ func (r *removedJobs) deleteMetrics() {
 	if len(r.stoppedAt) == 0 {
 		return
 	}
-	prompatch.DeleteDialerMetrics(r.contains)
+	libmetrics.DeleteDialers(r.contains)
 	if registry, ok := r.registerer.(*prometheus.Registry); ok {
-		prompatch.DeleteMetrics(registry, "prometheus_target_", func(ls prometheus.Labels) bool { return r.contains(ls["scrape_job"]) })
+		libmetrics.Delete(registry, "prometheus_target_", func(ls prometheus.Labels) bool { return r.contains(ls["scrape_job"]) })
 	}
 	maps.DeleteFunc(r.stoppedAt, func(_ string, at time.Time) bool { return time.Since(at) > jobCleanupPeriod })
 }

@@ -27,7 +27,7 @@ type tier struct {
 var tiers = []tier{
 	{0, []string{
 		"internal/durable internal/failpoint internal/fileutil internal/logging internal/progress",
-		"internal/prompatch internal/redact internal/timeutil",
+		"internal/libmetrics internal/prompatch internal/redact internal/timeutil",
 		"internal/memory internal/textfile",
 	}},
 	{0, []string{"ui"}},

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package prompatch
+package libmetrics
 
 import (
 	"errors"
@@ -24,9 +24,9 @@ var (
 	_ vector = (*prometheus.SummaryVec)(nil)
 )
 
-// DeleteMetrics deletes the obsolete series of the metric vectors in r whose names start with prefix. It is
+// Delete deletes the obsolete series of the metric vectors in r whose names start with prefix. It is
 // for libraries that neither delete the series of a removed component nor export their vectors.
-func DeleteMetrics(r *prometheus.Registry, prefix string, obsolete func(prometheus.Labels) bool) {
+func Delete(r *prometheus.Registry, prefix string, obsolete func(prometheus.Labels) bool) {
 	for _, desc := range receiveAll(r.Describe) {
 		if !strings.HasPrefix(nameOf(desc), prefix) {
 			continue
@@ -37,14 +37,14 @@ func DeleteMetrics(r *prometheus.Registry, prefix string, obsolete func(promethe
 	}
 }
 
-// DeleteGlobalMetrics is like DeleteMetrics for the default registry.
-func DeleteGlobalMetrics(prefix string, obsolete func(prometheus.Labels) bool) {
-	DeleteMetrics(prometheus.DefaultRegisterer.(*prometheus.Registry), prefix, obsolete)
+// DeleteGlobal is like Delete for the default registry.
+func DeleteGlobal(prefix string, obsolete func(prometheus.Labels) bool) {
+	Delete(prometheus.DefaultRegisterer.(*prometheus.Registry), prefix, obsolete)
 }
 
-// DeleteDialerMetrics deletes the connection metrics of the HTTP clients whose names are obsolete.
-func DeleteDialerMetrics(obsolete func(name string) bool) {
-	DeleteGlobalMetrics("net_conntrack_dialer_", func(ls prometheus.Labels) bool { return obsolete(ls["dialer_name"]) })
+// DeleteDialers deletes the connection metrics of the HTTP clients whose names are obsolete.
+func DeleteDialers(obsolete func(name string) bool) {
+	DeleteGlobal("net_conntrack_dialer_", func(ls prometheus.Labels) bool { return obsolete(ls["dialer_name"]) })
 }
 
 func deleteFrom(v vector, obsolete func(prometheus.Labels) bool) {

@@ -1,10 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package prompatch
-
-// The code in libmetrics*.go exposes metrics that Prometheus's packages register with registries
-// other than the main registry of this process.
+// Package libmetrics exposes metrics that Prometheus's packages register with registries other than
+// the main registry of this process.
+package libmetrics
 
 import (
 	"regexp"
@@ -29,9 +28,9 @@ type Collector struct {
 // appender that Deucalion does not use.
 var globalNames = regexp.MustCompile(`^(net_conntrack|prometheus_(remote_read_client|remote_storage_string_interner|template|treecache))_`)
 
-// GlobalMetrics returns a Collector for the metrics that Prometheus's packages register with the
-// default registry.
-func GlobalMetrics() *Collector {
+// Global returns a Collector for the metrics that Prometheus's packages register with the default
+// registry.
+func Global() *Collector {
 	return &Collector{Filter: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
 }
 
