@@ -105,7 +105,7 @@ func newFailoverHarness(t *testing.T, content string) *failoverHarness {
 	appendable := appender.New(appender.Options{FSM: s.fsm, Clock: testnode.Lone("n1"), Proposer: log, Registerer: reg})
 	s.ruler, err = New(Options{
 		Cluster: s, Appendable: failingAppendable{appendable, s}, State: s.fsm, Source: s.fsm, Parser: parse,
-		Peers: s.lone, LocalSource: s.fsm, Pushes: s.fsm, Watcher: s.fsm,
+		Peers: s.lone, LocalSource: s.fsm, Pushes: s.fsm, Watcher: emptyState{}, // The tests apply stored groups themselves.
 		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
 		OutageTolerance: 10 * time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: time.Minute,
 		QueueCapacity: 10, MaxBatchSize: 10, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,

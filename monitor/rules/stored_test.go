@@ -72,7 +72,7 @@ func TestStoredGroupThatCannotBeLoaded(t *testing.T) {
 	}
 	require.Contains(t, errs["experimental"], "experimental")
 	require.Contains(t, errs["g"], "same file name and group name")
-	s.ruler.config.Store(s.config)
+	s.ruler.config.Store(effectiveConfig(s.ruler.agreement.View(), s.config, nil))
 	s.ruler.applyStored()
 	require.Equal(t, 3.0, testutil.ToFloat64(s.ruler.metrics.stored))
 	require.Equal(t, 2.0, testutil.ToFloat64(s.ruler.metrics.storedFailed))
