@@ -59,12 +59,12 @@ func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ htt
 }
 
 // newSoloAfterOutage returns a Shipper that is not the leader yet.
-func newSoloAfterOutage(t *testing.T) (*solo, *stock, *afterOutage) {
-	a := &afterOutage{ServeMux: http.NewServeMux()}
-	s, to := newStockSolo(t, bothProtocols, "", func(o *ShipperOptions) { o.Cluster.RPC = a })
+func newSoloAfterOutage(t *testing.T, others map[string]peers.Report) (*solo, *stock, *afterOutage) {
+	a := &afterOutage{ServeMux: http.NewServeMux(), others: others}
+	s, to := newStockSolo(t, bothProtocols, "", func(o *ShipperOptions) { o.Cluster.RPC, o.Cluster.Roster = a, a })
 	s.resign()
 	synctest.Wait()
-	s.opts.Islands, s.opts.Cluster.Roster = a, a
+	s.opts.Islands = a
 	s.propose(entry.EncodeSettings(entry.Settings{OutOfOrderWindow: 24 * time.Hour, MinVersion: entry.Level}))
 	s.add("a", -minute, 1)
 	a.outage.From = time.Now().UnixMilli()
@@ -79,7 +79,7 @@ func TestOutageIsSentInOrder(t *testing.T) {
 	for name, failedPages := range map[string][]int64{"no fault": nil, "failed pages": {3, 40}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, to, a := newSoloAfterOutage(t)
+				s, to, a := newSoloAfterOutage(t, nil)
 				a.failsPage = func(n int64) bool { return slices.Contains(failedPages, n) }
 				s.add("a", 238*minute+1, 1)
 				s.add("a", 239*minute, 1) // Stands for the import of this sample.
@@ -111,9 +111,9 @@ func TestOutageIsSentInOrder(t *testing.T) {
 // A node of the previous release has no handler for offers.
 func TestNodeWithoutOffersDelaysNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, to, a := newSoloAfterOutage(t)
+		old := peers.Report{Told: map[string]json.RawMessage{endpointsAttribute.Name(): []byte("[]")}}
+		s, to, a := newSoloAfterOutage(t, map[string]peers.Report{"old": old})
 		a.failsPage = func(int64) bool { return false }
-		a.others = map[string]peers.Report{"old": {Told: map[string]json.RawMessage{endpointsAttribute.Name(): []byte("[]")}}}
 		s.add("a", 10*minute, 1)
 		s.offer(everyMinute(10, "a"))
 		s.lead()
@@ -124,7 +124,7 @@ func TestNodeWithoutOffersDelaysNothing(t *testing.T) {
 
 func TestUnreadableOutageDelaysLiveSamplesBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, to, a := newSoloAfterOutage(t)
+		s, to, a := newSoloAfterOutage(t, nil)
 		a.failsPage = func(int64) bool { return true }
 		s.add("a", 10*minute, 1)
 		s.offer(everyMinute(10, "a"))
