@@ -9,9 +9,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
-// FailFast returns a context whose requests do not wait for a leader once Node.Leaderless returns
-// an error. It is for the requests of clients, which can turn to another node. Scrapes and rules
-// cannot, so they wait.
+// FailFast returns a context whose requests do not wait for a leader once Requests.Leaderless
+// returns an error. It is for the requests of clients, which can turn to another node. Scrapes and
+// rules cannot, so they wait.
 func FailFast(ctx context.Context) context.Context {
 	return raftnode.FailFast(ctx)
 }

@@ -8,7 +8,7 @@ package cluster
 
 import "sync"
 
-// LeaderWatcher is the part of *Node that tells who leads.
+// LeaderWatcher is the part of *Roster that reports the leader.
 type LeaderWatcher interface {
 	Leader() (id string, ok bool)
 	MembersChanged() <-chan struct{}

@@ -33,7 +33,7 @@ import (
 // Node creates its components, starts and stops them in order, and decides whether they are ready to
 // serve. A feature uses the components themselves.
 type Node struct {
-	// Roster tells who the members are, which of them are alive, and who leads.
+	// Roster reports the members, their liveness, and the leader.
 	Roster *Roster
 	// Requests serves writes and linearizable reads.
 	Requests *replication.Path

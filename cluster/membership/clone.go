@@ -3,7 +3,7 @@
 
 package membership
 
-// The code in clone*.go tells a copy of a data directory from a node that has moved.
+// The code in clone*.go distinguishes a copied data directory from a node that has moved.
 //
 // Both have the IDs of the original and know its peers. A clone would take the original's place at
 // its next restart, and the two would share one vote. So each directory records where its node has
