@@ -24,6 +24,3 @@ func (e Endpoint) WithQuery(params url.Values) Endpoint {
 }
 
 func (e Endpoint) httpClient() *http.Client { return cmp.Or(e.Client, http.DefaultClient) }
-
-// ResponseError reads the body of an unsuccessful response and returns a *StatusError.
-func ResponseError(resp *http.Response) error { return ReadError(resp) }

@@ -41,7 +41,7 @@ func ReadResponse[T any](resp *http.Response, err error) (Response[T], error) {
 func ReadResponseUpTo[T any](resp *http.Response, limit int64) (Response[T], error) {
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return Response[T]{}, ReadError(resp)
+		return Response[T]{}, ResponseError(resp)
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
@@ -68,7 +68,7 @@ func Discard(resp *http.Response, err error) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return ReadError(resp)
+		return ResponseError(resp)
 	}
 	return nil
 }

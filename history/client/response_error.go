@@ -34,8 +34,8 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s returned %s: %s", e.URL, e.Status, strings.TrimSuffix(e.Message, "."))
 }
 
-// ReadError reads the body of an unsuccessful response and returns a *StatusError.
-func ReadError(resp *http.Response) error {
+// ResponseError reads the body of an unsuccessful response and returns a *StatusError.
+func ResponseError(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBytes)) // The status matters more than a read error.
 	return statusError(resp, text)
 }
