@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // Alerts keep their labels, annotations and times across a failover, however their labels are
@@ -206,6 +208,25 @@ func TestCleanupWithPlainAppendable(t *testing.T) {
 	s.failOver()
 	require.NoError(t, s.leader.cleanUp(t.Context(), map[string]removal{}, time.Now()))
 	require.Empty(t, storedAlerts.IDs(s.fsm))
+}
+
+// An island has no quorum, so a commit to the log would wait in vain.
+func TestTermWritesToItsOwnAppendable(t *testing.T) {
+	s := newFailoverHarness(t, "  - {alert: Held, expr: vector(1)}\n")
+	s.leader.stop()
+	local := testnode.NewSolo(t)
+	own := appender.New(appender.Options{FSM: local.FSM, Clock: testnode.Lone("n1"), Proposer: local})
+	var err error
+	s.leader, err = s.ruler.newTerm(t.Context(), TermOptions{Appendable: own}, s.config)
+	require.NoError(t, err)
+	s.leader.catchUps.Wait()
+	s.evaluate("g", 0)
+
+	owner := ownerName(groupKey(s.group("g")))
+	require.Len(t, storedAlerts.IDs(local.FSM), 1)
+	require.NotEmpty(t, local.FSM.Owned(owner, math.MaxInt64))
+	require.Empty(t, storedAlerts.IDs(s.fsm))
+	require.Empty(t, s.fsm.Owned(owner, math.MaxInt64))
 }
 
 // A group is renamed around a failover. Its alerts continue, and the series that only the old group
