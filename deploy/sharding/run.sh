@@ -220,7 +220,7 @@ for shard in "${!shards[@]}"; do start_shard "$shard"; done
 for shard in "${!shards[@]}"; do await_shard "$shard"; done
 configure_sender
 start sender "$deucalion" --config.file="$dir/sender.yml" --storage.tsdb.path="$dir/sender" \
-  --storage.tsdb.retention.time=1d --web.enable-lifecycle \
+  --storage.tsdb.retention.time=1d --web.enable-lifecycle --web.enable-remote-write-receiver \
   --web.listen-address="127.0.0.1:$sender_port" --cluster.listen-address="127.0.0.1:$sender_cluster_port"
 start_queries
 render 0 <"$here/ruler.yml" >"$dir/ruler.yml"
