@@ -220,7 +220,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Credentials == nil {
 		if c.ExpectsPeers() {
-			return c, errors.New("a node with peers needs credentials; set Credentials to a function that calls wire.KeyFileCredentials")
+			return c, errors.New("a node with peers needs credentials; set Credentials to a function that calls transport.KeyFileCredentials")
 		}
 		c.Credentials, c.keyless = transport.RandomCredentials, true
 		c.ListenAddress = cmp.Or(c.ListenAddress, config.SingleNodeAddress)

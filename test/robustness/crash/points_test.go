@@ -39,7 +39,7 @@ func points(t *testing.T) []failpoint.Name {
 func TestPoints(t *testing.T) {
 	code := source(t)
 	for _, n := range failpoint.All() {
-		require.True(t, bytes.Contains(code, []byte("fault.Point(fault."+constant(t, n)+")")), "failpoint %s is not used", n)
+		require.True(t, bytes.Contains(code, []byte("failpoint.Point(failpoint."+constant(t, n)+")")), "failpoint %s is not used", n)
 	}
 }
 
