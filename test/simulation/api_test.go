@@ -110,6 +110,7 @@ func (p *process) newAPI() http.Handler {
 // configuration.
 func stubServer(c *api.Config) {
 	never := func() bool { return false }
+	c.Status.Flags = map[string]string{}
 	c.Status.NoConfiguration = func() (string, bool) { return "", false }
 	c.Status.ObserveCheck = func(*http.Request, bool) {}
 	c.Retention = api.RetentionOptions{
