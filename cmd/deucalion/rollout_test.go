@@ -91,7 +91,9 @@ scrape_configs:
 	reload(2, "/v2", "30d", http.StatusOK)
 	requireDisagreement("node n2 differs in storage.tsdb.retention.time")
 	reload(2, "/v2", "nonsense", http.StatusInternalServerError)
-	requireDisagreement("node n2 failed its last reload and keeps its previous configuration")
+	requireDisagreement(fmt.Sprintf("node n2 failed its last reload and keeps its previous configuration: "+
+		`couldn't load configuration (--config.file=%[1]q): parsing YAML file %[1]s: not a valid duration string: "nonsense"`,
+		filepath.Join(dir, "2.yml")))
 	reload(2, "/v2", "15d", http.StatusOK)
 	requireAgreement()
 
