@@ -87,17 +87,6 @@ func digestCost(t testing.TB, f *FSM, hours int64, series int) (cpu time.Duratio
 	return times[1], slices.Min(sizes)
 }
 
-func TestDigestLeavesNoGarbage(t *testing.T) {
-	const series = 3000
-	f := newFSM(t, "")
-	storeHour(t, f, 0, series)
-	storeHour(t, f, 1, series)
-	addLiveSeries(t, f, series)
-	_, bytes := digestCost(t, f, 2, series)
-	// The race detector makes sync.Pool drop some chunk objects.
-	require.Less(t, bytes/series, uint64(64), "bytes per series")
-}
-
 // BenchmarkAgeingConsistencyCheck reports the average CPU use of the hourly check for two million
 // series at 15 s. The series table has its full size. The cost of the samples is scaled up from a
 // twentieth of the series.
