@@ -301,7 +301,11 @@ func TestVerificationInTurnResumes(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(verifyPeriod)
 		b.downloads = 0
-		killedCtx, killed := killAt(ctx, b, func(string, string) bool { return b.downloads == 6 })
+		killedCtx, killed := killAt(ctx, b, func(string, string) bool {
+			b.mu.Lock() // The files of a block are downloaded in parallel.
+			defer b.mu.Unlock()
+			return b.downloads == 6
+		})
 		_, err = NewRepository(killed, c.tempDir, quiet).Take(killedCtx, c.inProcess())
 		require.Error(t, err)
 		_, err = repo.Take(ctx, c.inProcess())
