@@ -4,6 +4,7 @@
 package appender
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,5 +35,29 @@ func TestPool(t *testing.T) {
 		sleep()
 		p.Close()
 		require.Equal(t, time.Second, time.Since(start))
+	})
+}
+
+func TestPoolEndsTheGoroutinesOfABurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p WorkerPool
+		runTogether := func(n int) {
+			for range n {
+				p.Go(func() { time.Sleep(time.Second) }, make(chan struct{}))
+			}
+			time.Sleep(15 * time.Second)
+			synctest.Wait()
+		}
+		runTogether(100)
+		steady := slices.Clone(p.idle[100-3:])
+		for start := time.Now(); time.Since(start) < 5*time.Minute; {
+			runTogether(3)
+		}
+		require.ElementsMatch(t, steady, p.idle, "only the goroutines of the steady load may remain")
+
+		p.running.Wait() // Without work, they all end, although the pool is still open.
+		runTogether(1)
+		require.Len(t, p.idle, 1)
+		p.Close()
 	})
 }
