@@ -155,6 +155,9 @@ func (d *dayRun) live(ctx context.Context) error {
 			return err
 		}
 		if step > 0 && step%stepsPerHour == 0 {
+			if err := d.takeCensus(ctx); err != nil {
+				return err
+			}
 			if err := d.countHour(ctx, step/stepsPerHour); err != nil {
 				return err
 			}

@@ -82,6 +82,7 @@ type dayRecord struct {
 	steps    []readings // One per dayStep, from began on.
 	hours    [][]stored // By complete hour, and by server.
 	recounts [][]stored // The same hours shortly before they expire. The last ones have none.
+	censuses []census   // Of the nodes' goroutines, by hour.
 
 	queries, failedQueries int
 }

@@ -7,7 +7,9 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,6 +32,7 @@ func healthyDay(hours, period, phase int) *dayRecord {
 	for hour := range hours {
 		all := stored{scrapes: 30 * 120, results: 13 * 120}
 		r.hours = append(r.hours, []stored{all, all, all, all})
+		r.censuses = append(r.censuses, census{"steady": 600, "passing": hour % 2})
 		if hour >= 6 {
 			r.recounts = append(r.recounts, []stored{all, all, all, all})
 		}
@@ -92,6 +95,23 @@ func TestDayVerdict(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedDayNamesTheGrownGoroutines(t *testing.T) {
+	r := healthyDay(24, 12, 0)
+	r.add(goroutines, func(hour float64) float64 { return hour })
+	var leaked sync.WaitGroup
+	for _, c := range r.censuses {
+		started := make(chan struct{})
+		leaked.Go(func() { close(started); <-t.Context().Done() })
+		<-started
+		var profile strings.Builder
+		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&profile, 1))
+		c.add(profile.String())
+	}
+	t.Cleanup(leaked.Wait)
+	require.Regexp(t, t.Name()+`\.func\d from 7 to 19`, r.verdict().Error())
+	require.NotRegexp(t, "steady|passing", r.verdict().Error())
 }
 
 func TestInterruptedDayHasTableOfItsCompleteHours(t *testing.T) {

@@ -121,6 +121,9 @@ func (r *dayRecord) checkGrowth() (err error) {
 		second, third, fourth := r.level(limit.gauge, 1), r.level(limit.gauge, 2), r.level(limit.gauge, 3)
 		if rises(second, third) && rises(third, fourth) {
 			err = errors.Join(err, fmt.Errorf("the nodes keep growing in %s: %.0f, %.0f and %.0f in the last three quarters", limit.name, second, third, fourth))
+			if limit.gauge == goroutines {
+				err = fmt.Errorf("%w: %s", err, r.grownGoroutines())
+			}
 		}
 	}
 	return err
