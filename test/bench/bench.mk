@@ -17,7 +17,7 @@ VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metric
 bench: bench-shapes bench-day bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
-	bin/deucalion-bench cardinality
+	bin/deucalion-bench reads --stock=bin/prometheus --series=1000000 --range=10m --match=status/tsdb
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
@@ -49,23 +49,23 @@ bench-forward: build
 	$(STOCK)
 	bin/deucalion-bench forward --stock=bin/prometheus $(FORWARD_FLAGS)
 
-# Only the part of "bench" that measures remote write, text imports and exports, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
+# Only the part of "bench" that measures every kind of write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
 bench-writes: build
 	$(STOCK)
 	$(VICTORIA)
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=5s $(BENCH_FLAGS)
 	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=20000
 	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=5000 --batch=100
-	bin/deucalion-bench text --victoria=bin/victoria-metrics
+	bin/deucalion-bench writes --stock=bin/prometheus --victoria=bin/victoria-metrics
 
-# Only the queries of "bench"; 15 minutes.
+# Only the reads of "bench"; 15 minutes.
 bench-queries: build
 	$(STOCK)
 	$(VICTORIA)
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics --repeat=5
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
-	bin/deucalion-bench histograms --stock=bin/prometheus
+	bin/deucalion-bench reads --stock=bin/prometheus --victoria=bin/victoria-metrics
 
 # Only the part of "bench" that starts and restarts a million series; 30 minutes; COLDSTART_FLAGS adds flags, such as --series and --cores.
 bench-coldstart: build
@@ -76,11 +76,9 @@ bench-coldstart: build
 bench-capacity: build
 	bin/deucalion-bench capacity $(CAPACITY_FLAGS)
 
-# Only the part of "bench" that measures churn, long histories and label calls.
+# Only the part of "bench" that measures churn and long histories.
 bench-ageing: build
-	$(STOCK)
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/store ./history/shipper
-	bin/deucalion-bench labels --stock=bin/prometheus
 
 # Only the part of "bench" that compares raft-wal with raft-boltdb as the log store.
 bench-logstores: build

@@ -26,9 +26,9 @@ type Command func(ctx context.Context, out io.Writer) error
 func Register(app *kingpin.Application) map[string]Command {
 	all := map[string]Command{}
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, Command){
-		loadCommand, compareCommand, besideCommand, logStoresCommand, scrapeCommand, failoverCommand, dashboardsCommand, histogramsCommand, catchUpCommand, historyCommand,
-		backfillCommand, shardsCommand, labelsCommand, cardinalityCommand, refreshCommand, shapesCommand, coldStartCommand, capacityCommand, forwardCommand,
-		operationsCommand, dayCommand, textCommand,
+		loadCommand, compareCommand, besideCommand, logStoresCommand, scrapeCommand, failoverCommand, dashboardsCommand, catchUpCommand, historyCommand,
+		backfillCommand, shardsCommand, refreshCommand, shapesCommand, coldStartCommand, capacityCommand, forwardCommand,
+		operationsCommand, dayCommand, readsCommand, writesCommand,
 	} {
 		clause, command := add(app)
 		all[clause.FullCommand()] = command

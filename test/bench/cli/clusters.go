@@ -70,7 +70,7 @@ func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	var baseline string
 	var writesOnly bool
-	cmd, run := comparison(app, "beside", "Compare writes, queries, memory and restart time with a stock Prometheus, and print one table.",
+	cmd, run := comparison(app, "beside", "Compare writes, concurrent dashboards, memory, disk space and restart time with a stock Prometheus, and print one table.",
 		func(ctx context.Context, o compare.Options) error {
 			o.Baseline, o.WritesOnly = baseline, writesOnly
 			return compare.RunSuite(ctx, o)
@@ -136,20 +136,6 @@ func dashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {
 		return w.run(&o.Options, out, func() error { return compare.Dashboards(ctx, o) })
-	}
-}
-
-// histogramsCommand registers the "histograms" command, which measures native histogram queries.
-func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("histograms", "Compare the CPU time of native histogram queries on one node and a stock Prometheus, with and without out-of-order samples.")
-	var o compare.HistogramOptions
-	cmd.Flag("series", "Number of series that each query reads.").Default("20").IntVar(&o.Series)
-	cmd.Flag("buckets", "Number of buckets per histogram.").Default("60").IntVar(&o.Buckets)
-	cmd.Flag("duration", "Time for which each query is repeated on each server.").Default("2s").DurationVar(&o.Duration)
-	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
-	w := addServerFlags(cmd)
-	return cmd, func(ctx context.Context, out io.Writer) error {
-		return w.run(&o.Options, out, func() error { return compare.Histograms(ctx, o) })
 	}
 }
 

@@ -56,17 +56,10 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 
 func runDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server) error {
 	end := time.Now().Truncate(time.Minute).Add(-time.Minute)
-	for _, s := range servers {
-		if err := writeDashboardData(ctx, s, o, end); err != nil {
-			return fmt.Errorf("write to %s: %w", s.Name, err)
-		}
+	if err := dashboardData(o, end).write(ctx, values(servers, (*local.Server).Client)); err != nil {
+		return err
 	}
-	select { // Prometheus looks for blocks to compact once a minute.
-	case <-time.After(65 * time.Second):
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if err := waitIdle(ctx, servers); err != nil {
+	if err := settle(ctx, servers); err != nil {
 		return err
 	}
 	if err := timeDashboards(ctx, o, servers, end, false); err != nil {
@@ -99,31 +92,17 @@ func dashboardSeries(instances int) (all []prompb.TimeSeries, growth []int) {
 	return all, growth
 }
 
-func writeDashboardData(ctx context.Context, s *local.Server, o DashboardOptions, end time.Time) error {
-	const samplesPerRequest, seriesPerRequest = 20, 1000
-	c, rng := s.Client(), rand.New(rand.NewPCG(1, 0))
-	defer c.Close()
+func dashboardData(o DashboardOptions, end time.Time) backlog {
 	all, growth := dashboardSeries(o.Instances)
-	for first, n := 0, int(o.Range/dashboardInterval); first < n; first += samplesPerRequest {
-		for i := range all {
-			all[i].Samples = all[i].Samples[:0]
-			for k := first; k < min(first+samplesPerRequest, n); k++ {
-				v := growth[i]*k + k/7
-				if growth[i] == 0 {
-					// No two gauges are equal, because the servers break the ties of topk differently.
-					v = rng.IntN(1<<12)*len(all) + i
-				}
-				at := end.Add(time.Duration(k+1-n) * dashboardInterval)
-				all[i].Samples = append(all[i].Samples, prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(v)})
-			}
+	rng := rand.New(rand.NewPCG(1, 0))
+	return backlog{series: all, end: end, span: o.Range, interval: dashboardInterval, add: func(s *prompb.TimeSeries, i, k int, t int64) {
+		v := growth[i]*k + k/7
+		if growth[i] == 0 {
+			// No two gauges are equal, because the servers break the ties of topk differently.
+			v = rng.IntN(1<<12)*len(all) + i
 		}
-		for part := range slices.Chunk(all, seriesPerRequest) {
-			if err := c.Write(ctx, part); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+		addFloat(s, t, v)
+	}}
 }
 
 // timeDashboards prints one table. With refresh, each round moves the range by one step, and the

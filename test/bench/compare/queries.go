@@ -12,13 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// overBlocks compares an instant query at a time 24 hours ago, for which all samples are in blocks.
-func (b *suite) overBlocks(ctx context.Context, p pair, now time.Time) error {
-	return b.compareLatency(ctx, p, "count of 10,000 series in blocks", "query", url.Values{
-		"query": {"count(" + allSeries + ")"}, "time": {fmt.Sprint(now.Add(-24 * time.Hour).Unix())},
-	})
-}
-
 // The dashboard benchmark simulates this many panels per dashboard and this many concurrent users.
 const (
 	panels = 3
@@ -42,7 +35,8 @@ func (b *suite) dashboards(ctx context.Context, p pair, now time.Time) error {
 			})
 		}
 	}
-	for round := range minRequests + 1 {
+	const rounds = 9
+	for round := range rounds + 1 {
 		var took [2]float64
 		for i, s := range p {
 			start := time.Now()

@@ -92,7 +92,7 @@ func (b *refreshBench) ingest(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if len(b.clients) > victoriaIndex { // VictoriaMetrics does not query buffered samples.
-		if _, err := b.clients[victoriaIndex].Get(ctx, "/internal/force_flush", nil); err != nil {
+		if _, err := b.clients[victoriaIndex].Post(ctx, "/internal/force_flush", nil); err != nil {
 			return err
 		}
 	}

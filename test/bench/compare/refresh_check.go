@@ -41,6 +41,8 @@ type resultSeries struct {
 	Metric json.RawMessage
 	Value  [2]json.Number
 	Values [][2]json.Number
+
+	Histogram, Histograms json.RawMessage
 }
 
 // equivalentResults ignores the order of series and rounding errors, because in Prometheus both
@@ -60,7 +62,8 @@ func equivalentResults(ours, stock []byte) bool {
 	slices.SortFunc(got.Data.Result, byLabels)
 	slices.SortFunc(want.Data.Result, byLabels)
 	return slices.EqualFunc(got.Data.Result, want.Data.Result, func(a, b resultSeries) bool {
-		return byLabels(a, b) == 0 && equivalentPoints(a.Value, b.Value) && slices.EqualFunc(a.Values, b.Values, equivalentPoints)
+		sameHistograms := bytes.Equal(a.Histogram, b.Histogram) && bytes.Equal(a.Histograms, b.Histograms)
+		return byLabels(a, b) == 0 && sameHistograms && equivalentPoints(a.Value, b.Value) && slices.EqualFunc(a.Values, b.Values, equivalentPoints)
 	})
 }
 

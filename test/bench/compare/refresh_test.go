@@ -35,6 +35,7 @@ func TestEquivalentResults(t *testing.T) {
 		{"0.3", "NaN", false},
 		{"7", "8", false},
 		{"60", "61", false},
+		{`"values"`, `"histograms":[[30,{"count":"1"}]],"values"`, false},
 		{`"b"`, `"c"`, false},
 		{"," + b, "", false},
 		{`"data"`, `"warnings":["w"],"data"`, false},

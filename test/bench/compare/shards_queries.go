@@ -14,7 +14,10 @@ import (
 
 // routeTurn is how long a route is queried before the next one. The routes take turns, so that a
 // change in the machine's speed affects all of them.
-const routeTurn = minRequestTime / minRequests
+const (
+	routeTurn  = time.Second / 3
+	routeTurns = 9
+)
 
 // queryRoute is a way to query an installation, with its measurements for one query.
 type queryRoute struct {
@@ -66,7 +69,7 @@ func compareRoutes(ctx context.Context, o ShardOptions, routes []*queryRoute, se
 	if !hasSeries(want.Body) {
 		return fmt.Errorf("%s: the result is empty: %s", base.name, want.Body)
 	}
-	for range minRequests {
+	for range routeTurns {
 		for _, r := range routes {
 			if err := r.takeTurn(ctx, params, want.Body); err != nil {
 				return fmt.Errorf("%s: %w", r.name, err)

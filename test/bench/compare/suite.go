@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -60,7 +59,7 @@ func RunSuite(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	for _, measure := range []func(context.Context) error{b.afterFlush, b.longRange, b.restart} {
+	for _, measure := range []func(context.Context) error{b.longRange, b.restart} {
 		if err := measure(ctx); err != nil {
 			return err
 		}
@@ -134,8 +133,6 @@ func (b *suite) withPair(ctx context.Context, load bench.Options, f func(pair) e
 	return f(p)
 }
 
-func (p pair) waitIdle(ctx context.Context) error { return waitIdle(ctx, p[:]) }
-
 // waitIdle waits until the servers have finished the background work caused by the load.
 // Compacting a week of blocks takes a few seconds.
 func waitIdle(ctx context.Context, servers []*local.Server) error {
@@ -176,36 +173,6 @@ func startAndWait(ctx context.Context, s *local.Server) (time.Duration, error) {
 
 // idlePeriod is how long a server must use almost no CPU to count as idle.
 const idlePeriod = 2 * time.Second
-
-// After one warm-up, each request is repeated at least minRequests times and for at least
-// minRequestTime.
-const (
-	minRequests    = 9
-	minRequestTime = 3 * time.Second
-)
-
-// compareLatency measures the latency of an API request on both servers.
-func (b *suite) compareLatency(ctx context.Context, p pair, name, path string, query url.Values) error {
-	_, err := p.time(ctx, path, query)
-	for i, start := 0, time.Now(); err == nil && (i < minRequests || time.Since(start) < minRequestTime); i++ {
-		var took [2]float64
-		took, err = p.time(ctx, path, query)
-		b.add("1 node: latency (ms), "+name, took[0], took[1])
-	}
-	return err
-}
-
-// time sends one request to each server and returns the latencies in milliseconds.
-func (p pair) time(ctx context.Context, path string, query url.Values) (took [2]float64, err error) {
-	for _, i := range rand.Perm(len(p)) { // The second request overlaps the garbage collection of the first.
-		s, start := p[i], time.Now()
-		if err := get(ctx, "http://"+s.Addr+"/api/v1/"+path+"?"+query.Encode()); err != nil {
-			return took, fmt.Errorf("%s of %s: %w", path, s.Name, err)
-		}
-		took[i] = time.Since(start).Seconds() * 1000
-	}
-	return took, nil
-}
 
 // get sends a request that no result cache can answer, and discards the response.
 func get(ctx context.Context, target string) error {
@@ -248,10 +215,7 @@ func (b *suite) load(series, rounds int, interval time.Duration) bench.Options {
 	return o
 }
 
-// allSeries is a selector that matches every series.
-const allSeries = `{__name__=~".+"}`
-
-// manySeries compares memory usage, and the latency of requests that touch all of 300,000 series.
+// manySeries compares the memory usage.
 func (b *suite) manySeries(ctx context.Context) error {
 	return b.withPair(ctx, b.load(300_000, 20, 15*time.Second), func(p pair) error {
 		var peak [2]float64
@@ -263,44 +227,17 @@ func (b *suite) manySeries(ctx context.Context) error {
 			peak[i] = float64(u.Peak) / 300_000
 		}
 		b.add("1 node: peak memory per series (bytes), 300,000 series", peak[0], peak[1])
-		if err := p.waitIdle(ctx); err != nil {
-			return err
-		}
-		first, err := p.time(ctx, "status/tsdb", nil)
-		b.add("1 node: latency (ms), first status/tsdb at 300,000 series", first[0], first[1])
-		return errors.Join(
-			err,
-			b.compareLatency(ctx, p, "count of 300,000 series", "query", url.Values{"query": {"count(" + allSeries + ")"}}),
-			b.compareLatency(ctx, p, "status/tsdb at 300,000 series", "status/tsdb", nil),
-		)
+		return nil
 	})
 }
 
-// longRange compares label queries and typical dashboard queries over a week of data.
+// longRange compares the disk usage of a week of data, and concurrent dashboards over it.
 func (b *suite) longRange(ctx context.Context) error {
 	load := b.load(10_000, 2520, 4*time.Minute)
 	// Send all series in each request, so that none falls more than an hour behind.
 	load.Batch = load.Series
 	return b.withPair(ctx, load, func(p pair) error {
-		now := time.Now()
-		errs := []error{
-			p.waitIdle(ctx),
-			b.blocks(p),
-			b.compareLatency(ctx, p, "label names over a week", "labels", nil),
-			b.compareLatency(ctx, p, "label values over a week", "label/__name__/values", nil),
-			b.compareLatency(ctx, p, "instant query", "query", url.Values{"query": {`sum by (label_00) (bench_metric_1)`}}),
-		}
-		for _, x := range []struct {
-			name        string
-			span, steps time.Duration
-			over        string
-		}{{"1 hour", time.Hour, 240, "30m"}, {"24 hours", 24 * time.Hour, 288, "30m"}, {"7 days", 7 * 24 * time.Hour, 336, "1h"}} {
-			errs = append(errs, b.compareLatency(ctx, p, "range query over "+x.name, "query_range", url.Values{
-				"query": {`sum by (label_00) (rate({__name__=~"bench_metric_(0|2|4|6|8)_total"}[` + x.over + `]))`},
-				"start": {fmt.Sprint(now.Add(-x.span).Unix())}, "end": {fmt.Sprint(now.Unix())}, "step": {fmt.Sprint((x.span / x.steps).Seconds())},
-			}))
-		}
-		return errors.Join(append(errs, b.overBlocks(ctx, p, now), b.dashboards(ctx, p, now))...)
+		return errors.Join(waitIdle(ctx, p[:]), b.blocks(p), b.dashboards(ctx, p, time.Now()))
 	})
 }
 
