@@ -181,9 +181,11 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 func (p *proposer) flushScrapes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushScrapesWait)
 	defer cancel()
-	arrival, cancelArrival := context.WithTimeout(ctx, followerFlushWait)
-	defer cancelArrival()
-	_, _ = p.followerFlushes.Do(arrival)
+	if len(p.raft.OtherMembers()) > 0 {
+		arrival, cancelArrival := context.WithTimeout(ctx, followerFlushWait)
+		defer cancelArrival()
+		_, _ = p.followerFlushes.Do(arrival)
+	}
 	p.scrapes.Flush(ctx)
 }
 

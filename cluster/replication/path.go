@@ -190,7 +190,7 @@ func (p *Path) CannotCatchUp(index uint64) error {
 func (p *Path) ConfirmLeader(ctx context.Context) error {
 	err := p.leader.CheckLeader()
 	if err == nil {
-		_, err = p.readIndexer.leaderRounds.Do(ctx)
+		_, err = p.readIndexer.leaderIndex(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%w here: %w", raftnode.ErrNoLeader, err)

@@ -51,9 +51,18 @@ func newReadIndexer(c Config, m *metrics) *readIndexer {
 // readIndexOnce joins the next round and returns its read index. It does not retry.
 func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
 	if r.raft.IsLeader() {
-		return r.leaderRounds.Do(ctx)
+		return r.leaderIndex(ctx)
 	}
 	return r.followerRounds.Do(ctx)
+}
+
+// leaderIndex joins the next round on the leader. The only voter runs a round of its own, because
+// it waits for nobody, and handing over to another goroutine would cost more than a small query.
+func (r *readIndexer) leaderIndex(ctx context.Context) (uint64, error) {
+	if len(r.raft.OtherVoters()) == 0 {
+		return r.countRound(r.confirmedIndex(ctx))
+	}
+	return r.leaderRounds.Do(ctx)
 }
 
 // followerRound requests a read index from the leader.
