@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
 // Collector exposes the metrics of a changing set of registries. Safe for concurrent use.
@@ -31,6 +32,9 @@ var globalNames = regexp.MustCompile(`^(net_conntrack|prometheus_(remote_read_cl
 // Global returns a Collector for the metrics that Prometheus's packages register with the default
 // registry.
 func Global() *Collector {
+	// Otherwise each scrape would run these two slow collectors only to discard their metrics.
+	prometheus.Unregister(collectors.NewGoCollector())
+	prometheus.Unregister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return &Collector{Filter: globalNames.MatchString, sources: []prometheus.Collector{prometheus.DefaultRegisterer.(*prometheus.Registry)}}
 }
 
