@@ -141,12 +141,7 @@ func (m *labelModel) checkRandomCalls(cutoff int64) {
 	if len(ms) == 0 {
 		return
 	}
-	var gotSeries []labels.Labels
-	set := q.Select(m.t.Context(), false, &promstorage.SelectHints{Start: mint, End: maxt, Func: "series", Limit: limit}, ms...)
-	for set.Next() {
-		gotSeries = append(gotSeries, set.At().Labels())
-	}
-	require.NoError(m.t, set.Err())
+	gotSeries := listSeries(m.t, q, &promstorage.SelectHints{Start: mint, End: maxt, Func: "series", Limit: limit}, ms)
 	require.Equal(m.t, series[:min(len(series), most)], gotSeries, call)
 }
 
@@ -199,6 +194,67 @@ func TestLabelValuesWithMovingRange(t *testing.T) {
 		}
 		require.NoError(t, q.Close())
 	}
+}
+
+// Each source caches the label names of a selector. They must hold for every range, also after a
+// delete, and after a memtable has gained series with other names.
+func TestLabelNamesOfRepeatedSelectors(t *testing.T) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
+		m := newLabelModel(t, seed, 1200)
+		selectors := make([]labels.Selector, 12)
+		for i := range selectors {
+			selectors[i] = m.randomMatchers(1 + i%2)
+		}
+		for round := range 24 {
+			m.write(1 << (round % 11))
+			switch round {
+			case 10, 21:
+				m.freezeFlush()
+			case 15:
+				mint, maxt := m.randomRange()
+				m.freeze()
+				require.NoError(t, m.Delete(mint, maxt, selectors[0]))
+				m.forget(mint, maxt, selectors[0])
+			}
+			for _, ms := range selectors {
+				mint, maxt := m.randomRange()
+				want, _, _ := m.expected(mint, maxt, "", ms)
+				q, err := m.Querier(mint, maxt)
+				require.NoError(t, err)
+				got, _, err := q.LabelNames(t.Context(), nil, ms...)
+				require.NoError(t, err)
+				require.NoError(t, q.Close())
+				require.Equal(t, want, got, "round %d: %v in [%d, %d]", round, ms, mint-base, maxt-base)
+			}
+		}
+	})
+}
+
+// A block takes the labels of a series from a newer source if they are equal, but only in a long list.
+func TestLongSeriesListsMatchModel(t *testing.T) {
+	m := newLabelModel(t, 1, 2000)
+	for i := range 5 {
+		m.freezeFlush()
+		m.write(len(m.series) - 100*i)
+	}
+	for range 20 {
+		mint, maxt := m.randomRange()
+		ms := labels.Selector{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", fmt.Sprint(m.rnd.IntN(7)))}
+		_, _, want := m.expected(mint, maxt, "", ms)
+		q, err := m.Querier(mint, maxt)
+		require.NoError(t, err)
+		require.Equal(t, want, listSeries(t, q, &promstorage.SelectHints{Start: mint, End: maxt, Func: "series"}, ms))
+		require.NoError(t, q.Close())
+	}
+}
+
+func listSeries(t testing.TB, q promstorage.Querier, hints *promstorage.SelectHints, ms labels.Selector) (all []labels.Labels) {
+	set := q.Select(t.Context(), false, hints, ms...)
+	for set.Next() {
+		all = append(all, set.At().Labels())
+	}
+	require.NoError(t, set.Err())
+	return all
 }
 
 // countingIndex counts the series and postings that are read. It hides the shortcuts of the index,

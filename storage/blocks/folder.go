@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Folder manages the directory of a node's live blocks, with one subdirectory per block. It starts
@@ -69,6 +70,7 @@ type Block struct {
 	pins       atomic.Int32
 	removed    atomic.Bool
 	seriesList atomic.Pointer[seriesList]
+	names      seriesutil.NameCache
 }
 
 // Pin increments the reference count, which keeps the block open and on disk.

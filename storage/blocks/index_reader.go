@@ -49,10 +49,6 @@ func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, me
 	if err := x.IndexReader.Series(ref, b, metas); err != nil {
 		return err
 	}
-	if metas == nil {
-		x.countRead(0)
-	} else {
-		x.countRead(len(*metas))
-	}
+	x.countRead(metas)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
@@ -32,9 +33,13 @@ func (x *indexReader) Postings(ctx context.Context, name string, values ...strin
 	return x.IndexReader.Postings(ctx, name, values...)
 }
 
-// countRead records that a series with that many chunks was read.
-func (x *indexReader) countRead(chunks int) {
-	if n := int64(1 + chunks); x.scan.begun.Load() && x.scan.read.Add(n)%releaseInterval < n {
+// countRead records that a series was read. metas may be nil.
+func (x *indexReader) countRead(metas *[]chunks.Meta) {
+	n := int64(1)
+	if metas != nil {
+		n += int64(len(*metas))
+	}
+	if x.scan.begun.Load() && x.scan.read.Add(n)%releaseInterval < n {
 		x.block.releasePages()
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// This file has the shortcuts of querier.Querier.ScanSizes. They return no errors, because the caller
-// falls back to the regular readers, which do.
+// This file has the shortcuts of querier.Querier.ScanSizes and of series calls. They return no errors,
+// because the caller falls back to the regular readers, which do.
 
 // SeriesMatcher returns a function that decodes the chunk metas of a series if it has the labels ls.
 // That function then returns the symbol references of the labels, and otherwise nil. other is nil, or
 // the result for ls in one other block. The function is valid until x is closed, and its result until
-// the next call.
+// the next call. The metas may be nil.
 func (x *indexReader) SeriesMatcher() func(_ storage.SeriesRef, ls labels.Labels, other []uint32, _ *[]chunks.Meta) []uint32 {
 	return (&seriesMatcher{indexReader: x}).match
 }
@@ -42,7 +42,7 @@ func (m *seriesMatcher) match(ref storage.SeriesRef, ls labels.Labels, other []u
 			slot.other, slot.own = symbol+1, m.symbols[i]+1
 		}
 	}
-	m.countRead(len(*metas))
+	m.countRead(metas)
 	return m.symbols
 }
 

@@ -3,7 +3,13 @@
 
 package blocks
 
-import "github.com/prometheus/prometheus/storage"
+import (
+	"math"
+
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
+)
 
 // This file has the shortcuts for label and series calls. They return no errors, because the caller
 // falls back to the regular reads if they find nothing.
@@ -16,6 +22,11 @@ func (x *indexReader) Witnesses(name string) func(value string) storage.SeriesRe
 		ref, _ := find(value)
 		return ref
 	}
+}
+
+// NameCache implements seriesutil.Prober.
+func (x *indexReader) NameCache() (*seriesutil.NameCache, storage.SeriesRef) {
+	return &x.block.names, math.MaxUint32
 }
 
 // SurelyHasSample reports whether a chunk of a series starts or ends in the closed range.

@@ -26,6 +26,8 @@ type postings struct {
 	// recent holds the label that was last indexed at each position. It saves a lookup, because
 	// consecutive series mostly have the same names.
 	recent [32]*valueIndex
+
+	matchedNames seriesutil.NameCache
 }
 
 // valueIndex holds the values of one label name and their postings.

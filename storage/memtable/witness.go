@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Witnesses returns a function that returns the newest series with the given value of a label, or 0
@@ -34,6 +36,12 @@ func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef
 		}
 		return storage.SeriesRef(v.postings[number].last)
 	}
+}
+
+// NameCache implements seriesutil.Prober.
+func (x indexReader) NameCache() (*seriesutil.NameCache, storage.SeriesRef) {
+	all, _ := x.Counts()
+	return &x.postings.matchedNames, storage.SeriesRef(all)
 }
 
 // SurelyHasSample reports whether the closed range contains one of the timestamps of a series that

@@ -5,11 +5,14 @@ package querier
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // sampledSeries is the number of series that are decoded first, to find the names that most of the
@@ -18,12 +21,12 @@ const sampledSeries = 32
 
 // addNames adds the label names of the matching series.
 func (s *labelSearch) addNames() error {
-	names, err := s.Index.LabelNames(s.ctx)
+	names, exact, err := s.candidateNames()
 	if err != nil {
 		return err
 	}
 	names = s.result.missing(names)
-	if len(names) == 0 || len(s.matchers) == 0 && s.allInRange() {
+	if len(names) == 0 || exact {
 		return s.result.add(names, s.Mapped)
 	}
 	present := make([]bool, len(names))
@@ -36,6 +39,49 @@ func (s *labelSearch) addNames() error {
 		return err
 	}
 	return s.result.add(keepPresent(names, present), s.Mapped)
+}
+
+// candidateNames returns sorted names that include those of the matching series, and whether all of
+// them belong into the result.
+//
+// A present name is soon found, but it takes all matching series or all postings of a name to prove
+// its absence. That proof does not depend on the time range, so the source caches it.
+func (s *labelSearch) candidateNames() (_ []string, exact bool, _ error) {
+	if len(s.matchers) == 0 || s.prober == nil {
+		names, err := s.Index.LabelNames(s.ctx)
+		return names, len(s.matchers) == 0 && s.allInRange(), err
+	}
+	cache, last := s.prober.NameCache()
+	selector := fmt.Sprint(s.matchers)
+	known := cache.Get(selector)
+	if known.Through < last {
+		names, err := s.Index.LabelNames(s.ctx)
+		// A search that ends at the limit, or that has no name left to find, proves nothing.
+		if err != nil || len(names) > s.result.limit || len(s.result.missing(slices.Clone(names))) == 0 {
+			return names, false, err
+		}
+		known.Sorted, err = s.extendNames(known, names)
+		if err != nil {
+			return nil, false, err
+		}
+		known.Through = last
+		cache.Put(selector, known)
+	}
+	return slices.Clone(known.Sorted), s.Mapped && s.allInRange(), nil
+}
+
+// extendNames returns the known names, and those of the later matching series. It overwrites all,
+// which has the sorted names of the source.
+func (s *labelSearch) extendNames(known seriesutil.MatchedNames, all []string) ([]string, error) {
+	later := &labelSearch{indexScan: newIndexScan(s.ctx, s.Source, s.mint, s.maxt, s.matchers), result: s.result, after: known.Through}
+	defer later.release()
+	later.ignoresSamples = true
+	present := make([]bool, len(all))
+	for i, name := range all {
+		_, present[i] = slices.BinarySearch(known.Sorted, name)
+	}
+	err := later.markMatchingNames(all, present)
+	return slices.Clone(keepPresent(all, present)), err
 }
 
 func (s *labelSearch) markNamesInRange(names []string, present []bool) (err error) {

@@ -33,6 +33,8 @@ type indexScan struct {
 	matchers   []*labels.Matcher
 	prober     seriesutil.Prober // May be nil.
 	steps      int               // Since the last yield.
+	// ignoresSamples makes every series count as one with a sample in the range.
+	ignoresSamples bool
 
 	b       labels.ScratchBuilder
 	scratch labels.Labels
@@ -73,7 +75,7 @@ func visitsAllValues(m *labels.Matcher) bool {
 // allInRange reports whether every series is known to have a sample in the range, because the
 // source lies entirely within the range and has no deletes.
 func (s *indexScan) allInRange() bool {
-	return s.Gone == nil && s.MinTime >= s.mint && s.MaxTime <= s.maxt
+	return s.ignoresSamples || s.Gone == nil && s.MinTime >= s.mint && s.MaxTime <= s.maxt
 }
 
 // labelsOf returns the labels of a series. They are valid until the next series is read.
@@ -94,7 +96,7 @@ func (s *indexScan) decodedLabels() labels.Labels {
 
 // hasSample reports whether a series has an undeleted sample in the range.
 func (s *indexScan) hasSample(ref storage.SeriesRef) (_ bool, err error) {
-	if s.Mapped && s.allInRange() { // A memtable also has series that are not committed yet.
+	if s.ignoresSamples || s.Mapped && s.allInRange() { // A memtable also has series that are not committed yet.
 		return true, nil
 	}
 	var deleted tombstones.Intervals

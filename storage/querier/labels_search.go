@@ -34,6 +34,8 @@ type labelSearch struct {
 	matched   []storage.SeriesRef
 	unread    index.Postings // Nil if matched is complete.
 	evaluated bool           // Whether the two fields above are set.
+	// after excludes the series up to this ref from the matching ones.
+	after storage.SeriesRef
 }
 
 func (s *labelSearch) reserve(count, size int) error {
@@ -91,6 +93,13 @@ func (s *labelSearch) match(n int) (err error) {
 		return err
 	}
 	s.matched, s.evaluated = s.matched[:0], true
+	if s.after > 0 {
+		if !s.unread.Seek(s.after + 1) {
+			err, s.unread = s.unread.Err(), nil
+			return err
+		}
+		s.matched = append(s.matched, s.unread.At())
+	}
 	return s.readMatches(n)
 }
 

@@ -29,6 +29,8 @@ type Prober interface {
 	// SurelyHasSample reports whether a series is known to have a sample in the closed range,
 	// without decoding labels or chunks. It ignores deletes.
 	SurelyHasSample(ref storage.SeriesRef, mint, maxt int64) bool
+	// NameCache returns the cache of the index, and a ref that none of its series exceeds yet.
+	NameCache() (_ *NameCache, last storage.SeriesRef)
 }
 
 // LazySorter is an index reader whose postings are not in label order, and that can return the
