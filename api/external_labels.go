@@ -64,7 +64,7 @@ func (q viewQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHi
 	}
 	for _, g := range groups {
 		found := &filteredSet[storage.Series]{q.Querier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
-		sets = append(sets, &labeledSet[storage.Series]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
+		sets = append(sets, withMissing(found, g.missing, withLabels))
 	}
 	return seriesutil.MergeSets(querier.Overlay, sets...)
 }
@@ -86,7 +86,7 @@ func (q viewChunkQuerier) Select(ctx context.Context, _ bool, hints *storage.Sel
 	}
 	for _, g := range groups {
 		found := &filteredSet[storage.ChunkSeries]{q.ChunkQuerier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
-		sets = append(sets, &labeledSet[storage.ChunkSeries]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
+		sets = append(sets, withMissing(found, g.missing, withLabels))
 	}
 	return seriesutil.MergeChunkSets(querier.Overlay, sets...)
 }

@@ -28,7 +28,7 @@ type seriesGroup struct {
 // groups splits the series selected by matchers in two for each external label that also occurs in
 // stored series. Usually none does, so there is a single group.
 func (v externalView) groups(ctx context.Context, q storage.LabelQuerier, matchers []*labels.Matcher) ([]seriesGroup, error) {
-	if !v.add {
+	if !v.add || v.external.IsEmpty() {
 		return []seriesGroup{{matchers: matchers}}, nil
 	}
 	names, _, err := q.LabelNames(ctx, nil)
@@ -70,6 +70,14 @@ type labeledSet[S storage.Labels] struct {
 	cur       S
 }
 
+// withMissing returns a labeledSet, or set itself if no label is missing.
+func withMissing[S storage.Labels](set querylimit.SeriesSet[S], missing labels.Labels, withLabels func(S, labels.Labels) S) querylimit.SeriesSet[S] {
+	if missing.IsEmpty() {
+		return set
+	}
+	return &labeledSet[S]{SeriesSet: set, missing: missing, withLabels: withLabels}
+}
+
 // Next implements storage.SeriesSet and storage.ChunkSeriesSet.
 func (s *labeledSet[S]) Next() bool {
 	for {
@@ -92,7 +100,7 @@ func (s *labeledSet[S]) Next() bool {
 func (s *labeledSet[S]) sortsAfter(ls, next labels.Labels) bool {
 	last, more := "", ""
 	same := true
-	var own []labels.Label
+	own := make([]labels.Label, 0, 32) // Stays on the stack.
 	ls.Range(func(l labels.Label) { own, last = append(own, l), l.Name })
 	i := 0
 	next.Range(func(l labels.Label) {

@@ -5,24 +5,23 @@ package api
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net/http"
-	"strings"
+	"sync"
+	"time"
 
-	"github.com/klauspost/compress/snappy"
-	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
-	"google.golang.org/protobuf/encoding/protowire"
+	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -35,96 +34,141 @@ type RemoteReadLimits struct {
 	Samples, Concurrency, BytesInFrame int
 }
 
-// newRemoteRead returns the handler for /api/v1/read.
+// remoteRead serves /api/v1/read. Prometheus's handler holds a response of samples in a form that
+// takes three times the memory of its encoding, and lets slow senders occupy its slots.
+type remoteRead struct {
+	*API
+	source   storage.SampleAndChunkQueryable
+	slots    chan struct{}
+	frames   sync.Pool
+	queries  prometheus.Gauge
+	slotWait prometheus.Histogram
+}
+
 func (a *API) newRemoteRead() http.HandlerFunc {
-	limits := a.cfg.RemoteRead
-	exact := a.cfg.Usage.Queryable(a.cfg.Exact)
-	source := compatibleChunks{externalLabelsQueryable{struct {
-		storage.Queryable
-		storage.ChunkQueryable // not metered, because chunks are streamed
-	}{a.cfg.Budget.Charge(exact, querylimit.RemoteReadFootprint), exact}, a.externalLabels, true}}
-	handler := remote.NewReadHandler(a.logger.With("component", "remote read"), a.cfg.Registerer, source, a.remoteReadConfig,
-		// The handler's gate would admit nothing with a limit of 0.
-		limits.Samples, cmp.Or(limits.Concurrency, math.MaxInt32), limits.BytesInFrame)
-	return func(w http.ResponseWriter, r *http.Request) {
-		// Read the body here. Prometheus's handler takes a concurrency slot before it reads the
-		// body, so slow clients could occupy all slots.
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			respondPlainError(w, bodyError(err))
-			return
-		}
-		if err := checkReadSize(body); err != nil {
-			respondPlainError(w, tooLarge(err))
-			return
-		}
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		selectors, err := remoteReadSelectors(r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		ctx := seriesutil.WithFlags(r.Context(), seriesutil.StoredChunks)
-		r = r.WithContext(context.WithValue(ctx, xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
-		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(showQueued(handler)))(w, r)
+	exact, with := a.cfg.Usage.Queryable(a.cfg.Exact), promauto.With(a.cfg.Registerer)
+	h := &remoteRead{
+		API: a,
+		source: externalLabelsQueryable{struct {
+			storage.Queryable
+			storage.ChunkQueryable // not metered, because chunks are streamed
+		}{a.cfg.Budget.Charge(exact, querylimit.RemoteReadFootprint), exact}, a.externalLabels, true},
+		slots: make(chan struct{}, cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32)),
+		queries: with.NewGauge(prometheus.GaugeOpts{
+			Name: "prometheus_remote_read_handler_queries",
+			Help: "The current number of remote read queries that are either in execution or queued on the handler.",
+		}),
+		slotWait: with.NewHistogram(prometheus.HistogramOpts{
+			Name:                            "prometheus_remote_read_handler_gate_wait_duration_seconds",
+			Help:                            "How long a remote read request spent waiting for the concurrency gate, including requests canceled while waiting.",
+			NativeHistogramBucketFactor:     1.1,
+			NativeHistogramMaxBucketNumber:  100,
+			NativeHistogramMinResetDuration: time.Hour,
+		}),
 	}
+	return h.serve
 }
 
-// showQueued lists a read as waiting until Prometheus's handler reads the body, which it does as
-// soon as it has a slot.
-func showQueued(next http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		query := querystats.FromContext(r.Context())
-		query.SetQueued(true)
-		r.Body = queuedBody{r.Body, query}
-		next.ServeHTTP(w, r)
-	}
-}
-
-type queuedBody struct {
-	io.ReadCloser
-	query *querystats.Query
-}
-
-func (b queuedBody) Read(p []byte) (int, error) {
-	b.query.SetQueued(false)
-	return b.ReadCloser.Read(p)
-}
-
-// batchFrames buffers the response of next. Prometheus's handler flushes after each series, and those
-// system calls cost more than reading the chunks.
-func batchFrames(next http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		buffer := bufio.NewWriterSize(w, 32<<10)
-		next.ServeHTTP(frameWriter{w, buffer}, r)
-		_ = buffer.Flush() // It fails only if the client is gone.
-	}
-}
-
-type frameWriter struct {
-	http.ResponseWriter
-	buffer *bufio.Writer
-}
-
-var _ http.Flusher = frameWriter{}
-
-func (w frameWriter) Write(b []byte) (int, error) { return w.buffer.Write(b) }
-
-func (frameWriter) Flush() {}
-
-// compatibleChunks returns XOR-compatible chunks to clients that cannot decode newer encodings.
-type compatibleChunks struct{ externalLabelsQueryable }
-
-type xorOnlyKey struct{} // context key; true if the client needs XOR-compatible chunks
-
-func (v compatibleChunks) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	q, err := v.externalLabelsQueryable.ChunkQuerier(mint, maxt)
+func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
+	request, err := decodeReadRequest(r)
 	if err != nil {
-		return nil, err
+		respondPlainError(w, err)
+		return
 	}
-	return querier.CompatibleChunks(q, func(ctx context.Context) bool { return ctx.Value(xorOnlyKey{}) == true }), nil
+	selectors, err := remoteReadSelectors(request)
+	if err != nil {
+		respondPlainError(w, badData(err))
+		return
+	}
+	h.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
+		if err := h.respond(w, r, request); err != nil {
+			classified, _ := errors.AsType[apiError](err)
+			http.Error(w, err.Error(), cmp.Or(classified.code, http.StatusInternalServerError))
+		}
+	})(w, r)
 }
+
+// respond returns an error only if it has not begun the response.
+func (h *remoteRead) respond(w http.ResponseWriter, r *http.Request, request *prompb.ReadRequest) error {
+	began := time.Now()
+	err := querystats.TakeSlot(r.Context(), h.slots)
+	h.slotWait.Observe(time.Since(began).Seconds())
+	if err != nil {
+		return err
+	}
+	defer func() { <-h.slots }()
+	h.queries.Inc()
+	defer h.queries.Dec()
+	responseType, err := remote.NegotiateResponseType(request.AcceptedResponseTypes)
+	if err != nil {
+		return badData(err)
+	}
+	if responseType == prompb.ReadRequest_STREAMED_XOR_CHUNKS {
+		return h.respondWithChunks(w, r, request.Queries)
+	}
+	return h.respondWithSamples(r.Context(), w, request.Queries)
+}
+
+func (h *remoteRead) respondWithChunks(w http.ResponseWriter, r *http.Request, queries []*prompb.Query) error {
+	w.Header().Set("Content-Type", "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")
+	out := &frameBuffer{buffer: bufio.NewWriterSize(w, 32<<10)}
+	frames := remote.NewChunkedWriter(out, out)
+	for i, q := range queries {
+		err := h.streamChunks(r, frames, i, q)
+		if err != nil && out.started { // Otherwise the client would take the stream for complete.
+			h.logger.Error("Error streaming remote read response", "err", err, "query_index", i)
+			panic(http.ErrAbortHandler)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_ = out.buffer.Flush() // It fails only if the client is gone.
+	return nil
+}
+
+func (h *remoteRead) streamChunks(r *http.Request, frames io.Writer, index int, q *prompb.Query) error {
+	matchers, err := remote.FromLabelMatchers(q.Matchers)
+	if err != nil {
+		return err
+	}
+	source, err := h.source.ChunkQuerier(q.StartTimestampMs, q.EndTimestampMs)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	compatible := querier.CompatibleChunks(source, func(context.Context) bool { return !supportsStartTimestamps(r.UserAgent()) })
+	set := compatible.Select(seriesutil.WithFlags(r.Context(), seriesutil.StoredChunks), true, readHints(q.Hints), matchers...)
+	warnings, err := remote.StreamChunkedReadResponses(frames, int64(index), set, nil, h.cfg.RemoteRead.BytesInFrame, &h.frames)
+	h.logWarnings(warnings)
+	return err
+}
+
+func (h *remoteRead) logWarnings(warnings annotations.Annotations) {
+	for _, warning := range warnings {
+		h.logger.Warn("Warnings on remote read query", "err", warning)
+	}
+}
+
+func readHints(h *prompb.ReadHints) *storage.SelectHints {
+	if h == nil {
+		return nil
+	}
+	return &storage.SelectHints{Start: h.StartMs, End: h.EndMs, Step: h.StepMs, Func: h.Func, Grouping: h.Grouping, Range: h.RangeMs, By: h.By}
+}
+
+// frameBuffer joins frames, because a system call for each costs more than reading its chunks.
+type frameBuffer struct {
+	buffer  *bufio.Writer
+	started bool
+}
+
+func (b *frameBuffer) Write(p []byte) (int, error) {
+	b.started = true
+	return b.buffer.Write(p)
+}
+
+func (*frameBuffer) Flush() {}
 
 // supportsStartTimestamps reports whether the client can decode chunks with start timestamps. This
 // is true for Prometheus 3.14 and later, and for Deucalion, which identifies itself as Prometheus
@@ -133,75 +177,4 @@ func supportsStartTimestamps(userAgent string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(userAgent, "Prometheus/%d.%d", &major, &minor)
 	return err == nil && (major == 0 || major > 3 || major == 3 && minor >= 14)
-}
-
-// remoteReadSelectors returns the selectors of a remote read request as text. It rejects regular
-// expressions that would need too much memory to compile, because remote read bypasses the PromQL
-// parser, which checks this for queries.
-func remoteReadSelectors(r *http.Request) (string, error) {
-	request, err := remote.DecodeReadRequest(r)
-	if err != nil {
-		return "", nil // Prometheus's handler reports the error.
-	}
-	var all []string
-	var limits query.Matchers
-	for _, q := range request.Queries {
-		for _, m := range q.Matchers {
-			// The enum values equal those of labels.MatchType.
-			if err := limits.Add(labels.MatchType(m.Type), m.Value); err != nil {
-				return "", err
-			}
-		}
-		if ms, err := remote.FromLabelMatchers(q.Matchers); err == nil {
-			all = append(all, (&parser.VectorSelector{LabelMatchers: ms}).String())
-		}
-	}
-	return strings.Join(all, " "), nil
-}
-
-// remoteReadConfig returns the configuration without external labels. Prometheus's handler supports
-// only equality matchers on them, so externalLabelsQueryable handles them instead.
-func (a *API) remoteReadConfig() config.Config {
-	conf := a.cfg.PrometheusConfig()
-	conf.GlobalConfig.ExternalLabels = labels.EmptyLabels()
-	return conf
-}
-
-// checkReadSize returns an error if a remote read request is too large to decode. A megabyte can
-// hold millions of empty matchers. Prometheus's handler reports malformed requests.
-func checkReadSize(compressed []byte) error {
-	size, err := snappy.DecodedLen(compressed)
-	if err != nil || size > largeBody {
-		return nil // Prometheus's handler rejects it without decoding it.
-	}
-	var cost query.ParseCost
-	cost.AddBytes(size)
-	if err := cost.Check(); err != nil {
-		return err
-	}
-	message, _ := snappy.Decode(nil, compressed)
-	const nesting = 2 // A request has queries, which have matchers.
-	addFields(&cost, message, nesting)
-	return cost.Check()
-}
-
-// addFields adds each field of a protobuf message to cost, and those of nesting further levels.
-func addFields(cost *query.ParseCost, message []byte, nesting int) {
-	for {
-		_, typ, length := protowire.ConsumeField(message)
-		if length < 0 {
-			return
-		}
-		var content []byte
-		if typ == protowire.BytesType {
-			_, _, tagLength := protowire.ConsumeTag(message)
-			content, _ = protowire.ConsumeBytes(message[tagLength:])
-		}
-		if nesting > 0 {
-			addFields(cost, content, nesting-1)
-			content = nil
-		}
-		cost.AddToken(string(content))
-		message = message[length:]
-	}
 }

@@ -4,18 +4,28 @@
 package api_test
 
 import (
+	"errors"
+	"fmt"
 	"io"
+	"log/slog"
+	"math"
+	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	golangsnappy "github.com/golang/snappy"
 	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
@@ -54,6 +64,58 @@ func TestRemoteReadWithoutLimit(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		t.Fatal("timed out waiting for the response")
 	}
+}
+
+func TestRemoteReadEqualsThatOfPrometheus(t *testing.T) {
+	const sampleLimit = 1500
+	i := newInstance(t, func(c *api.Config) {
+		c.RemoteRead.Samples, c.PrometheusConfig = sampleLimit, func() config.Config { return config.Config{} }
+	})
+	rnd, start := rand.New(rand.NewPCG(1, 0)), time.Now().UnixMilli()-1000
+	special := []float64{0, math.Copysign(0, -1), math.Float64frombits(value.StaleNaN), math.Inf(1), 1.5}
+	for n := range 12 {
+		s := prompb.TimeSeries{Labels: promLabels("__name__", fmt.Sprint("m", n%3), "id", fmt.Sprint(n))}
+		for at := start; at < start+1000; at += 1 + rnd.Int64N(8) {
+			switch {
+			case n%4 == 0 && at > start+500:
+				s.Histograms = append(s.Histograms, prompb.FromIntHistogram(at, tsdbutil.GenerateTestHistogram(at-start)))
+			case n%4 == 1 && at > start+800:
+				s.Histograms = append(s.Histograms, prompb.FromFloatHistogram(at, tsdbutil.GenerateTestFloatHistogram(at-start)))
+			default:
+				s.Samples = append(s.Samples, prompb.Sample{Timestamp: at, Value: special[rnd.IntN(len(special))]})
+			}
+		}
+		i.store(t, s)
+	}
+	stock := remote.NewReadHandler(slog.New(slog.DiscardHandler), nil, i.FSM.ExactQueryable(), func() config.Config { return config.Config{} }, sampleLimit, 1, 1<<20)
+	codes := map[int]int{}
+	for range 60 {
+		var request prompb.ReadRequest
+		for range rnd.IntN(4) {
+			from, name := start+rnd.Int64N(600)-100, []string{"m0", "m.", "none", "("}[rnd.IntN(7)/2]
+			request.Queries = append(request.Queries, &prompb.Query{
+				StartTimestampMs: from, EndTimestampMs: from + rnd.Int64N(1500),
+				Matchers: []*prompb.LabelMatcher{{Type: prompb.LabelMatcher_RE, Name: "__name__", Value: name}},
+			})
+		}
+		body, err := request.Marshal()
+		require.NoError(t, err)
+		text, want := string(snappy.Encode(nil, body)), httptest.NewRecorder()
+		stock.ServeHTTP(want, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(text)))
+		got := i.do(http.MethodPost, "/api/v1/read", text)
+		codes[got.code]++
+		require.Equal(t, want.Code, got.code, got.text)
+		require.Equal(t, want.Header().Get("Content-Type"), got.header.Get("Content-Type"))
+		if got.code != http.StatusOK {
+			require.Equal(t, want.Body.String(), got.text)
+			continue
+		}
+		wantMessage, wantErr := golangsnappy.Decode(nil, want.Body.Bytes())
+		gotMessage, gotErr := golangsnappy.Decode(nil, []byte(got.text))
+		require.NoError(t, errors.Join(wantErr, gotErr))
+		require.Equal(t, wantMessage, gotMessage)
+	}
+	require.Len(t, codes, 3, "responses by status: %v", codes)
 }
 
 func TestStreamedRemoteReadOfBucket(t *testing.T) {

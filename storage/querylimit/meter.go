@@ -12,9 +12,8 @@ import (
 
 // Footprint estimates how much memory a caller retains for the series that it selects.
 type Footprint struct {
-	// Series, Label and Sample are the bytes retained per series, per byte of labels and per
-	// sample. Sample is 0 if the caller retains no samples.
-	Series, Label, Sample int64
+	// Series and Label are the bytes retained per series and per byte of labels.
+	Series, Label int64
 }
 
 // Memory estimates for the endpoints of package api.
@@ -25,9 +24,9 @@ var (
 	// FederationFootprint is the estimate for /federate, whose encoder needs a whole metric family
 	// at once.
 	FederationFootprint = Footprint{Series: 1024, Label: 8}
-	// RemoteReadFootprint is the estimate for a non-streaming remote read, which holds the samples
-	// decoded, marshaled and compressed.
-	RemoteReadFootprint = Footprint{Series: 512, Label: 8, Sample: 72}
+	// RemoteReadFootprint is the estimate for a non-streaming remote read, which charges its
+	// samples itself.
+	RemoteReadFootprint = Footprint{Series: 512, Label: 8}
 	// StoreAPIFootprint is the estimate for the Thanos Store API, which sorts the series before
 	// sending them.
 	StoreAPIFootprint = Footprint{Series: 640, Label: 2}
@@ -40,7 +39,6 @@ type Meter struct {
 	ctx               context.Context
 	read              *Read
 	pending, reserved int64
-	it                chunkenc.Iterator
 }
 
 const (
@@ -58,12 +56,8 @@ func (m *Meter) Finish(x *Claim) error {
 	return m.read.reserveIncrement(m.ctx, x)
 }
 
-// add accounts for one series. If the caller retains samples, add counts them, which is cheap
-// compared with sending them.
+// add accounts for one series.
 func (m *Meter) add(s storage.Labels) error {
-	if series, ok := s.(storage.Series); ok && m.Sample > 0 {
-		m.addSamples(series)
-	}
 	return m.Charge(m.Series + m.Label*int64(s.Labels().ByteSize()))
 }
 
@@ -74,14 +68,6 @@ func (m *Meter) Charge(bytes int64) error {
 		return nil
 	}
 	return m.flush()
-}
-
-// addSamples adds the samples of s to the pending estimate.
-func (m *Meter) addSamples(s storage.Series) {
-	m.it = s.Iterator(m.it)
-	for t := m.it.Next(); t != chunkenc.ValNone; t = m.it.Next() {
-		m.pending += m.Sample * SampleBytes(m.it, t) / floatBytes
-	}
 }
 
 // SampleBytes returns the in-memory size of the iterator's current sample.
