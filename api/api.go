@@ -86,8 +86,7 @@ type Config struct {
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// Gatherer provides all metrics of the process. Besides /metrics, /api/v1/status/tsdb reads
-	// prometheus_tsdb_head_chunks from it.
+	// Gatherer provides all metrics of the process.
 	Gatherer prometheus.Gatherer
 }
 
@@ -110,7 +109,8 @@ type API struct {
 	previewing  atomic.Bool           // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
-	paths       []string // the patterns of all routes, which tests compare with the table of roles
+	local       *route.Router // the routes below /api/v1 that describe only this node
+	paths       []string      // the patterns of all routes, which tests compare with the table of roles
 }
 
 // New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
@@ -131,6 +131,7 @@ func newAPI(cfg Config) *API {
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		catalog:     bucket.NewCatalogReader(cfg.FSM),
+		local:       route.New(),
 	}
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
@@ -146,12 +147,11 @@ func (a *API) handler() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	local := route.New()
-	a.prometheus.Register(local)
-	local.Get(metricUsagePath, metricUsage{a}.serveLocal)
-	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
-	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
-	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
+	a.prometheus.Register(a.local)
+	a.local.Get(metricUsagePath, metricUsage{a}.serveLocal)
+	a.local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
+	a.local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
+	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
 	return a.recoverPanics(a.closeWhileUnready(a.authorize(a.withTracing(a.rejectCrossOrigin(routes))))), nil

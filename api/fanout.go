@@ -33,17 +33,16 @@ const (
 )
 
 // peerHandler serves other nodes' requests for state that is not replicated: each node scrapes its
-// own targets, and only one node evaluates rules. The paths are under /api/v1, and local
-// must describe only this node. No other paths are served, because peer requests bypass the
-// authentication in the web configuration.
-func (a fanout) peerHandler(local http.Handler) http.Handler {
-	limited := http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
+// own targets, and only one node evaluates rules. The paths are under /api/v1. No other paths are
+// served, because peer requests bypass the authentication in the web configuration.
+func (a fanout) peerHandler() http.Handler {
+	limited := http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, a.local))
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
 	admin(a).snapshotPeerRoutes(mux)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targetRoutes {
-		mux.Handle("GET /api/v1"+path, a.ownTargets(local))
+		mux.Handle("GET /api/v1"+path, a.ownTargets())
 	}
 	for _, path := range ruleRoutes {
 		list := a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP))

@@ -28,6 +28,7 @@ type exposition struct {
 	// server does not attach its own.
 	external []labels.Label
 	family   *dto.MetricFamily
+	previous []*dto.LabelPair // The labels of the latest sample.
 }
 
 func newExposition(enc expfmt.Encoder, format expfmt.Format, external labels.Labels) *exposition {
@@ -92,6 +93,11 @@ func (e *exposition) flush() error {
 func (e *exposition) labels(ls labels.Labels) []*dto.LabelPair {
 	out := make([]*dto.LabelPair, 0, ls.Len()+len(e.external))
 	add := func(l labels.Label) {
+		i := len(out)
+		if i < len(e.previous) && e.previous[i].GetName() == l.Name && e.previous[i].GetValue() == l.Value {
+			out = append(out, e.previous[i]) // Sorted series share most labels.
+			return
+		}
 		out = append(out, &dto.LabelPair{Name: proto.String(l.Name), Value: proto.String(l.Value)})
 	}
 	ls.Range(func(l labels.Label) {
@@ -104,6 +110,7 @@ func (e *exposition) labels(ls labels.Labels) []*dto.LabelPair {
 			add(l)
 		}
 	}
+	e.previous = out
 	return out
 }
 

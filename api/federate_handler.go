@@ -28,6 +28,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // federateConfig holds the dependencies and options of a federateHandler.
@@ -114,6 +116,7 @@ func (h *federateHandler) latestSamples(
 		return nil, nil, err
 	}
 	defer q.Close()
+	ctx = seriesutil.WithFlags(ctx, seriesutil.LatestOnly)
 	var sets []storage.SeriesSet
 	for _, matchers := range selectors {
 		sets = append(sets, q.Select(ctx, true, &storage.SelectHints{Start: mint, End: maxt}, matchers...))
@@ -125,9 +128,10 @@ func (h *federateHandler) latestSamples(
 		last = storage.NewMemoizedEmptyIterator(h.cfg.Lookback.Milliseconds())
 	)
 	for set.Next() {
-		it = set.At().Iterator(it)
+		series := set.At()
+		it = series.Iterator(it)
 		last.Reset(it)
-		s := promql.Sample{Metric: set.At().Labels()}
+		s := promql.Sample{Metric: series.Labels()}
 		found := latest(last, maxt, &s)
 		if err := last.Err(); err != nil {
 			return nil, set.Warnings(), err

@@ -60,11 +60,16 @@ func withPath(next http.Handler) http.Handler {
 
 // withCORSAndCompression adds the middleware that Prometheus applies to all of its API handlers.
 func (a *API) withCORSAndCompression(next http.HandlerFunc) http.HandlerFunc {
-	compressed := httputil.CompressionHandler{Handler: next}
+	compressed := withCompression(next)
 	return func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-		compressed.ServeHTTP(w, r)
+		compressed(w, r)
 	}
+}
+
+// withCompression offers the same encodings as Prometheus.
+func withCompression(next http.Handler) http.HandlerFunc {
+	return withPooledGzip(httputil.CompressionHandler{Handler: next}.ServeHTTP)
 }
 
 // handleOptions responds to OPTIONS requests outside /api/v1 with 200 and the allowed methods, as

@@ -55,6 +55,30 @@ func TestPooledGzip(t *testing.T) {
 	}
 }
 
+// Federation and /metrics write one metric family at a time, and promhttp deletes the encoding of an
+// error.
+func TestPooledGzipOfSmallWrites(t *testing.T) {
+	const line = "a_metric 1\n"
+	for _, lines := range []int{0, 1, 10_000} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("Accept-Encoding", "gzip")
+		withPooledGzip(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Del("Content-Encoding")
+			w.WriteHeader(http.StatusInternalServerError)
+			for range lines {
+				fmt.Fprint(w, line)
+			}
+		})(w, r)
+		require.Equal(t, "gzip", w.Result().Header.Get("Content-Encoding"))
+		require.Less(t, w.Body.Len(), minCompressedBytes)
+		body, err := gzip.NewReader(w.Body)
+		require.NoError(t, err)
+		text, err := io.ReadAll(body)
+		require.NoError(t, err)
+		require.Equal(t, strings.Repeat(line, lines), string(text))
+	}
+}
+
 func TestContentLength(t *testing.T) {
 	list := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusOK)

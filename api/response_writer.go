@@ -53,29 +53,42 @@ func newCompressorPool(level int) *sync.Pool {
 	return pool
 }
 
-// gzipResponse takes a compressor only at the first write, so that waiting queries hold none.
+// gzipResponse takes a compressor only when it has minCompressedBytes or ends, so that waiting
+// queries hold none.
 type gzipResponse struct {
 	http.ResponseWriter
+	start      []byte // The body before there is a compressor.
 	compressor *compressor
 }
 
+// WriteHeader restores the encoding, which promhttp removes from its errors.
+func (w *gzipResponse) WriteHeader(code int) {
+	w.Header().Set("Content-Encoding", "gzip")
+	w.ResponseWriter.WriteHeader(code)
+}
+
 func (w *gzipResponse) Write(p []byte) (int, error) {
+	if w.compressor == nil && len(w.start)+len(p) < minCompressedBytes {
+		w.start = append(w.start, p...)
+		return len(p), nil
+	}
 	if w.compressor == nil {
-		pool := fastCompressors
-		if len(p) < minCompressedBytes {
-			pool = storingCompressors
-		}
-		w.compressor = pool.Get().(*compressor)
-		w.compressor.out.Reset(w.ResponseWriter)
-		w.compressor.Reset(w.compressor.out)
+		w.begin(fastCompressors)
 	}
 	return w.compressor.Write(p)
+}
+
+func (w *gzipResponse) begin(pool *sync.Pool) {
+	w.compressor = pool.Get().(*compressor)
+	w.compressor.out.Reset(w.ResponseWriter)
+	w.compressor.Reset(w.compressor.out)
+	_, _ = w.compressor.Write(w.start) // It is only buffered.
 }
 
 // close ends the gzip stream. It ignores errors, which mean that the client has gone away.
 func (w *gzipResponse) close() {
 	if w.compressor == nil {
-		_, _ = w.Write(nil)
+		w.begin(storingCompressors)
 	}
 	c := w.compressor
 	_ = cmp.Or(c.Close(), c.out.Flush())

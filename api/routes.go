@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -26,6 +25,11 @@ var readRoutes = append([]string{"/query", "/query_range", "/query_exemplars", "
 // labelRoutes are the read routes that return labels and no samples.
 var labelRoutes = []string{
 	"/labels", "/label/:name/values", "/series", "/search/metric_names", "/search/label_names", "/search/label_values",
+}
+
+// statusRoutes are the other routes that clients poll, and whose responses Prometheus compresses.
+var statusRoutes = []string{
+	"/status/buildinfo", "/status/runtimeinfo", "/status/flags", "/status/tsdb/blocks", "/status/self_metrics", "/features", "/parse_query",
 }
 
 // router registers handlers and records their paths, which http.ServeMux cannot list.
@@ -64,6 +68,9 @@ func (a *API) routes() (http.Handler, error) {
 		if slices.Contains(readRoutes, name) && !strings.HasPrefix(name, "/search/") { // A search is streamed.
 			h = withPooledGzip(withContentLength(h))
 		}
+		if slices.Contains(statusRoutes, name) {
+			h = withPooledGzip(h)
+		}
 		if slices.Contains(readRoutes, name) {
 			h = a.read("/api/v1"+name, metricUsage{a}.recordLookups(name, h))
 		}
@@ -77,7 +84,7 @@ func (a *API) routes() (http.Handler, error) {
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
 		case "/status/tsdb":
-			h = a.withCardinality(h)
+			h = a.withCardinality(a.withCORSAndCompression(a.whenReady(a.tsdbStatus)))
 		case "/status/buildinfo":
 			if a.cfg.RuleGroups.Enable {
 				h = a.withCORSAndCompression(a.whenReady(a.buildInfoWithFeatures))
@@ -151,7 +158,7 @@ func (a *API) rootRoutes(mux router, prefix string) {
 	handle("/-/ready", a.ready)
 	handle("/ready", a.ready) // Mimir's path, which Pyrra requests before it uses the rules API.
 	metrics := promhttp.HandlerFor(a.cfg.Gatherer, promhttp.HandlerOpts{Registry: a.cfg.Registerer})
-	handle("/metrics", promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP)
+	handle("/metrics", withPooledGzip(promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP))
 }
 
 // dataRoutes registers the endpoints outside /api/v1 that read stored data.
@@ -159,14 +166,14 @@ func (a *API) dataRoutes(mux router, prefix string) {
 	handle := func(path, name string, h http.Handler) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
-	handle("/federate", "/federate", httputil.CompressionHandler{Handler: newFederateHandler(federateConfig{
+	handle("/federate", "/federate", withCompression(newFederateHandler(federateConfig{
 		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), querylimit.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,
 		Logger:         a.logger.With("component", "federation"),
 		Registerer:     a.cfg.Registerer,
-	})})
+	})))
 	if a.cfg.Pages.ConsoleTemplates != "" { // http.Dir would treat "" as the working directory.
 		handle("/consoles/{path...}", "/consoles/*filepath", withPath(http.HandlerFunc(pages{a}.console)))
 	}

@@ -4,14 +4,19 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/util/notifications"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
@@ -25,15 +30,41 @@ func (a *API) version(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
+// tsdbStatus replaces Prometheus's handler of /api/v1/status/tsdb, which gathers all metrics of the
+// process to learn the number of chunks.
+func (a *API) tsdbStatus(w http.ResponseWriter, r *http.Request) {
+	limit, err := strconv.Atoi(cmp.Or(r.FormValue("limit"), strconv.Itoa(defaultCardinalityLimit)))
+	if err != nil || limit < 1 {
+		respondError(w, badData(errors.New("limit must be a positive number")))
+		return
+	}
+	if limit > maxCardinalityLimit {
+		respondError(w, badData(fmt.Errorf("limit must not exceed %d", maxCardinalityLimit)))
+		return
+	}
+	s, err := a.cfg.FSM.Stats(model.MetricNameLabel, limit)
+	if err != nil {
+		respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+		return
+	}
+	top := s.IndexPostingStats
+	respond(w, v1.TSDBStatus{
+		HeadStats: v1.HeadStats{
+			NumSeries: s.NumSeries, NumLabelPairs: top.NumLabelPairs, ChunkCount: int64(a.cfg.FSM.Storage().MemtableChunks()),
+			MinTime: s.MinTime, MaxTime: s.MaxTime,
+		},
+		SeriesCountByMetricName:     v1.TSDBStatsFromIndexStats(top.CardinalityMetricsStats),
+		LabelValueCountByLabelName:  v1.TSDBStatsFromIndexStats(top.CardinalityLabelStats),
+		MemoryInBytesByLabelName:    v1.TSDBStatsFromIndexStats(top.LabelValueStats),
+		SeriesCountByLabelValuePair: v1.TSDBStatsFromIndexStats(top.LabelValuePairsStats),
+	})
+}
+
 // adminStats implements the methods of v1.TSDBAdminStats that the status handlers call. The
 // embedded interface is nil.
 type adminStats struct {
 	v1.TSDBAdminStats
 	fsm *fsm.FSM
-}
-
-func (s adminStats) Stats(label string, limit int) (*tsdb.Stats, error) {
-	return s.fsm.Stats(label, limit)
 }
 
 func (s adminStats) BlockMetas() ([]tsdb.BlockMeta, error) { return s.fsm.Storage().BlockMetas(), nil }

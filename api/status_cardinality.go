@@ -30,14 +30,14 @@ const (
 	defaultCardinalityLimit, maxCardinalityLimit = 10, 10000
 )
 
-// withCardinality passes a request to Prometheus's handler unless it has any of cardinalityParams.
-func (a *API) withCardinality(stock http.HandlerFunc) http.HandlerFunc {
+// withCardinality passes a request to plain unless it has any of cardinalityParams.
+func (a *API) withCardinality(plain http.HandlerFunc) http.HandlerFunc {
 	own := a.withCORSAndCompression(a.read("/api/v1/status/tsdb", a.cardinality))
 	return func(w http.ResponseWriter, r *http.Request) {
 		if slices.ContainsFunc(cardinalityParams, form(r).Has) {
 			own(w, r)
 		} else {
-			stock(w, r)
+			plain(w, r)
 		}
 	}
 }

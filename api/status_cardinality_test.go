@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -86,6 +87,26 @@ func TestCardinalityWarnings(t *testing.T) {
 	require.Contains(t, fmt.Sprint(i.get(tsdbStatus + "start=0").json(t)["warnings"]), "object storage")
 	require.NotContains(t, i.get(fmt.Sprint(tsdbStatus, "start=", last)).text, "warnings")
 	require.Contains(t, i.get(tsdbStatus+`match[]={dc="x"}`).text, "external label")
+}
+
+func TestTSDBStatusWithoutSelection(t *testing.T) {
+	var cfg api.Config
+	i := newInstance(t, func(c *api.Config) { cfg = *c })
+	at := time.Now()
+	i.store(t, floats(at, 1, "__name__", "m", "id", "1"), floats(at, 1, "__name__", "m", "id", "2"))
+	require.JSONEq(t, fmt.Sprintf(`{"status":"success","data":{
+		"headStats":{"numSeries":2,"numLabelPairs":3,"chunkCount":2,"minTime":%[1]d,"maxTime":%[1]d},
+		"seriesCountByMetricName":[{"name":"m","value":2}],"labelValueCountByLabelName":[{"name":"id","value":2}],
+		"memoryInBytesByLabelName":[{"name":"__name__","value":22}],"seriesCountByLabelValuePair":[{"name":"__name__=m","value":2}]}}`,
+		at.UnixMilli()), i.get(tsdbStatus+"limit=1").text)
+	stock := api.StockHandler(cfg)
+	for _, limit := range []string{"0", "-1", "x", "10001"} {
+		want := httptest.NewRecorder()
+		stock.ServeHTTP(want, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/status/tsdb?limit="+limit, nil))
+		got := i.get(tsdbStatus + "limit=" + limit)
+		require.Equal(t, want.Code, got.code)
+		require.JSONEq(t, want.Body.String(), got.text)
+	}
 }
 
 func TestCardinalityReservesMemory(t *testing.T) {

@@ -8,7 +8,8 @@ package api
 //
 // Prometheus's handlers build a whole response in memory, and cannot be paused. So a node calls them
 // once for each small TargetBatch of its targets, and sends each response as a frame. The node that
-// serves the client copies the targets from these responses without decoding their labels.
+// serves the client copies the targets from these responses without decoding their labels. It gets
+// its own responses without a connection.
 //
 // The nodes learn of a move at different times, so each also sends the targets that have just left
 // it, and the merge keeps the entry with the latest scrape (targetlist_moves.go).

@@ -20,6 +20,9 @@ import (
 // stream.
 const FrameContentType = "application/vnd.deucalion.target-frames"
 
+// statusShare marks the frame with the result of Scraper.Share, which follows a list.
+const statusShare = 1
+
 const (
 	frameHeaderBytes = 6
 	maxResponseBytes = 256 << 20
@@ -44,6 +47,13 @@ func (w *FrameWriter) WriteHeader(status int) { w.status = status }
 func (w *FrameWriter) Write(p []byte) (int, error) {
 	w.body = append(w.body, p...)
 	return len(p), nil
+}
+
+// take returns the recorded response instead of sending it.
+func (w *FrameWriter) take() (status int, body []byte) {
+	status, body = w.status, w.body
+	w.status, w.body = 0, nil
+	return status, body
 }
 
 // Send writes the recorded response as a frame. If there is none, it ends the stream.

@@ -24,7 +24,10 @@ func FormerTargets(current *TargetBatch, recent map[string][]*scrape.Target) *Ta
 		for _, t := range current.active[pool] {
 			isCurrent[t] = true
 		}
-		former.active[pool] = slices.DeleteFunc(targets, func(t *scrape.Target) bool { return isCurrent[t] })
+		targets = slices.DeleteFunc(targets, func(t *scrape.Target) bool { return isCurrent[t] })
+		if len(targets) > 0 {
+			former.active[pool] = targets
+		}
 	}
 	return former
 }

@@ -24,7 +24,8 @@ type Scraper interface {
 	RecentTargets() map[string][]*scrape.Target
 	DiscoveredLabels(pool string) iter.Seq[labels.Labels]
 	DiscoveryErrors() map[string][]string
-	ListWarnings(ctx context.Context, nodes []string, start time.Time, pool string, metadata bool) []string
+	Share(start time.Time, pool string) []byte
+	ListWarnings(ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, pool string, metadata bool) []string
 }
 
 // maxConcurrentCollections limits how many requests of one queue are collected at once.
@@ -59,8 +60,8 @@ func (a *API) targets(path string) http.HandlerFunc {
 		}
 	}))
 	// There are two queues, so that the web UI does not wait for clients that list all targets.
-	complete := a.inTurns(maxConcurrentCollections, withPooledGzip(serve))
-	narrowed := a.inTurns(maxConcurrentCollections, withPooledGzip(serve))
+	complete := a.inTurns(maxConcurrentCollections, serve)
+	narrowed := a.inTurns(maxConcurrentCollections, serve)
 	return a.withAdmission("/api/v1"+path, queryText, func(w http.ResponseWriter, r *http.Request) {
 		if slices.ContainsFunc(narrowingParams, form(r).Has) {
 			narrowed(w, r)

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -17,7 +18,11 @@ import (
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
-var errSilentNode = errors.New("timed out waiting for its response")
+var (
+	errSilentNode = errors.New("timed out waiting for its response")
+	// errCollected ends the responses of a node whose collector wants no more.
+	errCollected = errors.New("no more responses are needed")
+)
 
 // collector receives the successful responses of one node, until it wants no more. They are not
 // redacted.
@@ -33,41 +38,45 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	defer task.Yield(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
-	c := &collection{api: a, uri: "/api/v1" + r.URL.Path + "?" + r.URL.RawQuery}
+	c := &collection{api: a, url: r.URL, shares: map[string][]byte{}}
 	ids, start := fanout{a}.members(), time.Now()
 	nodes, failures, err := askAll(ids, func(id string) (C, error) {
 		into := newCollector(id)
-		return into, c.fetch(ctx, id, into)
+		err := c.fetch(ctx, id, into)
+		if errors.Is(err, errCollected) {
+			return into, nil
+		}
+		return into, err
 	})
 	var warnings []string
 	for _, failure := range failures {
 		warnings = append(warnings, failure.Error())
 	}
 	err = cmp.Or(c.refused, querylimit.FromContext(ctx).Err(), err)
-	if err == nil && len(failures) == 0 {
-		warnings = a.movingTargetWarnings(r, ids, start)
+	pool, listsTargets := listedPool(r.URL)
+	if err == nil && len(failures) == 0 && listsTargets { // Moving targets may still be missing.
+		warnings = a.cfg.Scraper.ListWarnings(r.Context(), ids, c.shares, start, pool, r.URL.Path == "/targets/metadata")
 	}
 	return nodes, warnings, err
 }
 
-// movingTargetWarnings describes what a list may lack although all live nodes have responded.
-func (a *API) movingTargetWarnings(r *http.Request, nodes []string, start time.Time) []string {
-	switch r.URL.Path {
-	case "/targets":
-		return a.cfg.Scraper.ListWarnings(r.Context(), nodes, start, r.URL.Query().Get("scrapePool"), false)
-	case "/targets/metadata":
-		return a.cfg.Scraper.ListWarnings(r.Context(), nodes, start, "", true)
+// listedPool returns the scrape pool whose targets a request lists, or "" for all. It returns false
+// for the routes that describe the pools, which every node has.
+func listedPool(u *url.URL) (pool string, listsTargets bool) {
+	if u.Path == "/targets" {
+		return u.Query().Get("scrapePool"), true
 	}
-	return nil // Every node has all scrape pools.
+	return "", u.Path == "/targets/metadata"
 }
 
 // collection is the state of one call of collect.
 type collection struct {
 	api *API
-	uri string
+	url *url.URL // below /api/v1
 
-	mu      sync.Mutex // serializes the use of the request's querylimit.Read, and protects refused
-	refused error      // why memory could not be reserved
+	mu      sync.Mutex        // serializes the use of the request's querylimit.Read, and protects the fields below
+	refused error             // why memory could not be reserved
+	shares  map[string][]byte // the frames with statusShare, by node
 }
 
 // reserve reserves the memory for a response of the given size, and for the index of its entries.
@@ -80,23 +89,40 @@ func (c *collection) reserve(ctx context.Context, size int) error {
 	return c.refused
 }
 
-// fetch passes the responses of one node to a collector. Only silence is limited, because the time
-// for the whole list depends on its length and on the load.
+// fetch passes the responses of one node to a collector.
 func (c *collection) fetch(ctx context.Context, id string, into collector) error {
+	ctx, task := c.api.schedule(ctx, querylimit.FromContext(ctx))
+	defer task.End()
+	if id != c.api.id {
+		return c.fetchFromPeer(ctx, id, into)
+	}
+	stream := c.api.newTargetStream(ctx, c.url, func(frame *FrameWriter) error {
+		status, body := frame.take()
+		task.Release()
+		if err := c.reserve(ctx, len(body)); err != nil {
+			return err
+		}
+		return addResponse(ctx, into, status, body)
+	})
+	stream.withMoves = true
+	task.Yield(ctx)
+	c.api.sendOwnTargets(stream)
+	return stream.err
+}
+
+// fetchFromPeer limits only silence, because the time for the whole list depends on its length and
+// on the load.
+func (c *collection) fetchFromPeer(ctx context.Context, id string, into collector) error {
 	requestCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := peerTimeout
-	if id == c.api.id { // This node can only be slow, not dead.
-		timeout = stallTimeout
-	}
-	silence := time.AfterFunc(timeout, func() { cancel(errSilentNode) })
+	silence := time.AfterFunc(peerTimeout, func() { cancel(errSilentNode) })
 	header := http.Header{headerTargetFrames: {"1"}, headerTargetMoves: {"1"}}
-	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, c.uri, header, nil)
+	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, "/api/v1"+c.url.Path+"?"+c.url.RawQuery, header, nil)
 	silence.Stop()
 	if err == nil {
 		defer resp.Body.Close()
 		resp.Body = watchedBody{resp.Body, silence}
-		err = c.read(ctx, resp, into)
+		err = c.read(ctx, id, resp, into)
 	}
 	if err != nil {
 		return cmp.Or(context.Cause(requestCtx), err)
@@ -104,28 +130,40 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 	return nil
 }
 
-func (c *collection) read(ctx context.Context, resp *http.Response, into collector) error {
-	ctx, task := c.api.schedule(ctx, querylimit.FromContext(ctx))
-	defer task.End()
+func (c *collection) read(ctx context.Context, id string, resp *http.Response, into collector) error {
 	responses := FrameReader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
 	for {
 		status, body, err := responses.Next()
 		if err != nil || status == 0 {
 			return err
 		}
-		if status != http.StatusOK {
-			return peerError(status, body)
+		if status == statusShare {
+			c.mu.Lock()
+			c.shares[id] = body
+			c.mu.Unlock()
+			continue
 		}
-		task.Yield(ctx)
-		if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
-			body = bytes.ToValidUTF8(body, []byte("\uFFFD"))
-		}
-		more, err := into.Add(body)
-		if err != nil || !more {
+		if err := addResponse(ctx, into, status, body); err != nil {
 			return err
 		}
-		task.Release()
+		querylimit.TaskFromContext(ctx).Release()
 	}
+}
+
+// addResponse passes one response to a collector, once it is the turn of the task in ctx.
+func addResponse(ctx context.Context, into collector, status int, body []byte) error {
+	if status != http.StatusOK {
+		return peerError(status, body)
+	}
+	querylimit.TaskFromContext(ctx).Yield(ctx)
+	if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
+		body = bytes.ToValidUTF8(body, []byte("\uFFFD"))
+	}
+	more, err := into.Add(body)
+	if err == nil && !more {
+		return errCollected
+	}
+	return err
 }
 
 // watchedBody fires a timer if a read blocks for stallTimeout.

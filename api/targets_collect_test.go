@@ -200,7 +200,7 @@ func TestTargetsOfSlowAndFailingNodes(t *testing.T) {
 		i, c := newTwinCluster(t)
 		c.delay = 10 * time.Second
 		got := i.get("/api/v1/targets")
-		require.Len(t, decodeTargets(t, got.text).DroppedTargets, 600, "a node waits longer for itself")
+		require.Len(t, decodeTargets(t, got.text).DroppedTargets, 600, "a node does not call itself")
 		require.Equal(t, []any{"node twin: timed out waiting for its response"}, got.json(t)["warnings"])
 
 		pause := 2 * time.Second
@@ -208,14 +208,18 @@ func TestTargetsOfSlowAndFailingNodes(t *testing.T) {
 		require.Len(t, decodeTargets(t, i.get("/api/v1/targets").text).DroppedTargets, 1200)
 
 		pause = time.Minute
-		requireUnavailable(t, i.get("/api/v1/targets"), "node solo: timed out")
+		got = i.get("/api/v1/targets")
+		require.Len(t, decodeTargets(t, got.text).DroppedTargets, 600)
+		require.Equal(t, []any{"node twin: timed out waiting for its response"}, got.json(t)["warnings"])
 
 		const endFrameBytes = 7
 		c.body = func(_ context.Context, r io.Reader) io.Reader {
 			text, _ := io.ReadAll(r)
 			return strings.NewReader(string(text[:len(text)-endFrameBytes]))
 		}
-		requireUnavailable(t, i.get("/api/v1/targets"), "node twin: EOF")
+		got = i.get("/api/v1/targets")
+		require.Len(t, decodeTargets(t, got.text).DroppedTargets, 600)
+		require.Equal(t, []any{"node twin: EOF"}, got.json(t)["warnings"])
 	})
 }
 

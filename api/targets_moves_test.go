@@ -25,9 +25,10 @@ import (
 )
 
 type fakeScraper struct {
-	recent     []*scrape.Target // Of the pool j.
-	discovered []labels.Labels
-	errs       map[string][]string
+	recent      []*scrape.Target // Of the pool j.
+	discovered  []labels.Labels
+	errs        map[string][]string
+	checkShares func(map[string][]byte)
 }
 
 func (s *fakeScraper) RecentTargets() map[string][]*scrape.Target {
@@ -39,7 +40,12 @@ func (s *fakeScraper) DiscoveredLabels(string) iter.Seq[labels.Labels] {
 }
 func (s *fakeScraper) DiscoveryErrors() map[string][]string { return s.errs }
 
-func (*fakeScraper) ListWarnings(context.Context, []string, time.Time, string, bool) []string {
+func (*fakeScraper) Share(_ time.Time, pool string) []byte { return []byte("share of " + pool) }
+
+func (s *fakeScraper) ListWarnings(_ context.Context, _ []string, shares map[string][]byte, _ time.Time, _ string, _ bool) []string {
+	if s.checkShares != nil {
+		s.checkShares(shares)
+	}
 	return nil
 }
 
@@ -104,6 +110,19 @@ func TestFormerTargetsAreSentOnlyOnRequest(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(frames), `"activeTargets":[]`)
 	require.NotContains(t, string(frames), "refused")
+	require.NotContains(t, string(frames), "share of")
+}
+
+func TestPeersSendTheirSharesWithTheList(t *testing.T) {
+	simulateTargets(t, func(t *testing.T) {
+		i, c := newTwinCluster(t)
+		var got map[string][]byte
+		c.config.Scraper.(*fakeScraper).checkShares = func(shares map[string][]byte) { got = shares }
+		for path, want := range map[string]string{"targets?scrapePool=a": "share of a", "targets/metadata": "share of "} {
+			require.Equal(t, http.StatusOK, i.get("/api/v1/"+path).code)
+			require.Equal(t, map[string][]byte{"twin": []byte(want)}, got)
+		}
+	})
 }
 
 func TestDiscoveryErrorsOfAllNodes(t *testing.T) {

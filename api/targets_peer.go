@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"net/url"
 	"time"
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
@@ -15,8 +16,8 @@ import (
 // headerTargetFrames asks a node for a response of FrameContentType. Only 0.8.0 needs it.
 const headerTargetFrames = "X-Deucalion-Target-Frames"
 
-// headerTargetMoves asks a node to add the targets that have just left it. 0.8.0 does not ask, because
-// it would list them twice.
+// headerTargetMoves asks a node to add the targets that have just left it, and a frame with
+// statusShare. 0.8.0 does not ask, because it would list those targets twice.
 const headerTargetMoves = "X-Deucalion-Target-Moves"
 
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
@@ -24,8 +25,8 @@ type targetBatchKey struct{}
 
 var _ v1.TargetRetriever = (*TargetBatch)(nil)
 
-// ownTargets serves one of targetRoutes to another node. stock has Prometheus's handlers.
-func (a *API) ownTargets(stock http.Handler) http.Handler {
+// ownTargets serves one of targetRoutes to another node.
+func (a *API) ownTargets() http.Handler {
 	return http.StripPrefix("/api/v1", a.whenReady(a.inTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
 		// The header goes out first, so that the caller can tell a busy node from a dead one.
 		w.Header().Set("Content-Type", FrameContentType)
@@ -33,9 +34,14 @@ func (a *API) ownTargets(stock http.Handler) http.Handler {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(listTimeout)) // Fails only without a connection.
 		_ = control.Flush()
-		stream := &targetStream{w: w, r: r.Clone(r.Context()), stock: stock}
-		stream.r.Header.Del("Accept-Encoding")
+		stream := a.newTargetStream(r.Context(), r.URL, func(frame *FrameWriter) error { return frame.Send(w) })
+		stream.withMoves = r.Header.Get(headerTargetMoves) != ""
+		start := time.Now()
 		a.sendOwnTargets(stream)
+		pool, listsTargets := listedPool(r.URL)
+		if stream.withMoves && listsTargets {
+			stream.sendShare(a.cfg.Scraper.Share(start, pool))
+		}
 		if stream.err == nil {
 			_ = stream.frames.Send(w) // The caller reports a stream that lacks this end.
 		}
@@ -44,11 +50,18 @@ func (a *API) ownTargets(stock http.Handler) http.Handler {
 
 // targetStream sends the frames of one response. After an error, it sends nothing.
 type targetStream struct {
-	w      http.ResponseWriter
-	r      *http.Request
-	stock  http.Handler
-	frames FrameWriter
-	err    error
+	r         *http.Request
+	stock     http.Handler
+	withMoves bool // See headerTargetMoves.
+	frames    FrameWriter
+	send      func(*FrameWriter) error
+	err       error
+}
+
+// newTargetStream drops the headers of the request, so that Prometheus's handlers write plain JSON.
+func (a *API) newTargetStream(ctx context.Context, u *url.URL, send func(*FrameWriter) error) *targetStream {
+	r := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: u.Path, RawQuery: u.RawQuery}, Header: http.Header{}}
+	return &targetStream{r: r.WithContext(ctx), stock: a.local, send: send}
 }
 
 // sendBatches sends the response of Prometheus's handler for each batch.
@@ -62,14 +75,21 @@ func (s *targetStream) sendStock(targets v1.TargetRetriever) {
 	s.err = cmp.Or(s.err, s.r.Context().Err())
 	if s.err == nil {
 		s.stock.ServeHTTP(&s.frames, s.r.WithContext(context.WithValue(s.r.Context(), targetBatchKey{}, targets)))
-		s.err = s.frames.Send(s.w)
+		s.err = s.send(&s.frames)
 	}
 }
 
 func (s *targetStream) sendData(data any) {
 	if s.err == nil {
 		respond(&s.frames, data)
-		s.err = s.frames.Send(s.w)
+		s.err = s.send(&s.frames)
+	}
+}
+
+func (s *targetStream) sendShare(share []byte) {
+	if s.err == nil {
+		s.frames.status, s.frames.body = statusShare, share
+		s.err = s.send(&s.frames)
 	}
 }
 
@@ -109,7 +129,7 @@ func (a *API) sendTargetList(s *targetStream) {
 		s.sendData(DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
 	}
 	send(current)
-	if s.r.Header.Get(headerTargetMoves) != "" {
+	if s.withMoves && len(former.active) > 0 {
 		s.sendData(FormerMarker)
 		send(former)
 	}

@@ -20,6 +20,21 @@ type metrics struct {
 	compactor                                                           *tsdb.CompactorMetrics
 }
 
+// MemtableChunks returns the number of chunks in all memtables.
+func (s *storeState) MemtableChunks() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.memtableChunksLocked()
+}
+
+func (s *storeState) memtableChunksLocked() (n int) {
+	for _, m := range s.memtablesLocked() {
+		_, chunks := m.Counts()
+		n += chunks
+	}
+	return n
+}
+
 // newMetrics registers the metrics of a store. The gauges read the store at scrape time, so they
 // cannot drift from its state.
 func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
@@ -46,12 +61,8 @@ func newMetrics(reg prometheus.Registerer, s *storeState) *metrics {
 		n, _ := s.active.Counts()
 		return float64(n)
 	})
-	gauge("chunks", "Number of chunks in all memtables.", func(s *storeState) (n float64) {
-		for _, m := range s.memtablesLocked() {
-			_, chunks := m.Counts()
-			n += float64(chunks)
-		}
-		return n
+	gauge("chunks", "Number of chunks in all memtables.", func(s *storeState) float64 {
+		return float64(s.memtableChunksLocked())
 	})
 	gauge("frozen_memtables", "Number of frozen memtables waiting to be flushed.", func(s *storeState) float64 {
 		return float64(len(s.frozen))

@@ -5,16 +5,17 @@ package scrape
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
 // The list of all targets is put together from the nodes' shares, which change at different times.
@@ -103,11 +104,20 @@ func (s *schedule) share(q shareQuery) (report shareReport) {
 	return report
 }
 
+// Share describes the targets of a job, or of all jobs if it is empty, that this node has had since
+// start. A node sends it after its list, which saves ListWarnings a second round trip.
+func (s *Scraper) Share(start time.Time, job string) []byte {
+	text, _ := json.Marshal(s.schedule.share(shareQuery{Period: time.Since(start), Job: job})) // It has only numbers.
+	return text
+}
+
 // ListWarnings describes what may be wrong with a list of the targets of a job, or of all jobs if it
 // is empty, that the given nodes have returned since start. If metadata is set, the list is that of
-// the targets' metadata.
-func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.Time, job string, metadata bool) (warnings []string) {
-	reports, err := s.askShares(ctx, nodes, start, job)
+// the targets' metadata. shares has the results of Share by node, and the other nodes are asked.
+func (s *Scraper) ListWarnings(
+	ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, job string, metadata bool,
+) (warnings []string) {
+	reports, err := s.askShares(ctx, nodes, shares, start, job)
 	if err != nil {
 		return []string{"targets may be missing: " + err.Error()}
 	}
@@ -130,20 +140,22 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 	return warnings
 }
 
-func (s *Scraper) askShares(ctx context.Context, nodes []string, start time.Time, job string) ([]shareReport, error) {
-	reports, errs := make([]shareReport, len(nodes)), make([]error, len(nodes))
-	var requests sync.WaitGroup
-	for i, id := range nodes {
-		requests.Go(func() {
-			q := shareQuery{Period: time.Since(start), Job: job}
-			if id == s.cluster.Roster.ID() {
-				reports[i] = s.schedule.share(q)
-			} else if err := s.peers.call(ctx, cluster.Member{ID: id}, sharePath, q, &reports[i]); err != nil {
-				errs[i] = fmt.Errorf("node %s: %w", id, err)
-			}
-		})
-	}
-	requests.Wait()
+func (s *Scraper) askShares(ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, job string) ([]shareReport, error) {
+	reports, errs := peers.AskAll(nodes, func(id string) (report shareReport, err error) {
+		q := shareQuery{Period: time.Since(start), Job: job}
+		switch {
+		case id == s.cluster.Roster.ID():
+			report = s.schedule.share(q)
+		case shares[id] != nil:
+			err = json.Unmarshal(shares[id], &report)
+		default:
+			err = s.peers.call(ctx, cluster.Member{ID: id}, sharePath, q, &report)
+		}
+		if err != nil {
+			err = fmt.Errorf("node %s: %w", id, err)
+		}
+		return report, err
+	})
 	return reports, errors.Join(errs...)
 }
 

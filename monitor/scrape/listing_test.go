@@ -16,15 +16,18 @@ func TestFailingTargetsStayListed(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.respond(refused, c.nodes...)
 		for end := time.Now().Add(turnPeriod + 4*fakeInterval); time.Now().Before(end); time.Sleep(70 * time.Millisecond) {
-			start, listed := time.Now(), map[uint64]bool{}
+			start, listed, shares := time.Now(), map[uint64]bool{}, map[string][]byte{}
 			for _, n := range c.nodes {
+				shares[n.cluster.Roster.ID()] = n.Share(start, "")
 				for _, target := range n.RecentTargets()["j"] {
 					listed[targetHash(target)] = true
 				}
 			}
 			require.Len(c.t, listed, c.targets)
 			time.Sleep(30 * time.Millisecond) // Targets also move during a request.
-			require.Empty(c.t, c.nodes[0].ListWarnings(c.t.Context(), []string{"n1", "n2", "n3"}, start, "", false))
+			for _, sent := range []map[string][]byte{shares, nil} {
+				require.Empty(c.t, c.nodes[0].ListWarnings(c.t.Context(), []string{"n1", "n2", "n3"}, sent, start, "", false))
+			}
 		}
 	})
 }

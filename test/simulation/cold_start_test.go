@@ -62,7 +62,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 			start := time.Now()
 			require.NoError(w, []*machine{leader, s.followers[1]}[up%2].appendSmall())
 			require.Less(w, time.Since(start), longestWait, "the wait of a write")
-			warnings = append(warnings, w.machines[0].running.Load().scrapes.ListWarnings(w.Context(), []string{"n1", "n2", "n3"}, time.Now(), "", false)...)
+			warnings = append(warnings, w.machines[0].running.Load().scrapes.ListWarnings(w.Context(), []string{"n1", "n2", "n3"}, nil, time.Now(), "", false)...)
 			waiting, up = max(waiting, w.sum("deucalion_scrape_waiting_targets")), leader.count(`up{job="large"} == 1`)
 		}
 		require.Greater(w, waiting, float64(largeTargets/3))
