@@ -83,3 +83,11 @@ func (s *storeState) loadBlock(dir string, f blocks.Files) (*block, error) {
 // numTombstones returns the number of deleted ranges in the block. An unresolved delete counts as
 // one, because the series that it matches are not known yet.
 func (g deleteState) numTombstones() uint64 { return g.tombs.N + uint64(len(g.deletes)) }
+
+// rank returns tier.rank for the block.
+func (g deleteState) rank() uint64 {
+	if g.dedup == nil {
+		return 0
+	}
+	return g.dedup.rank
+}

@@ -45,6 +45,7 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 		fresh = append(fresh, b)
 	}
 	s.freezeIfOverlapping(fresh)
+	s.active.ClearGaps()
 	existing, err := s.existingQueriers(fresh)
 	if err != nil {
 		return undo(err)

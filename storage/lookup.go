@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/storage/memtable"
 )
 
 // Lookup returns the sample of series ls at timestamp t, searching all tiers. A stale marker may be
@@ -21,130 +23,66 @@ import (
 // r is the Ref of the series and may be nil. It speeds up the lookup in the active memtable. Lookup
 // is safe for concurrent use, but r must not be modified during the call.
 func (s *storeState) Lookup(r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
-	x, _, found, err = s.lookup(r, ls, t, t)
-	return x, found, err
+	return s.lookup(&memtable.Gaps{}, r, ls, t)
 }
 
-// Gap remembers a time range in which the series that was looked up last has no samples. A backlog
-// has many consecutive samples per series, and each would otherwise need a search of all tiers. The
-// zero value is empty.
+// Gap remembers timestamps at which the series that was looked up last has no samples, for a request
+// with many consecutive samples per series. The zero value is empty.
 type Gap struct {
-	series    labels.Labels
-	after, to int64
+	series labels.Labels
+	gaps   memtable.Gaps
 }
 
-// gapReach is how far LookupWith looks ahead, in milliseconds.
-const gapReach = 3600_000
-
-// LookupWith is like Lookup, but uses and updates g. It may miss samples that were committed after
-// the first use of g. ls must not be modified while g is in use.
+// LookupWith is like Lookup, for a sample of a backlog. One search also rules out the timestamps that
+// follow t, and g and the active memtable remember them. It may miss samples that were committed
+// after the first use of g, and ls must not be modified while g is in use. Only the apply goroutine
+// may pass a Ref.
 func (s *storeState) LookupWith(g *Gap, r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
-	if g.after < t && t <= g.to && labels.Equal(g.series, ls) {
-		return Sample{}, false, nil
-	}
-	x, to, found, err := s.lookup(r, ls, t, max(t, t+gapReach))
-	*g = Gap{ls, t, to}
-	return x, found, err
-}
-
-// lookup is Lookup. It also returns a time in [t, maxt] such that the series has no samples after t
-// and up to that time.
-func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, emptyTo int64, found bool, err error) {
-	if t < s.cutoff.Load() {
-		return Sample{}, t, false, nil
-	}
-	if v, ok := s.newestFloat(r, t); ok {
-		return Sample{T: t, V: v}, t, true, nil
-	}
-	maxt, inMemtable, inBlock := s.narrow(r, ls, t, maxt)
-	if !inMemtable && !inBlock {
-		return Sample{}, maxt, false, nil
-	}
-	_, ts, readers, err := s.openTiersIf(retained, t, maxt, func(x tier) bool {
-		if x.m != nil && !inMemtable {
-			return false
-		}
-		if x.mint > t { // It is not searched, so the range must end before it.
-			maxt = min(maxt, x.mint-1)
-		}
-		return x.mint <= t
-	})
-	for i := len(readers) - 1; i >= 0 && err == nil && !found; i-- { // Newest tier first.
-		x, emptyTo, found, err = readers[i].lookup(r.in(ts[i].m), ls, t)
-		maxt = min(maxt, emptyTo)
-		// Most lookups find nothing, and a tier can have thousands of unresolved deletes.
-		if found && hides(ts[i].deletes, ls, t) {
-			x, found = Sample{}, false
-		}
-	}
-	_ = closeTiers(ts, readers)
-	if err != nil {
-		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, markUnreadable(err))
-	}
-	return x, maxt, found, nil
-}
-
-// newestFloat is a shortcut for the samples of a retried entry. Retries come when the cluster is
-// overloaded, so they must not cost more than the first attempt.
-func (s *storeState) newestFloat(r *Ref, t int64) (v float64, ok bool) {
 	s.mu.RLock()
 	m := s.active
-	ref := r.in(m)
-	usable := ref != 0 && !s.closed && len(m.deletes) == 0
 	s.mu.RUnlock()
-	if !usable {
-		return 0, false
+	ref := r.in(m)
+	if ref != 0 && m.InGaps(ref, t) || g.gaps.Has(t) && labels.Equal(g.series, ls) {
+		return Sample{}, false, nil
 	}
-	return m.FloatAt(ref, t)
-}
-
-// narrow reports which kinds of tiers may have a sample of series ls at t. It opens no readers, which
-// would be most of the cost of a late sample. It also lowers maxt, so that the tiers that it has ruled
-// out have no sample of the series after t and up to that time.
-func (s *storeState) narrow(r *Ref, ls labels.Labels, t, maxt int64) (emptyTo int64, inMemtable, inBlock bool) {
-	s.mu.RLock()
-	if s.closed {
-		s.mu.RUnlock()
-		return maxt, true, true // Opening the tiers reports the error.
-	}
-	for _, b := range s.blocks {
-		if t < b.MinTime() {
-			maxt = min(maxt, b.MinTime()-1)
-		} else if t < b.MaxTime() {
-			inBlock = true
+	isWriter := ref != 0
+	if r == nil && m != nil && m.HasGaps() {
+		r = &Ref{m.gen, uint32(m.Find(ls))}
+		if m.InGaps(r.in(m), t) {
+			return Sample{}, false, nil
 		}
 	}
-	memtables := append(make([]*memtableTier, 0, 4), s.frozen...) // The capacity keeps it on the stack.
-	if s.active != nil {
-		memtables = append(memtables, s.active)
+	*g = Gap{ls, memtable.GapsFrom(t)}
+	x, found, err = s.lookup(&g.gaps, r, ls, t)
+	if isWriter && g.gaps.Has(t) {
+		m.SetGaps(ref, g.gaps)
 	}
-	for _, m := range memtables {
-		m.acquire()
-	}
-	s.mu.RUnlock() // The first search by labels builds an index, which must not block others.
-
-	for _, m := range memtables {
-		next, err := m.nextTime(r, ls, t)
-		m.release()
-		if next == t || err != nil {
-			inMemtable = true
-		} else {
-			maxt = min(maxt, next-1)
-		}
-	}
-	return maxt, inMemtable, inBlock
+	return x, found, err
 }
 
-// nextTime returns t if series ls has a sample at t, even a deleted one. Otherwise it returns a later
-// time before which the series has none.
-func (m *memtableTier) nextTime(r *Ref, ls labels.Labels, t int64) (int64, error) {
-	switch mint, maxt := m.Bounds(); {
-	case t > maxt:
-		return math.MaxInt64, nil
-	case t < mint:
-		return mint, nil
+// lookup is Lookup. It also removes the timestamps from gaps at which the series may have a sample.
+// gaps must be empty or start at t.
+func (s *storeState) lookup(gaps *memtable.Gaps, r *Ref, ls labels.Labels, t int64) (x Sample, found bool, err error) {
+	if t < s.cutoff.Load() {
+		*gaps = memtable.Gaps{}
+		return Sample{}, false, nil
 	}
-	return m.NextTime(r.in(m), ls, t)
+	q := searches.Get().(*sampleSearch)
+	defer q.release()
+	q.ls, q.t, q.gaps = ls, t, *gaps
+	err = s.pinTiers(q)
+	if err == nil {
+		found, err = q.run(r)
+	}
+	if err != nil {
+		*gaps = memtable.Gaps{}
+		return Sample{}, false, fmt.Errorf("look up %s at %d: %w", ls, t, markUnreadable(err))
+	}
+	*gaps = q.gaps
+	if !found {
+		return Sample{}, false, nil
+	}
+	return q.sample, true, nil
 }
 
 // in returns the ref of the series in m, or 0 if r does not point into m. r and m may be nil.

@@ -5,6 +5,7 @@ package storage
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -101,4 +102,80 @@ func BenchmarkLateSample(b *testing.B) {
 	b.Run("memtable", lookup)
 	x.freezeFlush()
 	b.Run("block", lookup)
+}
+
+// Whatever is remembered between lookups, they must agree with a plain list of the samples.
+func TestLookupOfBacklogs(t *testing.T) {
+	x, rnd := openManual(t), rand.New(rand.NewPCG(3, 0))
+	const step, steps = 60_000, 400
+	names := []string{"a", "b", "c"}
+	stored := map[string]map[int64]Sample{}
+	for _, name := range names {
+		stored[name], x.refs[name] = map[int64]Sample{}, &Ref{}
+	}
+	check := func(g *Gap, r *Ref, name string, at int64) bool {
+		want, exists := stored[name][at]
+		got, found, err := x.LookupWith(g, r, series(name), at)
+		if err != nil || found != exists || found && !got.Same(want) {
+			t.Fatalf("%s at %d: got %v, %v, %v instead of %v, %v", name, at-base, got, found, err, want, exists)
+		}
+		return found
+	}
+	at := base
+	for round := range 1500 {
+		switch n := rnd.IntN(200); {
+		case n < 2:
+			x.freeze()
+		case n < 4:
+			x.flush()
+		case n < 5:
+			x.compactAll()
+		case n < 10:
+			name := names[rnd.IntN(len(names))]
+			x.delete(name, at-5*step, at+30*step)
+			maps.DeleteFunc(stored[name], func(t int64, _ Sample) bool { return at-5*step <= t && t <= at+30*step })
+		case n < 12:
+			dir := t.TempDir()
+			x.beginImport(dir, x.prepared(dir, at+step, 3, -1))
+			for i := range int64(3) {
+				if _, exists := stored["a"][at+step+i*step]; !exists {
+					stored["a"][at+step+i*step] = Sample{V: -1}
+				}
+			}
+		case n < 14:
+			x.deduplicateAll()
+		case n < 30:
+			at = base + rnd.Int64N(steps)*step
+		}
+		at += rnd.Int64N(3) * step
+		name, gap, a := names[rnd.IntN(len(names))], Gap{}, x.Appender()
+		added := map[int64]Sample{}
+		for i := range 1 + rnd.Int64N(3) {
+			sample := Sample{T: at + i*i*step, V: float64(round)}
+			if name == "c" {
+				sample.H = &histogram.Histogram{Sum: float64(round)}
+			}
+			if !check(&gap, x.refs[name], name, sample.T) {
+				added[sample.T] = sample
+				a.Append(x.refs[name], series(name), sample)
+			}
+		}
+		require.NoError(t, a.Commit())
+		maps.Copy(stored[name], added)
+		for i := range int64(20) {
+			check(&Gap{}, nil, names[round%len(names)], at+(i-3)*step)
+		}
+	}
+}
+
+// An import adds samples to a range that the active memtable has remembered as empty.
+func TestLookupAfterImport(t *testing.T) {
+	x, dir := openManual(t), t.TempDir()
+	x.add("a", base+3600_000, 1)
+	for _, want := range []bool{false, true} {
+		_, found, err := x.LookupWith(&Gap{}, x.refs["a"], series("a"), base)
+		require.NoError(t, err)
+		require.Equal(t, want, found)
+		x.importAll(dir, x.prepared(dir, base, 1, 2))
+	}
 }

@@ -116,9 +116,8 @@ func (m *memtableTier) release() {
 // the series if necessary. Must be called from the apply goroutine.
 func (m *memtableTier) getOrAddSeries(ls labels.Labels) storage.SeriesRef {
 	if m.refsForgotten {
-		ix, _ := m.Reader(math.MinInt64, math.MaxInt64).Index()
-		// This only reads memory.
-		if ref, err := (tierReader{index: ix}).find(ls); err == nil && ref != 0 {
+		ref := m.Find(ls)
+		if ref != 0 {
 			return ref
 		}
 	}

@@ -96,9 +96,7 @@ func (h blockView) tier(e *Expiry) tier {
 		maxt:       h.b.MaxTime() - 1,
 		deletes:    h.deletes,
 		hasDeletes: h.numTombstones() > 0,
-	}
-	if h.dedup != nil {
-		t.rank = h.dedup.rank
+		rank:       h.rank(),
 	}
 	return t.hiding(e.Pending(t.mint, h.b.dueAt(), h.b.purged.Load()))
 }

@@ -4,8 +4,6 @@
 package blocks
 
 import (
-	"sync/atomic"
-
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
@@ -21,25 +19,23 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &indexReader{IndexReader: r, list: &b.seriesList, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
+	return &indexReader{IndexReader: r, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
 }
 
 // indexReader adds the shortcuts of seriesutil/readers.go to the index of a live block.
 type indexReader struct {
 	blockfile.IndexReader
-	list  *atomic.Pointer[seriesList]
 	block *Block
 	cache *labelCache // May be nil.
 	scan  scan
 }
 
 var (
-	_ seriesutil.BlockSizer   = (*indexReader)(nil)
-	_ seriesutil.LabelCacher  = (*indexReader)(nil)
-	_ seriesutil.MetaReader   = (*indexReader)(nil)
-	_ seriesutil.Prober       = (*indexReader)(nil)
-	_ seriesutil.RangeTester  = (*indexReader)(nil)
-	_ seriesutil.SeriesFinder = (*indexReader)(nil)
+	_ seriesutil.BlockSizer  = (*indexReader)(nil)
+	_ seriesutil.LabelCacher = (*indexReader)(nil)
+	_ seriesutil.MetaReader  = (*indexReader)(nil)
+	_ seriesutil.Prober      = (*indexReader)(nil)
+	_ seriesutil.RangeTester = (*indexReader)(nil)
 
 	_ seriesutil.ChunkCopier = (*blockfile.Block)(nil) // Its chunk reader embeds it.
 )

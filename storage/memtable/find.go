@@ -19,9 +19,10 @@ type labelIndex struct {
 	added int        // Number of series in slots.
 }
 
-// Find returns the ref of the series with exactly these labels, or 0 if there is none.
-func (x indexReader) Find(ls labels.Labels) (storage.SeriesRef, error) {
-	t, h := x.Table, &x.byLabels
+// Find returns the ref of the series with exactly these labels, or 0 if there is none. Safe for
+// concurrent use.
+func (t *Table) Find(ls labels.Labels) storage.SeriesRef {
+	h := &t.byLabels
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t.mu.RLock()
@@ -36,7 +37,7 @@ func (x indexReader) Find(ls labels.Labels) (storage.SeriesRef, error) {
 		h.added++
 		*h.slot(t, t.at(storage.SeriesRef(h.added)).labels) = uint32(h.added)
 	}
-	return storage.SeriesRef(*h.slot(t, ls)), nil
+	return storage.SeriesRef(*h.slot(t, ls))
 }
 
 // slot returns the slot that holds the series ls, or the empty slot where it belongs.

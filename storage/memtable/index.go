@@ -30,7 +30,6 @@ var (
 	_ seriesutil.LazySorter   = indexReader{}
 	_ seriesutil.NewestReader = indexReader{}
 	_ seriesutil.Prober       = indexReader{}
-	_ seriesutil.SeriesFinder = indexReader{}
 )
 
 func (indexReader) Close() error { return nil }

@@ -6,7 +6,6 @@ package memtable
 import (
 	"math"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -14,12 +13,6 @@ import (
 
 // The methods in this file serve a caller that keeps no table of series itself. They are safe for
 // concurrent use, and ignore out-of-order samples.
-
-// Find returns the ref of the series with exactly these labels, or 0 if there is none.
-func (t *Table) Find(ls labels.Labels) storage.SeriesRef {
-	ref, _ := indexReader{reader: &reader{Table: t}}.Find(ls) // It never fails.
-	return ref
-}
 
 // MaxTime returns the newest timestamp of a series, or math.MinInt64 if it has no samples.
 func (t *Table) MaxTime(ref storage.SeriesRef) int64 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 )
@@ -47,13 +48,11 @@ func TestRemove(t *testing.T) {
 		removed, err := table.Remove(ref, mint, maxt)
 		require.NoError(t, err)
 		require.Equal(t, before-len(want), removed)
-		next := int64(0)
-		for _, at := range append(slices.Clip(want), math.MaxInt64) {
-			next, err = table.NextTime(ref, ls, next+1)
-			if err != nil || next != at {
-				t.Fatalf("got the timestamp %d instead of %d: %v", next, at, err)
-			}
-		}
+		var got timeCollector
+		_, err = table.Search(ref, &got, new([]byte))
+		require.NoError(t, err)
+		slices.Sort(got)
+		require.True(t, slices.Equal(want, got), "got the timestamps %v instead of %v", got, want)
 		last, err := table.Last(ref)
 		require.NoError(t, err)
 		require.Equal(t, slices.Max(append(slices.Clip(want), math.MinInt64)), last.T)
@@ -63,4 +62,16 @@ func TestRemove(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, table.Usage().Samples())
 	require.Equal(t, 1, table.CountEnded(0, false))
+}
+
+// timeCollector is a ChunkSearcher that collects all timestamps.
+type timeCollector []int64
+
+func (*timeCollector) Wants(int64, int64) bool { return true }
+
+func (c *timeCollector) Search(e chunkenc.Encoding, data []byte) (bool, error) {
+	return false, chunk{encoding: e, data: data}.each(math.MinInt64, func(x Sample) error {
+		*c = append(*c, x.T)
+		return nil
+	})
 }

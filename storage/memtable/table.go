@@ -35,6 +35,7 @@ const (
 type Table struct {
 	postings postings
 	byLabels labelIndex
+	gaps     gapCache
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
 	ranking  sync.Mutex               // Keeps concurrent queries from each sorting the same new series.
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
@@ -135,6 +136,7 @@ func (t *Table) Commit() error {
 	if len(t.pending) > 0 {
 		t.commits++
 	}
+	t.gaps.commit(t.pending)
 	var from, to int64 // Bounds of the current sample's partition.
 	grown := 0
 	open, oldest := t.versions.clone(), uint32(math.MaxUint32)

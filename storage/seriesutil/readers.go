@@ -16,11 +16,6 @@ import (
 // and storage/querier find by type assertion. Each implementation has a compile-time check, because
 // a changed method would otherwise disable its shortcut silently.
 
-// SeriesFinder is implemented by the index readers of memtables and blocks.
-type SeriesFinder interface {
-	Find(labels.Labels) (storage.SeriesRef, error)
-}
-
 // Prober is an index reader with shortcuts for label and series calls.
 type Prober interface {
 	// Witnesses returns a function that returns any series with the given value of a label, or 0 if
