@@ -40,6 +40,9 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	switch x := x.(type) {
 	case *entry.Append:
 		err = f.applyAppend(term, x, &r)
+		if x.Replica == "" { // Deduplication may hold the histograms of a replica.
+			x.Recycle()
+		}
 	case entry.Delete:
 		err = f.applyDelete(index, x, p)
 	case entry.Clean:

@@ -34,7 +34,7 @@ func (d decoder) check(b []byte) error {
 	if k == entry.KindAppend {
 		buf := checkBuffers.Get().(*entry.Append)
 		defer checkBuffers.Put(buf)
-		defer buf.Reset()
+		defer buf.Recycle()
 		return buf.Check(p)
 	}
 	x, err := d.decode(k, p, nil)

@@ -352,40 +352,26 @@ func (s *Samples) checkRefs(n int) error {
 	return nil
 }
 
-// recordTypes maps each section to the WAL record type that it contains.
-var recordTypes = [...]record.Type{
-	secHistograms:            record.HistogramSamples,
-	secFloatHistograms:       record.FloatHistogramSamples,
-	secCustomHistograms:      record.CustomBucketsHistogramSamples,
-	secCustomFloatHistograms: record.CustomBucketsFloatHistogramSamples,
-	secExemplars:             record.Exemplars,
-}
-
 func (s *Samples) decode(sec section, rec []byte, dec *record.Decoder) (err error) {
-	if sec == secFloats {
-		s.Floats, err = decodeFloats(rec, s.Floats)
-		return err
-	}
-	if sec == secStarts {
-		return s.decodeStarts(rec)
-	}
-	if int(sec) >= len(recordTypes) {
-		return ErrSection
-	}
-	if _, err := checkRecord(rec, recordTypes[sec]); err != nil {
-		return err
-	}
 	switch sec {
+	case secFloats:
+		s.Floats, err = decodeFloats(rec, s.Floats)
 	case secHistograms:
-		s.Histograms[native], err = dec.HistogramSamples(rec, s.Histograms[native])
+		err = s.decodeHistograms(rec, record.HistogramSamples, native, false)
 	case secFloatHistograms:
-		s.FloatHistograms[native], err = dec.FloatHistogramSamples(rec, s.FloatHistograms[native])
+		err = s.decodeHistograms(rec, record.FloatHistogramSamples, native, true)
 	case secCustomHistograms:
-		s.Histograms[custom], err = dec.HistogramSamples(rec, s.Histograms[custom])
+		err = s.decodeHistograms(rec, record.CustomBucketsHistogramSamples, custom, false)
 	case secCustomFloatHistograms:
-		s.FloatHistograms[custom], err = dec.FloatHistogramSamples(rec, s.FloatHistograms[custom])
+		err = s.decodeHistograms(rec, record.CustomBucketsFloatHistogramSamples, custom, true)
 	case secExemplars:
-		s.Exemplars, err = dec.Exemplars(rec, s.Exemplars)
+		if _, err = checkRecord(rec, record.Exemplars); err == nil {
+			s.Exemplars, err = dec.Exemplars(rec, s.Exemplars)
+		}
+	case secStarts:
+		err = s.decodeStarts(rec)
+	default:
+		err = ErrSection
 	}
 	return err
 }

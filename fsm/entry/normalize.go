@@ -38,6 +38,48 @@ func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sam
 	if s.Len() == len(s.Floats) {
 		return
 	}
+	for i := range s.Histograms {
+		slices.SortStableFunc(s.Histograms[i], func(a, b record.RefHistogramSample) int {
+			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
+		})
+		slices.SortStableFunc(s.FloatHistograms[i], func(a, b record.RefFloatHistogramSample) int {
+			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
+		})
+	}
+	if s.hasRepeats() {
+		s.dropRepeats(dropped)
+	}
+}
+
+// keyBuffers holds the scratch space of hasRepeats.
+var keyBuffers = sync.Pool{New: func() any { return new([]seriesTime) }}
+
+// hasRepeats reports whether a histogram has the series and timestamp of another sample. Each list
+// must be sorted.
+func (s *Samples) hasRepeats() bool {
+	buf := keyBuffers.Get().(*[]seriesTime)
+	defer keyBuffers.Put(buf)
+	keys := (*buf)[:0]
+	histograms := Samples{Histograms: s.Histograms, FloatHistograms: s.FloatHistograms}
+	for ref, x := range histograms.All() {
+		keys = append(keys, seriesTime{ref, x.T})
+	}
+	*buf = keys
+	slices.SortFunc(keys, seriesTime.compare)
+	floats := s.Floats
+	for i, key := range keys {
+		for len(floats) > 0 && key.compare(seriesTime{floats[0].Ref, floats[0].T}) > 0 {
+			floats = floats[1:]
+		}
+		if i > 0 && key == keys[i-1] || len(floats) > 0 && key == (seriesTime{floats[0].Ref, floats[0].T}) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropRepeats removes the histograms that have the series and timestamp of an earlier sample.
+func (s *Samples) dropRepeats(dropped func(ref chunks.HeadSeriesRef, x storage.Sample, again bool)) {
 	seen := make(map[seriesTime]storage.Sample, s.Len())
 	for _, x := range s.Floats {
 		seen[seriesTime{x.Ref, x.T}] = storage.Sample{T: x.T, V: x.V}
@@ -52,17 +94,11 @@ func (s *Samples) Normalise(dropped func(ref chunks.HeadSeriesRef, x storage.Sam
 		return found
 	}
 	for i, l := range s.Histograms {
-		slices.SortStableFunc(l, func(a, b record.RefHistogramSample) int {
-			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
-		})
 		s.Histograms[i] = slices.DeleteFunc(l, func(r record.RefHistogramSample) bool {
 			return again(r.Ref, storage.Sample{T: r.T, H: r.H})
 		})
 	}
 	for i, l := range s.FloatHistograms {
-		slices.SortStableFunc(l, func(a, b record.RefFloatHistogramSample) int {
-			return seriesTime{a.Ref, a.T}.compare(seriesTime{b.Ref, b.T})
-		})
 		s.FloatHistograms[i] = slices.DeleteFunc(l, func(r record.RefFloatHistogramSample) bool {
 			return again(r.Ref, storage.Sample{T: r.T, FH: r.FH})
 		})

@@ -5,9 +5,7 @@ package entry
 
 import (
 	"encoding/binary"
-	"errors"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/record"
@@ -18,40 +16,32 @@ import (
 // maxLabel is the maximum length of a label name or value. Package labels panics on longer ones.
 const maxLabel = 1<<24 - 1
 
-var errSchema = errors.New("invalid histogram schema for this section")
-
-// checkRecord validates a WAL record before TSDB's decoder sees it. That decoder trusts the counts
-// in a record for its allocations and loops. It also silently skips histograms with an unknown
-// schema, which would shift the positions of all later samples. It returns the number of items.
-func checkRecord(rec []byte, want record.Type) (items int, err error) {
+// openRecord returns a scanner for the content of a WAL record, which must have the given type.
+func openRecord(rec []byte, want record.Type) (scanner, error) {
 	w := scanner{encoding.Decbuf{B: rec}}
 	if record.Type(w.Byte()) != want {
-		return 0, ErrSection
+		return w, ErrSection
 	}
-	if w.Len() == 0 {
-		return 0, nil
+	return w, nil
+}
+
+// checkRecord validates a WAL record of series or exemplars before TSDB's decoder sees it. That
+// decoder trusts the counts in a record for its allocations and loops. It returns the number of items.
+func checkRecord(rec []byte, want record.Type) (items int, err error) {
+	w, err := openRecord(rec, want)
+	if err != nil || w.Len() == 0 {
+		return 0, err
 	}
-	if want != record.Series {
+	if want == record.Exemplars {
 		w.Skip(16) // The base ref and timestamp.
 	}
 	for ; w.Len() > 0 && w.Err() == nil; items++ {
-		switch want {
-		case record.Series:
-			w.Skip(8)
-			w.labels()
-		case record.Exemplars:
+		if want == record.Exemplars {
 			w.Varint64()
 			w.Varint64()
-			w.Skip(8)
-			w.labels()
-		default:
-			w.Varint64()
-			w.Varint64()
-			w.histogram(
-				want == record.FloatHistogramSamples || want == record.CustomBucketsFloatHistogramSamples,
-				want == record.CustomBucketsHistogramSamples || want == record.CustomBucketsFloatHistogramSamples,
-			)
 		}
+		w.Skip(8) // The ref of a series, or the value of an exemplar.
+		w.labels()
 	}
 	return items, w.Err()
 }
@@ -90,37 +80,4 @@ func (w *scanner) labels() (allShort bool) {
 		w.Skip(n)
 	}
 	return allShort
-}
-
-func (w *scanner) histogram(float, custom bool) {
-	w.Skip(1) // The counter reset hint.
-	schema := int32(w.Varint64())
-	w.Skip(8)
-	if float {
-		w.Skip(16)
-	} else {
-		w.Uvarint64()
-		w.Uvarint64()
-	}
-	w.Skip(8)
-	for range 2 { // Positive and negative spans.
-		for range 2 * w.count(2) {
-			w.Uvarint64()
-		}
-	}
-	for range 2 { // Positive and negative buckets.
-		if float {
-			w.Skip(8 * w.count(8))
-			continue
-		}
-		for range w.count(1) {
-			w.Uvarint64()
-		}
-	}
-	if custom {
-		w.Skip(8 * w.count(8))
-	}
-	if w.E == nil && (histogram.IsCustomBucketsSchema(schema) != custom || !histogram.IsValidSchema(schema)) {
-		w.E = errSchema
-	}
 }
