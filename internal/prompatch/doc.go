@@ -61,7 +61,8 @@
 //     (TestTSDBStillPanics, TestHeadCompaction).
 //   - history/migrate: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).
 //   - storage/memtable, storage/querier: XOR and histogram chunk encodings; series selection
-//     (TestFloatsAreXORChunks, TestXORIterator, TestHistogramIterator, TestSelectMatchesTSDB).
+//     (TestFloatsAreXORChunks, TestSteadyEncoderMatchesTSDB, TestXORIterator,
+//     TestHistogramIterator, TestSelectMatchesTSDB).
 //   - history/store: the layout of index and chunk files (TestResultsMatchTSDB).
 //   - api/remotewrite: the wire formats; OTLP translator settings (FuzzDecodeV1, FuzzDecodeV2,
 //     TestOTLPSideBySide).

@@ -101,19 +101,37 @@ func (r *run) mint() int64 {
 	return t
 }
 
-// tsdbChunk is an open chunk that is written with TSDB's own appender. It is used for everything
-// except plain floats.
+// tsdbChunk is an open chunk for everything except plain floats. It is written with TSDB's own
+// appender from the first sample on that a steadyEncoder does not accept.
 type tsdbChunk struct {
 	chunkenc.Chunk
-	app           chunkenc.Appender // Nil after dropAppender.
-	appenderBytes int               // Size of app, if it is a histogram appender.
+	steady        *steadyEncoder
+	app           chunkenc.Appender // Nil while steady is set, and after dropAppender.
+	appenderBytes int               // Size of steady or app, if it is a histogram appender.
 	mint          int64
 }
 
 // dropAppender frees all memory that can be recovered from the encoded samples.
 func (o *tsdbChunk) dropAppender() {
-	o.app, o.appenderBytes = nil, 0
-	o.Compact()
+	if o.handOver() == nil { // Otherwise the next append reports the error.
+		o.app, o.appenderBytes = nil, 0
+		o.Compact()
+	}
+}
+
+// addSteady appends x with a steadyEncoder, if that is possible.
+func (o *tsdbChunk) addSteady(x Sample) bool {
+	switch {
+	case o.steady != nil && o.steady.accepts(x):
+		o.steady.add(x.T, x.H)
+	case o.NumSamples() == 0 && x.isCounter() && x.ST == 0:
+		o.steady = newSteadyEncoder(x.T, x.H)
+	default:
+		return false
+	}
+	o.Reset(o.steady.out.bytes)
+	o.appenderBytes = x.appenderBytes()
+	return true
 }
 
 // accepts reports whether x can be appended to the chunk, which holds n samples. A chunk that
@@ -195,6 +213,14 @@ func (r *run) addToTSDBChunk(x Sample) (created int, err error) {
 		r.ensureExtra().open = &tsdbChunk{Chunk: c, mint: x.T}
 	}
 	o := r.extra.open
+	if o.addSteady(x) {
+		r.n++
+		r.maxt = x.T
+		return created, nil
+	}
+	if err := o.handOver(); err != nil {
+		return 0, err
+	}
 	if o.app == nil {
 		if o.app, err = o.Appender(); err != nil {
 			return 0, err
