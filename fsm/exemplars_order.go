@@ -24,7 +24,7 @@ func compare(a, b exemplar.Exemplar) int {
 // SortExemplars sorts the exemplars of each series, so that those of one request cannot cause each
 // other to be rejected. Each series keeps its positions in xs, which decide the order of eviction.
 func SortExemplars(xs []record.RefExemplar) {
-	if len(xs) < 2 {
+	if slices.IsSortedFunc(xs, compareRecords) {
 		return
 	}
 	positions := make([]int, len(xs))

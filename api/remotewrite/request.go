@@ -6,12 +6,13 @@ package remotewrite
 import (
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 )
 
@@ -95,6 +96,8 @@ func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 	return body, nil
 }
 
+var gzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
+
 // readGzip is like read, for a body that is compressed with gzip or not at all. It enforces the size
 // limit both before and after decompression.
 func (h *Handler) readGzip(req *request, r *http.Request) ([]byte, error) {
@@ -105,8 +108,9 @@ func (h *Handler) readGzip(req *request, r *http.Request) ([]byte, error) {
 	switch compression := contentEncoding(r); compression {
 	case "", "identity":
 	case "gzip", "x-gzip":
-		unzipped, err := gzip.NewReader(body)
-		if err != nil {
+		unzipped := gzipReaders.Get().(*gzip.Reader)
+		defer gzipReaders.Put(unzipped)
+		if err := unzipped.Reset(body); err != nil {
 			return nil, fmt.Errorf("gzip: %w", err)
 		}
 		body = unzipped
