@@ -239,16 +239,15 @@ func (e *Append) Encode() []byte {
 func (s *Samples) encode(b []byte, base section, enc *record.Encoder) []byte {
 	b = putSection(b, base+secFloats, len(s.Floats), func(b []byte) []byte { return appendFloats(b, s.Floats) })
 	b = putSection(b, base+secHistograms, len(s.Histograms[native]), func(b []byte) []byte {
-		// The leftover result is histograms with custom buckets, and this list has none.
-		b, _ = enc.HistogramSamples(s.Histograms[native], b)
-		return b
+		return appendHistograms(b, record.HistogramSamples, s.Histograms[native])
 	})
 	b = putSection(b, base+secFloatHistograms, len(s.FloatHistograms[native]), func(b []byte) []byte {
+		// The leftover result is histograms with custom buckets, and this list has none.
 		b, _ = enc.FloatHistogramSamples(s.FloatHistograms[native], b)
 		return b
 	})
 	b = putSection(b, base+secCustomHistograms, len(s.Histograms[custom]), func(b []byte) []byte {
-		return enc.CustomBucketsHistogramSamples(s.Histograms[custom], b)
+		return appendHistograms(b, record.CustomBucketsHistogramSamples, s.Histograms[custom])
 	})
 	b = putSection(b, base+secCustomFloatHistograms, len(s.FloatHistograms[custom]), func(b []byte) []byte {
 		return enc.CustomBucketsFloatHistogramSamples(s.FloatHistograms[custom], b)

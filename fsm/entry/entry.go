@@ -112,8 +112,12 @@ type scanner struct{ encoding.Decbuf }
 // count reads the number of elements in a list. It fails if the remaining input cannot hold that
 // many elements of at least size bytes.
 func (w *scanner) count(size int) int {
-	n := w.Uvarint64()
-	if n > uint64(w.Len()/size) {
+	if w.E == nil && len(w.B) > 0 && w.B[0] == 0 {
+		w.B = w.B[1:]
+		return 0
+	}
+	n, rest := w.Uvarint64(), uint64(w.Len())
+	if n > rest || n*uint64(size) > rest {
 		w.E = encoding.ErrInvalidSize
 		return 0
 	}

@@ -4,40 +4,88 @@
 package entry
 
 import (
+	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
-	"sync"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
 )
 
-// This file decodes the WAL records of histograms. TSDB's decoder trusts the counts in a record, and
+// This file handles the WAL records of histograms. TSDB's decoder trusts the counts in a record, and
 // silently skips histograms with an unknown schema, which would shift the positions of all later
 // samples. It also allocates every histogram, which every node would pay for.
 
 var errSchema = errors.New("invalid histogram schema for this section")
 
-var (
-	spareHistograms      = sync.Pool{New: func() any { return new(histogram.Histogram) }}
-	spareFloatHistograms = sync.Pool{New: func() any { return new(histogram.FloatHistogram) }}
-)
+// These limit the histograms that Recycle keeps for each list, and the elements of each.
+const maxRecycled, maxRecycledSize = 4096, 512
 
 // Recycle is like Reset, and lets later calls of Decode overwrite the histograms of e. Nothing else
-// may refer to them.
+// may refer to them. They wait beyond the length of their lists.
 func (e *Append) Recycle() {
 	for _, s := range []*Samples{&e.Known, &e.Fresh} {
 		for list := range s.Histograms {
-			for _, x := range s.Histograms[list] {
-				spareHistograms.Put(x.H)
-			}
-			for _, x := range s.FloatHistograms[list] {
-				spareFloatHistograms.Put(x.FH)
-			}
+			s.Histograms[list] = recycle(s.Histograms[list], func(x *record.RefHistogramSample) int {
+				return len(x.H.PositiveSpans) + len(x.H.NegativeSpans) + len(x.H.PositiveBuckets) + len(x.H.NegativeBuckets) + len(x.H.CustomValues)
+			})
+			s.FloatHistograms[list] = recycle(s.FloatHistograms[list], func(x *record.RefFloatHistogramSample) int {
+				return len(x.FH.PositiveSpans) + len(x.FH.NegativeSpans) + len(x.FH.PositiveBuckets) + len(x.FH.NegativeBuckets) + len(x.FH.CustomValues)
+			})
 		}
 	}
 	e.Reset()
+}
+
+func recycle[T any](list []T, size func(*T) int) []T {
+	for i := range list {
+		if i >= maxRecycled || size(&list[i]) > maxRecycledSize {
+			clear(list[i : i+1])
+		}
+	}
+	return list[:0]
+}
+
+// extend adds an element to a list, and returns it with whatever Recycle has left there.
+func extend[T any](list *[]T) *T {
+	n := len(*list)
+	*list = slices.Grow(*list, 1)[:n+1]
+	return &(*list)[n]
+}
+
+// appendHistograms appends the same record to b as TSDB's encoder, which copies each number twice.
+func appendHistograms(b []byte, typ record.Type, xs []record.RefHistogramSample) []byte {
+	be, first := binary.BigEndian, xs[0]
+	b = be.AppendUint64(be.AppendUint64(append(b, byte(typ)), uint64(first.Ref)), uint64(first.T))
+	for _, x := range xs {
+		h := x.H
+		b = binary.AppendVarint(binary.AppendVarint(b, int64(x.Ref-first.Ref)), x.T-first.T)
+		b = binary.AppendVarint(append(b, byte(h.CounterResetHint)), int64(h.Schema))
+		b = be.AppendUint64(b, math.Float64bits(h.ZeroThreshold))
+		b = binary.AppendUvarint(binary.AppendUvarint(b, h.ZeroCount), h.Count)
+		b = be.AppendUint64(b, math.Float64bits(h.Sum))
+		for _, spans := range [...][]histogram.Span{h.PositiveSpans, h.NegativeSpans} {
+			b = binary.AppendUvarint(b, uint64(len(spans)))
+			for _, s := range spans {
+				b = binary.AppendUvarint(binary.AppendVarint(b, int64(s.Offset)), uint64(s.Length))
+			}
+		}
+		for _, buckets := range [...][]int64{h.PositiveBuckets, h.NegativeBuckets} {
+			b = binary.AppendUvarint(b, uint64(len(buckets)))
+			for _, n := range buckets {
+				b = binary.AppendVarint(b, n)
+			}
+		}
+		if h.UsesCustomBuckets() {
+			b = binary.AppendUvarint(b, uint64(len(h.CustomValues)))
+			for _, bound := range h.CustomValues {
+				b = be.AppendUint64(b, math.Float64bits(bound))
+			}
+		}
+	}
+	return b
 }
 
 // decodeHistograms appends the samples of a record to the list with the given index.
@@ -50,16 +98,20 @@ func (s *Samples) decodeHistograms(rec []byte, want record.Type, list int, areFl
 	for w.Len() > 0 && w.E == nil {
 		ref, t := chunks.HeadSeriesRef(baseRef+uint64(w.Varint64())), baseTime+w.Varint64()
 		if areFloats {
-			s.FloatHistograms[list] = append(s.FloatHistograms[list], record.RefFloatHistogramSample{Ref: ref, T: t, FH: w.floatHistogram(list)})
+			x := extend(&s.FloatHistograms[list])
+			*x = record.RefFloatHistogramSample{Ref: ref, T: t, FH: w.floatHistogram(x.FH, list)}
 		} else {
-			s.Histograms[list] = append(s.Histograms[list], record.RefHistogramSample{Ref: ref, T: t, H: w.histogram(list)})
+			x := extend(&s.Histograms[list])
+			*x = record.RefHistogramSample{Ref: ref, T: t, H: w.histogram(x.H, list)}
 		}
 	}
 	return w.E
 }
 
-func (w *scanner) histogram(list int) *histogram.Histogram {
-	h := spareHistograms.Get().(*histogram.Histogram)
+func (w *scanner) histogram(h *histogram.Histogram, list int) *histogram.Histogram {
+	if h == nil {
+		h = &histogram.Histogram{}
+	}
 	h.CounterResetHint, h.Schema, h.ZeroThreshold = histogram.CounterResetHint(w.Byte()), w.schema(list), w.Be64Float64()
 	h.ZeroCount, h.Count, h.Sum = w.Uvarint64(), w.Uvarint64(), w.Be64Float64()
 	h.PositiveSpans, h.NegativeSpans = w.spans(h.PositiveSpans), w.spans(h.NegativeSpans)
@@ -68,8 +120,10 @@ func (w *scanner) histogram(list int) *histogram.Histogram {
 	return h
 }
 
-func (w *scanner) floatHistogram(list int) *histogram.FloatHistogram {
-	h := spareFloatHistograms.Get().(*histogram.FloatHistogram)
+func (w *scanner) floatHistogram(h *histogram.FloatHistogram, list int) *histogram.FloatHistogram {
+	if h == nil {
+		h = &histogram.FloatHistogram{}
+	}
 	h.CounterResetHint, h.Schema, h.ZeroThreshold = histogram.CounterResetHint(w.Byte()), w.schema(list), w.Be64Float64()
 	h.ZeroCount, h.Count, h.Sum = w.Be64Float64(), w.Be64Float64(), w.Be64Float64()
 	h.PositiveSpans, h.NegativeSpans = w.spans(h.PositiveSpans), w.spans(h.NegativeSpans)

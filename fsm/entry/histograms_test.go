@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/record"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/storage"
@@ -40,7 +41,7 @@ func randomHistogram(rnd *rand.Rand) storage.Sample {
 	return storage.Sample{T: rnd.Int64N(5), H: h}
 }
 
-// The records are from TSDB's encoder. A recycled histogram must keep nothing of its earlier use.
+// The records are those of TSDB's encoder. A recycled histogram must keep nothing of its earlier use.
 func TestDecodeHistograms(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 0))
 	var got Append
@@ -48,6 +49,16 @@ func TestDecodeHistograms(t *testing.T) {
 		var want Append
 		for range 1 + rnd.IntN(20) {
 			want.Known.Add(chunks.HeadSeriesRef(rnd.Uint64()), randomHistogram(rnd))
+		}
+		var enc record.Encoder
+		xs := want.Known.Histograms[native]
+		if len(xs) > 0 {
+			rec, _ := enc.HistogramSamples(xs, nil)
+			require.Equal(t, rec, appendHistograms(nil, record.HistogramSamples, xs))
+		}
+		xs = want.Known.Histograms[custom]
+		if len(xs) > 0 {
+			require.Equal(t, enc.CustomBucketsHistogramSamples(xs, nil), appendHistograms(nil, record.CustomBucketsHistogramSamples, xs))
 		}
 		_, payload, err := Open(want.Encode())
 		require.NoError(t, err)

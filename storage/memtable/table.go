@@ -236,6 +236,40 @@ func (t *Table) prefetch(ps []pending) (sum int64) {
 			sum += int64(b[len(b)-1])
 		}
 	}
+	if len(t.others) > 0 {
+		sum += t.prefetchEncoders(ps)
+	}
+	return sum
+}
+
+// prefetchEncoders is prefetch for histograms. Each loop follows one more pointer.
+func (t *Table) prefetchEncoders(ps []pending) (sum int64) {
+	open := make([]*tsdbChunk, 0, prefetchBatch)
+	for i := range ps {
+		if ps[i].other > 0 {
+			open = append(open, t.at(storage.SeriesRef(ps[i].ref)).extraOrZero().open)
+		}
+	}
+	encoders := make([]*steadyEncoder, 0, prefetchBatch)
+	for _, o := range open {
+		if o != nil && o.steady != nil {
+			encoders = append(encoders, o.steady)
+			sum += int64(len(o.Bytes()))
+		}
+	}
+	for _, e := range encoders {
+		sum += int64(e.out.free) + int64(e.schema) + e.time.value + int64(len(e.buckets))
+	}
+	for _, e := range encoders {
+		sum += int64(e.out.bytes[1]) + int64(e.out.bytes[len(e.out.bytes)-1])
+		if len(e.positive) > 0 {
+			sum += int64(e.positive[0].Offset)
+		}
+		const slopesPerLine = 4
+		for i := 0; i < len(e.buckets); i += slopesPerLine {
+			sum += e.buckets[i].value
+		}
+	}
 	return sum
 }
 
