@@ -5,6 +5,7 @@ package remotewrite
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,10 +15,12 @@ import (
 
 const nanosPerMilli = int64(time.Millisecond)
 
-// pointDetail holds the fields of a data point that Prometheus's translator truncates or discards.
+// pointDetail holds the fields of a data point that Prometheus's translator truncates, discards or
+// converts slowly.
 type pointDetail struct {
-	start, end    int64 // in nanoseconds
-	zeroThreshold float64
+	start, end         int64 // in nanoseconds
+	zeroThreshold      float64
+	positive, negative denseBuckets // empty unless they were taken from the data point
 }
 
 // pointDetails carries details past the translator, which does not tell its appender from which
@@ -32,16 +35,20 @@ func extractDetails(md pmetric.Metrics) (details pointDetails) {
 		isDelta := strings.HasPrefix(m.Description(), deltaMark)
 		switch {
 		case m.Type() == pmetric.MetricTypeExponentialHistogram:
-			for _, p := range m.ExponentialHistogram().DataPoints().All() {
-				details.extract(p, p.ZeroThreshold())
+			points := m.ExponentialHistogram().DataPoints()
+			details = slices.Grow(details, points.Len())
+			for _, p := range points.All() {
+				d := details.extract(p)
+				d.zeroThreshold = p.ZeroThreshold()
+				d.positive, d.negative = takeBuckets(p.Positive(), p.Scale()), takeBuckets(p.Negative(), p.Scale())
 			}
 		case isDelta && m.Type() == pmetric.MetricTypeHistogram:
 			for _, p := range m.Histogram().DataPoints().All() {
-				details.extract(p, 0)
+				details.extract(p)
 			}
 		case isDelta && m.Type() == pmetric.MetricTypeSum:
 			for _, p := range m.Sum().DataPoints().All() {
-				details.extract(p, 0)
+				details.extract(p)
 			}
 		case isDelta: // The client has sent the mark, and the samples will have no index.
 			m.SetDescription("")
@@ -56,10 +63,11 @@ type timedPoint interface {
 	SetStartTimestamp(t pcommon.Timestamp)
 }
 
-func (details *pointDetails) extract(p timedPoint, zeroThreshold float64) {
+func (details *pointDetails) extract(p timedPoint) *pointDetail {
 	index := int64(len(*details))
-	*details = append(*details, pointDetail{int64(p.StartTimestamp()), int64(p.Timestamp()), zeroThreshold})
+	*details = append(*details, pointDetail{start: int64(p.StartTimestamp()), end: int64(p.Timestamp())})
 	p.SetStartTimestamp(pcommon.Timestamp(index * nanosPerMilli))
+	return &(*details)[index]
 }
 
 func allMetrics(md pmetric.Metrics) iter.Seq[pmetric.Metric] {

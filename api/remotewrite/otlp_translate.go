@@ -111,8 +111,8 @@ func (t *translation) Append(
 	return 0, t.reserveErr
 }
 
-// restore gives x the start timestamp and zero threshold of its data point. If the threshold is
-// invalid, it rejects x and returns false.
+// restore gives x the start timestamp, zero threshold and buckets of its data point. If the threshold
+// is invalid, it rejects x and returns false.
 func (t *translation) restore(ls labels.Labels, x *own.Sample, p pointDetail) bool {
 	if !validZeroThreshold(p.zeroThreshold) {
 		t.d.rejected.add(reasonHistogram, 1, "zero threshold %g is out of range for series %v at %d", p.zeroThreshold, ls, x.T)
@@ -122,6 +122,12 @@ func (t *translation) restore(ls labels.Labels, x *own.Sample, p pointDetail) bo
 	x.ST = p.start / nanosPerMilli
 	if p.zeroThreshold > 0 { // Otherwise the translator's default applies.
 		x.H.ZeroThreshold = p.zeroThreshold
+	}
+	if len(p.positive.counts) > 0 {
+		x.H.PositiveSpans, x.H.PositiveBuckets = p.positive.convert()
+	}
+	if len(p.negative.counts) > 0 {
+		x.H.NegativeSpans, x.H.NegativeBuckets = p.negative.convert()
 	}
 	return true
 }
