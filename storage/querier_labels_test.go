@@ -230,6 +230,30 @@ func TestLabelNamesOfRepeatedSelectors(t *testing.T) {
 	})
 }
 
+// The way to find the values of a selector depends on how many values and matching series there are.
+func TestLabelValuesOfBroadAndNarrowSelectors(t *testing.T) {
+	m := newLabelModel(t, 1, 6000)
+	for range 3 {
+		m.freezeFlush()
+		m.write(len(m.series) / 2)
+	}
+	for range 8 {
+		mint, maxt := m.randomRange()
+		q, err := m.Querier(mint, maxt)
+		require.NoError(t, err)
+		for _, selector := range [][2]string{{"job", "1"}, {"__name__", "[0-5]"}, {"pod", "1.?"}, {"id", "401|77"}, {"Zone", ".+"}} {
+			ms := labels.Selector{labels.MustNewMatcher(labels.MatchRegexp, selector[0], selector[1])}
+			for _, name := range []string{"id", "pod", "job"} {
+				_, want, _ := m.expected(mint, maxt, name, ms)
+				got, _, err := q.LabelValues(t.Context(), name, nil, ms...)
+				require.NoError(t, err)
+				require.Equal(t, want, got, "%s of %v in [%d, %d]", name, ms, mint-base, maxt-base)
+			}
+		}
+		require.NoError(t, q.Close())
+	}
+}
+
 // A block takes the labels of a series from a newer source if they are equal, but only in a long list.
 func TestLongSeriesListsMatchModel(t *testing.T) {
 	m := newLabelModel(t, 1, 2000)

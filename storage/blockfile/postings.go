@@ -127,6 +127,32 @@ func (x *Index) FirstPostings(name string) func(value string) (storage.SeriesRef
 	}
 }
 
+// ValuePostings implements a method of seriesutil.Prober. One pass over the table finds all values.
+func (x *Index) ValuePostings(name string) func(value string) index.Postings {
+	c := x.newCursor(name, new([]byte))
+	var buf []byte
+	var short postings
+	return func(value string) index.Postings {
+		if !c.seek(value) {
+			return index.ErrPostings(c.err) // It is empty if the error is nil.
+		}
+		size, err := x.listSize(c.offset, &buf)
+		if err == nil && size <= maxListSpan {
+			var body []byte
+			body, err = readBody(x.file, c.offset+fieldSize, size, &buf)
+			if err == nil {
+				short = postings{refs: body[fieldSize:]}
+				return &short
+			}
+		}
+		long, err := x.readList(c.offset, &buf) // It also reports any error of a short list.
+		if err != nil {
+			return index.ErrPostings(err)
+		}
+		return long
+	}
+}
+
 func refAt(list []byte, i int) storage.SeriesRef {
 	return storage.SeriesRef(binary.BigEndian.Uint32(list[i*fieldSize:]))
 }

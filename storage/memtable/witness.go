@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -35,6 +36,32 @@ func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef
 			return 0
 		}
 		return storage.SeriesRef(v.postings[number].last)
+	}
+}
+
+// ValuePostings implements seriesutil.Prober.
+func (x indexReader) ValuePostings(name string) func(value string) index.Postings {
+	p := x.index()
+	var list deltaPostings
+	var single []byte
+	return func(value string) index.Postings {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		v := p.names[name]
+		if v == nil {
+			return index.EmptyPostings()
+		}
+		number, ok := v.Find(value)
+		switch {
+		case !ok:
+			list = deltaPostings{}
+		case v.postings[number].list == 0:
+			single = appendRef(single[:0], 0, v.postings[number].last)
+			list = deltaPostings{list: single}
+		default:
+			list = deltaPostings{list: v.lists[v.postings[number].list-1]}
+		}
+		return &list
 	}
 }
 

@@ -34,6 +34,7 @@ type labelSearch struct {
 	matched   []storage.SeriesRef
 	unread    index.Postings // Nil if matched is complete.
 	evaluated bool           // Whether the two fields above are set.
+	consumed  bool           // Whether a pass has skipped a part of unread.
 	// after excludes the series up to this ref from the matching ones.
 	after storage.SeriesRef
 }
@@ -84,9 +85,9 @@ func (s *labelSearch) reserveText(values []string) error {
 // them into s.matched if there are that many.
 func (s *labelSearch) match(n int) (err error) {
 	switch {
-	case s.evaluated && s.unread == nil:
-		return nil
-	case s.evaluated: // The previous pass has consumed s.unread. Make this evaluation the last one.
+	case s.evaluated && (s.unread == nil || !s.consumed):
+		return s.readMatches(n)
+	case s.evaluated: // Make this evaluation the last one.
 		n = math.MaxInt
 	}
 	if s.unread, err = s.matchingPostings(); err != nil {
@@ -203,6 +204,7 @@ func (s *labelSearch) matchingParts() ([]index.Postings, error) {
 		}
 		return []index.Postings{s.prefetched(s.matched)}, nil
 	}
+	s.consumed = true
 	return []index.Postings{index.NewListPostings(s.matched), cmp.Or(s.unread, index.EmptyPostings())}, nil
 }
 

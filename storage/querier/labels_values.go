@@ -19,6 +19,11 @@ const (
 	batchGrowth = 32
 	// maxMismatches is by how many the witnesses that do not match may outnumber those that do.
 	maxMismatches = 16
+	// matchesPerValue is the number of matching series that cost as much to list as a witness or a
+	// cursor costs.
+	matchesPerValue = 32
+	// manyValues is the number of values from which their witnesses cost more than most matchers.
+	manyValues = 256
 )
 
 // addValues adds the values of a label that match own. It goes through them in ascending batches, so
@@ -108,22 +113,46 @@ func (s *labelSearch) presentValues(name string, values []string) ([]string, err
 		return values, nil
 	}
 	present := make([]bool, len(values))
-	found, err := s.markByWitness(name, values, present)
-	if err != nil || found == len(values) {
-		return values, err
-	}
-	few := seriesPerCursor * (len(values) - found)
-	if len(s.matchers) > 0 {
-		if err := s.match(few); err != nil {
-			return nil, err
+	err := s.markValues(name, values, present)
+	return keepPresent(values, present), err
+}
+
+// markValues chooses the cheapest way to mark the values, by the number of matching series.
+func (s *labelSearch) markValues(name string, values []string, present []bool) error {
+	if len(values) >= manyValues {
+		done, err := s.markIfFewMatch(name, values, present, len(values))
+		if done || err != nil {
+			return err
 		}
 	}
-	if len(s.matchers) > 0 && len(s.matched) < few {
-		err = s.markBySeries(name, values, present)
-	} else {
-		err = s.markByPostings(name, values, present)
+	found, err := s.markByWitness(name, values, present)
+	if err != nil || found == len(values) {
+		return err
 	}
-	return keepPresent(values, present), err
+	done, err := s.markIfFewMatch(name, values, present, len(values)-found)
+	if done || err != nil {
+		return err
+	}
+	return s.markByCursors(name, values, present)
+}
+
+// markIfFewMatch marks the values unless the matching series far outnumber the unmarked values, and
+// reports whether it has done so.
+func (s *labelSearch) markIfFewMatch(name string, values []string, present []bool, unmarked int) (bool, error) {
+	if len(s.matchers) == 0 {
+		return false, nil
+	}
+	few := matchesPerValue * unmarked
+	if s.prober == nil {
+		few = seriesPerCursor * unmarked
+	}
+	if err := s.match(few); err != nil || len(s.matched) >= few {
+		return false, err
+	}
+	if s.prober == nil || seriesPerCursor*len(s.matched) < unmarked {
+		return true, s.markBySeries(name, values, present)
+	}
+	return true, s.markByLists(name, values, present)
 }
 
 // markByWitness tests one series per value, and returns the number of values that it has marked.
@@ -179,7 +208,34 @@ func (s *labelSearch) markBySeries(name string, values []string, present []bool)
 	return p.Err()
 }
 
-func (s *labelSearch) markByPostings(name string, values []string, present []bool) error {
+// markByLists intersects the postings of each value with s.matched, which must be complete.
+func (s *labelSearch) markByLists(name string, values []string, present []bool) error {
+	postingsOf := s.prober.ValuePostings(name)
+	for i, value := range values {
+		if present[i] {
+			continue
+		}
+		p := postingsOf(value)
+		for rest := s.matched; len(rest) > 0 && !present[i] && p.Seek(rest[0]); {
+			at, matches := slices.BinarySearch(rest, p.At())
+			rest = rest[at:]
+			var err error
+			if matches {
+				rest = rest[1:]
+				present[i], err = s.hasSample(p.At())
+			}
+			if err := cmp.Or(err, s.step(1)); err != nil {
+				return err
+			}
+		}
+		if err := cmp.Or(p.Err(), s.step(1)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *labelSearch) markByCursors(name string, values []string, present []bool) error {
 	cursors, err := s.appendCursors(nil, name, values, func(i int) *bool { return &present[i] })
 	if err != nil {
 		return err

@@ -21,6 +21,10 @@ type Prober interface {
 	// Witnesses returns a function that returns any series with the given value of a label, or 0 if
 	// it finds none. The values must be passed in ascending order.
 	Witnesses(name string) func(value string) storage.SeriesRef
+	// ValuePostings returns a function that returns the series with the given value of a label,
+	// usually without an allocation. Its result is valid until the next call. The values must be
+	// passed in ascending order.
+	ValuePostings(name string) func(value string) index.Postings
 	// SurelyHasSample reports whether a series is known to have a sample in the closed range,
 	// without decoding labels or chunks. It ignores deletes.
 	SurelyHasSample(ref storage.SeriesRef, mint, maxt int64) bool
