@@ -157,7 +157,7 @@ func (a *API) rootRoutes(mux router, prefix string) {
 	handle("/-/healthy", a.healthy)
 	handle("/-/ready", a.ready)
 	handle("/ready", a.ready) // Mimir's path, which Pyrra requests before it uses the rules API.
-	metrics := promhttp.HandlerFor(a.cfg.Gatherer, promhttp.HandlerOpts{Registry: a.cfg.Registerer})
+	metrics := withTextMetrics(a.cfg.Gatherer, promhttp.HandlerFor(a.cfg.Gatherer, promhttp.HandlerOpts{Registry: a.cfg.Registerer}))
 	handle("/metrics", withPooledGzip(promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP))
 }
 

@@ -66,16 +66,16 @@ type aliasGatherer struct{ prometheus.Gatherer }
 
 func (g aliasGatherer) Gather() ([]*dto.MetricFamily, error) {
 	families, err := g.Gatherer.Gather()
-	values := map[string]float64{}
-	for _, f := range families {
-		if len(f.Metric) == 1 {
-			values[f.GetName()] = f.Metric[0].GetCounter().GetValue() + f.Metric[0].GetGauge().GetValue()
-		}
+	find := func(name string) (int, bool) {
+		return slices.BinarySearchFunc(families, name, func(f *dto.MetricFamily, name string) int { return cmp.Compare(f.GetName(), name) })
 	}
 	for _, n := range metricAliases() {
 		var sum float64
 		for _, name := range n.sources {
-			sum += values[name]
+			i, found := find(name)
+			if found && len(families[i].Metric) == 1 {
+				sum += families[i].Metric[0].GetCounter().GetValue() + families[i].Metric[0].GetGauge().GetValue()
+			}
 		}
 		m := &dto.Metric{}
 		if n.typ == dto.MetricType_COUNTER {
@@ -83,8 +83,8 @@ func (g aliasGatherer) Gather() ([]*dto.MetricFamily, error) {
 		} else {
 			m.Gauge = &dto.Gauge{Value: &sum}
 		}
-		families = append(families, &dto.MetricFamily{Name: proto.String(n.name), Help: proto.String(n.help), Type: n.typ.Enum(), Metric: []*dto.Metric{m}})
+		at, _ := find(n.name)
+		families = slices.Insert(families, at, &dto.MetricFamily{Name: proto.String(n.name), Help: proto.String(n.help), Type: n.typ.Enum(), Metric: []*dto.Metric{m}})
 	}
-	slices.SortFunc(families, func(a, b *dto.MetricFamily) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return families, err
 }

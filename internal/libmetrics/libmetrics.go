@@ -20,8 +20,9 @@ type Collector struct {
 	// Filter filters metrics by name. If nil, all metrics are exposed.
 	Filter func(name string) bool
 
-	mu      sync.Mutex // protects sources
+	mu      sync.Mutex // protects the fields below
 	sources []prometheus.Collector
+	passing map[*prometheus.Desc]bool
 }
 
 // globalNames matches the metrics that Prometheus's packages always register with the default
@@ -66,11 +67,25 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			continue
 		}
 		for _, x := range receiveAll(r.Collect) {
-			if c.Filter(nameOf(x.Desc())) {
+			if c.passesLocked(x.Desc()) {
 				out <- x
 			}
 		}
 	}
+}
+
+// passesLocked caches the result of Filter, because nameOf formats the whole descriptor.
+func (c *Collector) passesLocked(d *prometheus.Desc) bool {
+	const maxCached = 1000
+	passes, known := c.passing[d]
+	if !known {
+		if c.passing == nil || len(c.passing) == maxCached {
+			c.passing = map[*prometheus.Desc]bool{}
+		}
+		passes = c.Filter(nameOf(d))
+		c.passing[d] = passes
+	}
+	return passes
 }
 
 func nameOf(d *prometheus.Desc) string {
