@@ -184,7 +184,7 @@ func (t *Targets) WriteJSON(w *bufio.Writer) {
 }
 
 // redactBytes is how much text is redacted at once.
-const redactBytes = 64 << 10
+const redactBytes = 32 << 10
 
 // listWriter writes the elements of a JSON array without secrets, such as the passwords in URLs.
 // Redaction comes last, because targets that differ only in a secret must not be merged.
@@ -201,6 +201,9 @@ func beginList(w *bufio.Writer, prefix string) *listWriter {
 
 // add adds one element, which consists of parts.
 func (l *listWriter) add(parts ...[]byte) {
+	if l.pending == nil {
+		l.pending = make([]byte, 0, redactBytes+redactBytes/4)
+	}
 	l.pending = append(l.pending, l.separator...)
 	l.separator = ","
 	for _, part := range parts {

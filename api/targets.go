@@ -82,7 +82,7 @@ var (
 func respondWithList(w http.ResponseWriter, list streamedList, warnings []string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)
-	out := bufio.NewWriterSize(w, stallBytes)
+	out := bufio.NewWriter(w) // Long lists arrive in larger parts, which it passes through.
 	_, _ = out.WriteString(`{"status":"success","data":`)
 	list.WriteJSON(out)
 	if len(warnings) > 0 {

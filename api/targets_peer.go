@@ -16,8 +16,12 @@ import (
 // headerTargetFrames asks a node for a response of FrameContentType. Only 0.8.0 needs it.
 const headerTargetFrames = "X-Deucalion-Target-Frames"
 
-// headerTargetMoves asks a node to add the targets that have just left it, and a frame with
-// statusShare. 0.8.0 does not ask, because it would list those targets twice.
+// headerTargetShare asks a node to end its list with a frame with statusShare. 0.8.0 neither asks
+// nor sends one.
+const headerTargetShare = "X-Deucalion-Target-Share"
+
+// headerTargetMoves asks a node to add the targets that have just left it. 0.8.0 does not ask, because
+// it would list them twice.
 const headerTargetMoves = "X-Deucalion-Target-Moves"
 
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
@@ -39,7 +43,7 @@ func (a *API) ownTargets() http.Handler {
 		start := time.Now()
 		a.sendOwnTargets(stream)
 		pool, listsTargets := listedPool(r.URL)
-		if stream.withMoves && listsTargets {
+		if listsTargets && r.Header.Get(headerTargetShare) != "" {
 			stream.sendShare(a.cfg.Scraper.Share(start, pool))
 		}
 		if stream.err == nil {
