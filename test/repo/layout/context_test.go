@@ -18,7 +18,6 @@ var (
 // contextValues lists the functions that call context.WithValue, each with the interface of a library
 // that lies between it and a reader of the value, and that has no parameter for it.
 var contextValues = map[string]string{
-	"api.API.newRemoteRead":           "Prometheus's remote read handler",
 	"api.API.serveOwnRules":           "Prometheus's v1.API",
 	"api.API.withGRPC":                "grpc.Server",
 	"api.markSearch":                  "Prometheus's v1.API",
