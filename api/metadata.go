@@ -4,7 +4,6 @@
 package api
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"iter"
@@ -47,7 +46,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 // limit if limit < 0 or perMetric < 1, respectively.
 func writeMetadata(w http.ResponseWriter, limit, perMetric int, all iter.Seq2[string, []metadata.Metadata]) {
 	w.Header().Set("Content-Type", "application/json")
-	out := bufio.NewWriterSize(w, 32<<10)
+	const flushBytes = 32 << 10
 	buf, n := []byte(`{"status":"success","data":{`), 0
 	for family, list := range all {
 		if n == limit {
@@ -62,11 +61,13 @@ func writeMetadata(w http.ResponseWriter, limit, perMetric int, all iter.Seq2[st
 		key, _ := json.Marshal(family) // Encoding strings never fails.
 		value, _ := json.Marshal(list)
 		buf = append(append(append(buf, key...), ':'), value...)
-		if _, err := out.Write(buf); err != nil {
+		if len(buf) < flushBytes {
+			continue
+		}
+		if _, err := w.Write(buf); err != nil {
 			return // The client has disconnected.
 		}
 		buf = buf[:0]
 	}
-	_, _ = out.Write(append(buf, "}}"...))
-	_ = out.Flush() // This fails only if the client has disconnected.
+	_, _ = w.Write(append(buf, "}}"...)) // This fails only if the client has disconnected.
 }
