@@ -195,12 +195,15 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 	for i := range a.fresh {
 		a.fresh[i].s = t.ByHashed(a.fresh[i].Hashed)
 	}
-	mixed := e.Mixed()
+	needsSorting := e.Mixed() && !e.InTimeOrder()
 	var all []pendingSample
+	if needsSorting {
+		all = make([]pendingSample, 0, e.Len())
+	}
 	next := func(s *seriestable.Series, fresh *freshSeries, x storage.Sample) error {
 		u := pendingSample{a.pos, s, fresh, x}
 		a.pos++
-		if mixed {
+		if needsSorting {
 			all = append(all, u)
 			return nil
 		}

@@ -202,6 +202,20 @@ func (e *Append) Mixed() bool {
 	return n != floats && n != ints && floats+ints > 0
 }
 
+// InTimeOrder reports whether no sample is older than one at an earlier position, as in a scrape.
+func (e *Append) InTimeOrder() bool {
+	newest := int64(math.MinInt64)
+	for _, s := range []*Samples{&e.Known, &e.Fresh} {
+		for _, x := range s.All() {
+			if x.T < newest {
+				return false
+			}
+			newest = x.T
+		}
+	}
+	return true
+}
+
 // encodeBuffers holds the scratch buffers of Encode. They are shared, because many entries wait for
 // their commit while few are being encoded.
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
