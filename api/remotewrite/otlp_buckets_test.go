@@ -45,8 +45,8 @@ func TestBucketsMatchTranslator(t *testing.T) {
 		var want lastHistogram
 		_, err := prometheusremotewrite.NewPrometheusConverter(&want).FromMetrics(t.Context(), md, prometheusremotewrite.Settings{})
 		require.NoError(t, err)
-		spans, deltas := takeBuckets(p.Positive(), p.Scale()).convert()
-		require.Equal(t, want.h.PositiveSpans, spans)
-		require.Equal(t, want.h.PositiveBuckets, deltas)
+		got := takeBuckets(p.Positive(), p.Scale())
+		require.Equal(t, want.h.PositiveSpans, got.spans)
+		require.Equal(t, want.h.PositiveBuckets, got.deltas)
 	}
 }

@@ -5,7 +5,6 @@ package remotewrite
 
 import (
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +19,7 @@ const nanosPerMilli = int64(time.Millisecond)
 type pointDetail struct {
 	start, end         int64 // in nanoseconds
 	zeroThreshold      float64
-	positive, negative denseBuckets // empty unless they were taken from the data point
+	positive, negative sparseBuckets // empty unless they were taken from the data point
 }
 
 // pointDetails carries details past the translator, which does not tell its appender from which
@@ -35,12 +34,15 @@ func extractDetails(md pmetric.Metrics) (details pointDetails) {
 		isDelta := strings.HasPrefix(m.Description(), deltaMark)
 		switch {
 		case m.Type() == pmetric.MetricTypeExponentialHistogram:
-			points := m.ExponentialHistogram().DataPoints()
-			details = slices.Grow(details, points.Len())
-			for _, p := range points.All() {
+			if details == nil {
+				details = make(pointDetails, 0, countExponential(md))
+			}
+			for _, p := range m.ExponentialHistogram().DataPoints().All() {
 				d := details.extract(p)
 				d.zeroThreshold = p.ZeroThreshold()
-				d.positive, d.negative = takeBuckets(p.Positive(), p.Scale()), takeBuckets(p.Negative(), p.Scale())
+				if !isDelta { // Adding up deltas may modify their buckets, and may be repeated.
+					d.positive, d.negative = takeBuckets(p.Positive(), p.Scale()), takeBuckets(p.Negative(), p.Scale())
+				}
 			}
 		case isDelta && m.Type() == pmetric.MetricTypeHistogram:
 			for _, p := range m.Histogram().DataPoints().All() {
@@ -55,6 +57,15 @@ func extractDetails(md pmetric.Metrics) (details pointDetails) {
 		}
 	}
 	return details
+}
+
+func countExponential(md pmetric.Metrics) (points int) {
+	for m := range allMetrics(md) {
+		if m.Type() == pmetric.MetricTypeExponentialHistogram {
+			points += m.ExponentialHistogram().DataPoints().Len()
+		}
+	}
+	return points
 }
 
 type timedPoint interface {

@@ -123,11 +123,11 @@ func (t *translation) restore(ls labels.Labels, x *own.Sample, p pointDetail) bo
 	if p.zeroThreshold > 0 { // Otherwise the translator's default applies.
 		x.H.ZeroThreshold = p.zeroThreshold
 	}
-	if len(p.positive.counts) > 0 {
-		x.H.PositiveSpans, x.H.PositiveBuckets = p.positive.convert()
+	if p.positive.spans != nil {
+		x.H.PositiveSpans, x.H.PositiveBuckets = p.positive.spans, p.positive.deltas
 	}
-	if len(p.negative.counts) > 0 {
-		x.H.NegativeSpans, x.H.NegativeBuckets = p.negative.convert()
+	if p.negative.spans != nil {
+		x.H.NegativeSpans, x.H.NegativeBuckets = p.negative.spans, p.negative.deltas
 	}
 	return true
 }
