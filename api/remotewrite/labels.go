@@ -4,11 +4,14 @@
 package remotewrite
 
 import (
+	"unicode/utf8"
 	"unsafe"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // labels parses the label fields in key, which may be in any order, and returns a sorted copy.
@@ -57,6 +60,10 @@ func eachLabel(key []byte, fn func(name, value []byte)) error {
 
 // validateLabels returns the reason why ls is not a valid series, or "" if it is valid.
 func validateLabels(ls labels.Labels) string {
+	// OTLP has labels for every sample, and Prometheus's checks take a tenth of their translation.
+	if isASCII(ls) && storage.Storable(ls) && ls.Has(model.MetricNameLabel) {
+		return ""
+	}
 	if !ls.Has(model.MetricNameLabel) || !ls.IsValid(model.UTF8Validation) {
 		return "invalid metric name or labels, got " + brief(ls)
 	}
@@ -64,6 +71,16 @@ func validateLabels(ls labels.Labels) string {
 		return "invalid labels for series, labels " + brief(ls) + ", duplicated label " + name
 	}
 	return ""
+}
+
+// isASCII reports true only if all names and values are ASCII.
+func isASCII(ls labels.Labels) bool {
+	var buf [512]byte
+	var all byte
+	for _, c := range ls.Bytes(buf[:0]) {
+		all |= c
+	}
+	return all < utf8.RuneSelf
 }
 
 // nameInKey returns the metric name in key for use in error messages, without building the other
