@@ -352,13 +352,26 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	if a.legacy.lacksExemplarWindow {
 		window = 0
 	}
+	if len(e.Known.Exemplars)+len(e.Fresh.Exemplars) == 0 {
+		return
+	}
+	batch := make([]hashedExemplar, 0, prefetchBatch)
+	flush := func() {
+		a.f.Ring.prefetch(batch)
+		for _, h := range batch {
+			kept := !h.series.IsEmpty() && a.f.Ring.addHashed(h, window)
+			// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar
+			// from the other replica.
+			if !kept && a.sender.Replica == 0 {
+				a.result.Exemplars++
+			}
+		}
+		batch = batch[:0]
+	}
 	add := func(ls labels.Labels, x record.RefExemplar) {
-		added := exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}
-		kept := !ls.IsEmpty() && a.f.Ring.AddWithin(ls, added, window)
-		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar
-		// from the other replica.
-		if !kept && a.sender.Replica == 0 {
-			a.result.Exemplars++
+		batch = append(batch, hashExemplar(ls, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}))
+		if len(batch) == prefetchBatch {
+			flush()
 		}
 	}
 	for _, x := range e.Known.Exemplars {
@@ -376,6 +389,7 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 		}
 		add(ls, x)
 	}
+	flush()
 }
 
 func kindOf(x storage.Sample) seriestable.Kind {

@@ -7,6 +7,7 @@ package fsm
 // state machine adds them in log order, so all nodes hold the same exemplars.
 
 import (
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -124,8 +125,45 @@ func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWit
 // rejected because it is too far behind the newest one of its series for the out-of-order window,
 // its labels are invalid or too long, or the ring has no capacity.
 func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
+	return e.addHashed(hashExemplar(ls, x), window)
+}
+
+// hashedExemplar is an exemplar with its keys in the indexes of a Ring.
+type hashedExemplar struct {
+	series           labels.Labels
+	x                exemplar.Exemplar
+	seriesHash, hash uint64
+}
+
+func hashExemplar(ls labels.Labels, x exemplar.Exemplar) hashedExemplar {
 	seriesHash := hashOf(ls)
-	hash := exemplarHash(seriesHash, x)
+	return hashedExemplar{ls, x, seriesHash, exemplarHash(seriesHash, x)}
+}
+
+// prefetch loads the index entries that adding up to prefetchBatch exemplars will touch into the CPU
+// cache. The loads of one loop do not depend on each other, so the CPU can overlap their cache misses.
+func (e *Ring) prefetch(xs []hashedExemplar) {
+	var sum int64
+	for i := range xs {
+		if _, ok := e.contents.hashes[xs[i].hash]; ok {
+			sum++
+		}
+	}
+	var series [prefetchBatch]*exemplarSeries
+	for i := range xs {
+		series[i] = e.contents.series[xs[i].seriesHash]
+	}
+	for _, s := range series {
+		if s != nil {
+			sum += s.newest.ts
+		}
+	}
+	runtime.KeepAlive(sum)
+}
+
+// addHashed is AddWithin.
+func (e *Ring) addHashed(h hashedExemplar, window time.Duration) bool {
+	ls, x, seriesHash, hash := h.series, h.x, h.seriesHash, h.hash
 	if _, exists := e.contents.hashes[hash]; exists {
 		return true
 	}
