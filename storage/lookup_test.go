@@ -138,7 +138,7 @@ func TestLookupOfBacklogs(t *testing.T) {
 			dir := t.TempDir()
 			x.beginImport(dir, x.prepared(dir, at+step, 3, -1))
 			for i := range int64(3) {
-				if _, exists := stored["a"][at+step+i*step]; !exists {
+				if _, ok := stored["a"][at+step+i*step]; !ok {
 					stored["a"][at+step+i*step] = Sample{V: -1}
 				}
 			}
