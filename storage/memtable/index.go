@@ -22,6 +22,7 @@ import (
 type indexReader struct {
 	*reader
 	newest  bool         // See Newest.
+	tails   bool         // Whether an open chunk may be cut to a seriesutil.XORTail, which needs buffers.
 	buffers *readBuffers // See WithArena. May be nil.
 }
 

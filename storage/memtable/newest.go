@@ -18,7 +18,7 @@ func (x indexReader) Within(mint, maxt int64) tsdb.IndexReader { return x.narrow
 func (x indexReader) narrowed(mint, maxt int64, newest bool) indexReader {
 	r := *x.reader
 	r.from, r.to = max(r.from, mint), min(r.to, maxt)
-	return indexReader{&r, newest, x.buffers}
+	return indexReader{reader: &r, newest: newest, tails: x.buffers != nil, buffers: x.buffers}
 }
 
 // newestIsInline reports whether the newest sample is a float without a start timestamp that can be

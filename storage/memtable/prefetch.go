@@ -46,7 +46,7 @@ func (t *Table) prefetchForReading(refs []storage.SeriesRef) (sum int64) {
 	for _, ref := range refs {
 		s := t.at(ref)
 		if len(s.bytes) > 0 {
-			sum += int64(s.bytes[0])
+			sum += int64(s.bytes[0]) + int64(s.bytes[len(s.bytes)-1])
 		}
 		if s.labels.ByteSize() <= uint64(len(buf)) {
 			s.labels.Bytes(buf[:])

@@ -71,9 +71,22 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 		})
 		return nil
 	}
-	for _, c := range s.extraOrZero().full {
-		if err := x.add(c, until, metas); err != nil {
-			return err
+	// Older samples than the last one at or before this time are not needed.
+	needed := x.from
+	if x.newest && s.ooo == nil {
+		needed = max(needed, min(x.to, until))
+	}
+	if x.tails && s.ooo == nil && until == s.maxt && x.from <= until {
+		if tail, ok := s.tail(needed); ok {
+			*metas = append(*metas, chunks.Meta{Chunk: x.buffers.copyTail(tail), MinTime: s.mint(), MaxTime: until})
+			return nil
+		}
+	}
+	if s.n == 0 || needed < s.mint() {
+		for _, c := range s.extraOrZero().full {
+			if err := x.add(c, until, metas); err != nil {
+				return err
+			}
 		}
 	}
 	if s.n > 0 && x.from <= s.maxt && s.mint() <= min(x.to, until) {

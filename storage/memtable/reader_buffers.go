@@ -24,6 +24,7 @@ type readBuffers struct {
 	bytes   []byte
 	chunks  []chunkenc.XORChunk
 	samples []singleSampleChunk
+	tails   []seriesutil.XORTail
 }
 
 const chunksPerBatch, bytesPerBatch = 64, 8 << 10
@@ -43,6 +44,15 @@ func (b *readBuffers) copyOpenChunk(r *run) chunk {
 	c := r.current()
 	c.data = append(seriesutil.Take(b.arena, &b.bytes, len(c.data), bytesPerBatch)[:0], c.data...)
 	setSamples(c.data, int(r.n))
+	return c
+}
+
+// copyTail returns a copy of tail. Zeros after its data let the decoder load whole words to the end.
+func (b *readBuffers) copyTail(tail seriesutil.XORTail) *seriesutil.XORTail {
+	c := &seriesutil.Take(b.arena, &b.tails, 1, chunksPerBatch)[0]
+	*c = tail
+	c.Data = seriesutil.Take(b.arena, &b.bytes, len(tail.Data)+2*wordBytes, bytesPerBatch)
+	copy(c.Data, tail.Data)
 	return c
 }
 

@@ -55,15 +55,16 @@ type series struct {
 // run is a sequence of samples in time order, stored as full chunks followed by one open chunk.
 type run struct {
 	// Appending a plain float, one without a start timestamp, only touches these fields.
-	maxt              int64  // Timestamp of the newest sample.
-	prevMaxt          int64  // Value of maxt before commit.
-	commit            uint32 // The last commit that appended to the run.
-	n                 uint8  // Number of samples in the open chunk.
-	free              uint8  // Number of unused bits in the last byte of bytes.
-	leading, trailing uint8  // Zero bits on each side of the current XOR window.
-	value             uint64 // Bits of the newest value.
-	step              int64  // Interval between the two newest samples.
-	bytes             []byte // The open chunk, if it holds plain floats.
+	maxt              int64                     // Timestamp of the newest sample.
+	prevMaxt          int64                     // Value of maxt before commit.
+	commit            uint32                    // The last commit that appended to the run.
+	n                 uint8                     // Number of samples in the open chunk.
+	free              uint8                     // Number of unused bits in the last byte of bytes.
+	leading, trailing uint8                     // Zero bits on each side of the current XOR window.
+	value             uint64                    // Bits of the newest value.
+	step              int64                     // Interval between the two newest samples.
+	bytes             []byte                    // The open chunk, if it holds plain floats.
+	bookmarks         [bookmarksPerRun]bookmark // A ring of positions in bytes.
 
 	extra *runExtra // Nil as long as the run is a single open chunk of plain floats.
 }

@@ -41,14 +41,16 @@ func (r *run) addFloat(t int64, v float64) {
 		r.bytes = binary.AppendVarint(append(r.bytes, 0, 0), t)
 		r.free, r.leading, r.trailing = 0, noWindow, 0
 		r.write(value, 64)
-		r.maxt, r.n = t, 1
+		r.maxt, r.n, r.bookmarks = t, 1, [bookmarksPerRun]bookmark{}
 	default:
 		if r.leading == loadedWindow {
 			r.resume()
 		}
 		r.writeChange(r.addTime(t), value^r.value)
 	}
-	r.value = value
+	if r.value = value; r.n%samplesPerBookmark == 0 {
+		r.addBookmark()
+	}
 }
 
 // word holds pending output in the low n bits of bits. It lets a sample of up to 64 bits be written

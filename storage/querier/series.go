@@ -175,20 +175,23 @@ func (i *iterator) openChunk() bool {
 	if i.err = err; err != nil {
 		return false
 	}
-	i.fast = nil
-	if x, ok := c.(*chunkenc.XORChunk); ok {
-		if i.xor == nil {
-			i.xor = &xorIterator{}
-		}
+	if i.fast = nil; i.xor == nil {
+		i.xor = &xorIterator{}
+	}
+	switch x := c.(type) {
+	case *chunkenc.XORChunk:
 		i.xor.reset(x.Bytes())
 		i.raw = i.xor
-		if len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
-			i.fast = i.xor
-		}
-	} else if iterable != nil {
+	case *seriesutil.XORTail:
+		i.xor.resetTail(x)
+		i.raw = i.xor
+	case nil:
 		i.raw = chunkIterator(iterable, nil)
-	} else {
+	default:
 		i.raw = chunkIterator(c, i.raw)
+	}
+	if i.raw == i.xor && len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
+		i.fast = i.xor
 	}
 	i.Iterator = i.raw
 	if len(i.deletedIntervals) > 0 {

@@ -11,11 +11,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// decodeBatch is the number of samples decoded at a time. It is half of a usual chunk, because a
-// short range needs only some of its samples.
-const decodeBatch = 60
+// decodeBatch is the number of samples decoded at a time. It is about half of a usual chunk,
+// because a short range needs only some of its samples.
+const decodeBatch = seriesutil.MaxTailSamples
 
 // xorIterator is a faster iterator for the format of chunkenc.XORChunk. It decodes samples in
 // batches, so that the decoder state stays in registers and Next and At are nearly free.
@@ -39,6 +41,24 @@ type xorIterator struct {
 func (f *xorIterator) reset(chunk []byte) {
 	f.at, f.n, f.read, f.total, f.in = -1, 0, 0, int(binary.BigEndian.Uint16(chunk)), chunk[2:]
 	f.bits, f.have, f.leading, f.trailing, f.err = 0, 0, 0, 0, nil
+}
+
+// resetTail decodes all of tail, and positions the iterator before its first sample.
+func (f *xorIterator) resetTail(tail *seriesutil.XORTail) {
+	const header = 2 // The first two samples of a chunk have another format.
+	f.bits, f.have, f.in = fill(0, 0, tail.Data)
+	f.bits, f.have = f.bits<<tail.SkippedBits, f.have-int(tail.SkippedBits)
+	f.t, f.step, f.value, f.leading, f.trailing, f.err = 0, 0, 0, int(tail.Leading), int(tail.Trailing), nil
+	f.at, f.n, f.read, f.total = -1, 0, header, header+1+int(tail.Changes)
+	f.put()
+	f.fillBatch()
+	// The batch is relative to the first sample and to the interval before it.
+	interval, value := tail.LastInterval-f.step, tail.LastValue^f.value
+	t := tail.LastTime - f.t - int64(tail.Changes)*interval
+	for i := range f.n {
+		f.times[i], f.values[i] = f.times[i]+t, math.Float64frombits(math.Float64bits(f.values[i])^value)
+		t += interval
+	}
 }
 
 // readHeader decodes the byte-aligned start of the chunk: the first sample and the interval to the
@@ -76,6 +96,13 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 	if f.read == 0 && !f.readHeader() {
 		f.err = io.EOF
 	}
+	if f.fillBatch(); f.n == 0 {
+		return chunkenc.ValNone
+	}
+	return chunkenc.ValFloat
+}
+
+func (f *xorIterator) fillBatch() {
 	for f.err == nil && f.n < decodeBatch && f.read < f.total {
 		mayRepeat := f.bits>>56 == 0
 		if f.read > 1 && (mayRepeat && f.decodeRepeats() || f.decodeRegular()) {
@@ -83,10 +110,6 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 		}
 		f.decodeOne()
 	}
-	if f.n == 0 {
-		return chunkenc.ValNone
-	}
-	return chunkenc.ValFloat
 }
 
 // decodeRepeats continues the batch for as long as neither the interval nor the value changes, as in
@@ -272,7 +295,7 @@ func (f *xorIterator) Next() chunkenc.ValueType {
 
 // Seek implements chunkenc.Iterator.
 func (f *xorIterator) Seek(t int64) chunkenc.ValueType {
-	if f.at < 0 && f.nextBatch() == chunkenc.ValNone {
+	if f.at < 0 && f.Next() == chunkenc.ValNone {
 		return chunkenc.ValNone
 	}
 	for f.n > 0 && f.times[f.n-1] < t {
@@ -312,7 +335,7 @@ func (f *xorIterator) Err() error { return f.err }
 // seekLast moves to the last sample at or before maxt, and makes it the iterator's final sample.
 func (f *xorIterator) seekLast(maxt int64) chunkenc.ValueType {
 	t, v, found := int64(0), 0.0, false
-	for f.nextBatch() != chunkenc.ValNone {
+	for vt := f.Next(); vt != chunkenc.ValNone; vt = f.nextBatch() {
 		n := f.n
 		for n > 0 && f.times[n-1] > maxt {
 			n--

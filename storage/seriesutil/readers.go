@@ -95,3 +95,23 @@ type ChunkCopier interface {
 
 // MergedChunk is a memtable's series with out-of-order samples.
 type MergedChunk interface{ Parts() []chunks.Meta }
+
+// MaxTailSamples is the most samples in an XORTail.
+const MaxTailSamples = 64
+
+// XORTail is the end of an XOR chunk, which only the iterators of storage/querier can read. It has
+// one more sample than changes. Those are decoded forwards, and then applied backwards.
+type XORTail struct {
+	chunkenc.Chunk // Always nil. Embedded so that an XORTail fits into chunks.Meta.
+
+	Data              []byte
+	SkippedBits       uint8 // At the start of Data.
+	Leading, Trailing uint8 // Zero bits on each side of the XOR window before the first change.
+	Changes           uint8
+
+	LastTime, LastInterval int64
+	LastValue              uint64
+}
+
+// Encoding implements chunkenc.Chunk.
+func (*XORTail) Encoding() chunkenc.Encoding { return chunkenc.EncXOR }
