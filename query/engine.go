@@ -15,7 +15,7 @@
 // Prometheus's engine evaluates the whole query if it reads from remote_read or deduplicates HA
 // replicas in the bucket, if the feature promql-delayed-name-removal or query-cost is enabled, or
 // with --query.disable-fast-paths. Otherwise it takes over at the first operation that is not
-// streamed, such as @, quantile, or rate with the feature use-start-timestamps.
+// streamed, such as sort, limit_ratio, or rate with the feature use-start-timestamps.
 package query
 
 import (

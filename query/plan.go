@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
@@ -172,9 +173,16 @@ func (p *plan) evaluate() *promql.Result {
 // attempt evaluates the statement without waiting for memory. It also returns the statistics of
 // streaming, if any.
 func (p *plan) attempt() (*promql.Result, *stats.QuerySamples) {
-	if p.method, p.remainder = ByEngine, nil; p.maxWorkers == 0 {
-		return p.evaluateRemainder(0), nil
+	if p.method, p.remainder = ByEngine, nil; p.maxWorkers > 0 {
+		if result, streamed := p.attemptStreaming(); !errors.Is(result.Err, eval.ErrAbandoned) {
+			return result, streamed
+		}
+		p.method, p.maxWorkers = ByEngine, 0
 	}
+	return p.evaluateRemainder(0), nil
+}
+
+func (p *plan) attemptStreaming() (*promql.Result, *stats.QuerySamples) {
 	if p.scratch != nil { // It refers to all columns, which must not outlive their reservation.
 		defer p.scratch.Reset()
 	}
@@ -221,6 +229,9 @@ func (p *plan) stream() (eval.Result, error) {
 		TrackOrder: p.cached != nil && p.cached.reordered,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
 			return p.selections[v].series, p.selections[v].set.Warnings()
+		},
+		Select: func(h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {
+			return p.selectForInfo(false, h, ms)
 		},
 	}
 	p.cloneStatement()

@@ -60,10 +60,17 @@ func TestWhichQueriesAreStreamed(t *testing.T) {
 		`histogram_avg(rate(native[5m]))`:                                                     Streamed,
 		`topk(3, max_over_time(abs(dense_total)[1h:1m])) unless sparse`:                       Streamed,
 		`label_replace(predict_linear(dense_total[5m], 4 * 3600) < time(), "a", "b", "", "")`: Streamed,
-		`quantile(0.9, rate(dense_total[5m]))`:                                                PartlyStreamed,
-		`dense_total / scalar(sum(dense_total))`:                                              PartlyStreamed,
-		`absent(dense_total)`:                                                                 ByEngine,
-		`rate(dense_total[5m] @ 100)`:                                                         ByEngine,
+		`quantile(0.9, rate(dense_total[5m]))`:                                                Streamed,
+		`dense_total / scalar(sum(dense_total))`:                                              Streamed,
+		`absent(dense_total > 0) or absent_over_time(sparse[5m])`:                             Streamed,
+		`rate(dense_total[5m]) / rate(dense_total[5m] @ 100)`:                                 Streamed,
+		`time() - timestamp(dense_total) and on () hour() > 8`:                                Streamed,
+		`count_values("v", label_join(sparse, "a", "-", "ns", "pod"))`:                        Streamed,
+		`quantile_over_time(0.5, dense_total[1h]) > dense_total`:                              Streamed,
+		`histogram_fraction(0, 2, rate(classic_bucket[5m]))`:                                  Streamed,
+		`sort(rate(dense_total[5m]))`:                                                         PartlyStreamed,
+		`sort(dense_total)`:                                                                   ByEngine,
+		`count_values("v", native)`:                                                           ByEngine,
 	} {
 		result, method := graph(t.Context(), t, engine, data, text)
 		require.NoError(t, result.Err, text)
@@ -87,7 +94,8 @@ func TestFailingQueryReadsEachSeriesOnce(t *testing.T) {
 // The type of the error decides the HTTP status, and so whether a client retries.
 func TestTimeoutAndCancellationWithEachMethod(t *testing.T) {
 	for text, want := range map[string]Method{
-		`sum(rate(dense_total[5m]))`: Streamed, `quantile(0.5, dense_total)`: ByEngine, `sum(dense_total @ 100)`: ByEngine,
+		`sum(rate(dense_total[5m]))`: Streamed, `quantile(1/2, dense_total)`: ByEngine,
+		`sum(dense_total @ 100)`: Streamed, `sort(dense_total @ 100)`: ByEngine,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			data, o := newTestData(t).onRead(func() { time.Sleep(time.Second) }), engineOptions()
@@ -147,7 +155,7 @@ func TestQueryIsLoggedOnce(t *testing.T) {
 	require.NoError(t, err)
 	engine.SetQueryLogger(logger)
 	defer engine.SetQueryLogger(nil)
-	for text, want := range map[string]Method{`sum(dense_total)`: Streamed, `quantile(0.5, dense_total)`: ByEngine} {
+	for text, want := range map[string]Method{`sum(dense_total)`: Streamed, `quantile(1/2, dense_total)`: ByEngine} {
 		_, method := graph(t.Context(), t, engine, data, text)
 		require.Equal(t, want, method)
 	}
@@ -172,7 +180,7 @@ func TestSeriesLimitCountsOnlySeriesWithSamples(t *testing.T) {
 // The streamed operand has more points than it has read samples, and the rest does not fit.
 func TestRejectionAfterStreaming(t *testing.T) {
 	engine := newBudget(t, 8*mib).newEngine(engineOptions(), true)
-	result := runQuery(t.Context(), t, engine, newTestData(t), `count_values("v", last_over_time(sparse[1h]))`, true)
+	result := runQuery(t.Context(), t, engine, newTestData(t), `count_values("v", sort(last_over_time(sparse[1h])))`, true)
 	require.ErrorContains(t, result.Err, "needs at least")
 }
 
@@ -198,8 +206,8 @@ func TestTimeoutInStorage(t *testing.T) {
 // A query that asked for more memory halfway would deadlock with the others, and be aborted.
 func TestQueriesThatFitAloneWaitForEachOther(t *testing.T) {
 	for _, text := range []string{
-		`max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:20s])`,
-		`max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:12s])`,
+		`max_over_time(quantile(1/2, rate(dense_total[5m]))[1d:20s])`,
+		`max_over_time(quantile(1/2, rate(dense_total[5m]))[1d:12s])`,
 		`max_over_time(sum(sparse and sparse)[1d:80s])`,
 		`count_over_time((native + native)[1d:90s])`,
 	} {
@@ -225,7 +233,7 @@ func TestQueriesThatFitAloneWaitForEachOther(t *testing.T) {
 // leaves no room for another attempt.
 func TestLastAttemptGetsAllMemory(t *testing.T) {
 	engine := New(engineOptions(), Options{Budget: newBudget(t, 13.5*mib).Budget, CPUs: func() int { return 1 }})
-	const text = `max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:12s])`
+	const text = `max_over_time(quantile(1/2, rate(dense_total[5m]))[1d:12s])`
 	require.NoError(t, runQuery(t.Context(), t, engine, newTestData(t), text, false).Err)
 }
 
@@ -249,6 +257,7 @@ func TestGeneratedLabelsAreCharged(t *testing.T) {
 		`count(label_join(pod_info, "x", "` + strings.Repeat("y", 1000) + `"` + strings.Repeat(`, "pod"`, 100) + `))`,
 		`count(label_replace(label_replace(pod_info, "x", "` + strings.Repeat("$0", 100) + `", "pod", ".*"), "x", "` + strings.Repeat("$0", 100) + `", "x", ".*"))`,
 		`count(count_values by (pod) ("` + strings.Repeat("y", 200_000) + `", sgn(dense_total @ 0)))`,
+		`count(count_values by (pod) ("` + strings.Repeat("y", 200_000) + `", sort(dense_total @ 0)))`,
 		`count(dense_total @ 0 * on () group_left (x) absent(missing{x="` + strings.Repeat("y", 200_000) + `"} @ 0))`,
 	} {
 		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, false).Err, "needs at least")

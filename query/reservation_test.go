@@ -100,7 +100,9 @@ func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
 	for _, text := range []string{
 		`count_values("v", sgn(dense_total))`,
 		`count(count_over_time(count_values("v", sgn(dense_total))[1d:1m]))`,
+		`count_values("v", sgn(sort(dense_total)))`,
 		`quantile(0.5, churn_total > 10)`,
+		`quantile(1/2, churn_total > 10)`,
 		`histogram_stddev(native)`,
 		`count(churn_total smoothed)`,
 		`max_over_time(missing[3d:1s])`,

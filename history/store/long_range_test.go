@@ -138,7 +138,7 @@ func (h *longHistory) download(cacheBytes int64, queries ...string) (results []s
 
 var largeQueries = map[string][]string{
 	"streamed":   {`sum(last_over_time({job="kubelet"}[1h]))`},
-	"engine":     {`quantile(0.5, {job="kubelet"})`},
+	"engine":     {`quantile(1/2, {job="kubelet"})`},
 	"selectors":  {"sum(rate(a[1h])) + sum(rate(b[1h])) + sum(rate(c[1h]))"},
 	"concurrent": {"sum(rate(a[1h]))", "sum(rate(b[1h]))", "sum(rate(c[1h]))"},
 }

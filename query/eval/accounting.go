@@ -157,21 +157,10 @@ func AddSamples(sum, more *stats.QuerySamples) {
 	}
 }
 
-// subquery relates the statistics of a subquery to those of the enclosing query.
-type subquery struct {
-	*parser.SubqueryExpr
-	inner, outer *grid
-}
-
 // statistics returns the statistics of the query, whose grid is g.
 func (e *evaluator) statistics(g *grid) *stats.QuerySamples {
-	for _, s := range slices.Backward(e.subqueries) {
-		consumer := stats.SubqueryConsumer{
-			Start: s.outer.start, Interval: s.outer.interval, NumSteps: s.outer.steps,
-			Offset: s.OriginalOffset.Milliseconds(), Range: s.Range.Milliseconds(),
-		}
-		s.outer.samples.MergeTotalSamplesFromSubquery(s.inner.samples, consumer)
-		s.outer.samples.MergeSamplesReadFromSubquery(s.inner.samples, consumer)
+	for _, add := range slices.Backward(e.addStatistics) {
+		add()
 	}
 	g.samples.PeakSamples, g.samples.TotalSeries = e.peak, e.series
 	return g.samples

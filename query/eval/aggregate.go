@@ -19,9 +19,14 @@ var aggregations = []parser.ItemType{
 }
 
 func (e *evaluator) aggregate(slot *parser.Expr, n *parser.AggregateExpr, g *grid) *vector {
+	if n.Op == parser.COUNT_VALUES {
+		return e.countValues(slot, n, g)
+	}
 	before, compute := e.held, e.reduce
 	if n.Param != nil {
 		e.holdScalar(n.Param, g)
+	}
+	if n.Op == parser.TOPK || n.Op == parser.BOTTOMK || n.Op == parser.LIMITK {
 		compute = e.topK
 	}
 	v, reordered := e.evalAggregated(n, g)
@@ -46,6 +51,7 @@ type group struct {
 	floats     cells[accumulator]
 	histograms cells[*histogramAccumulator]
 	magnitudes magnitudes
+	members    []*column // takes the place of floats for a quantile
 }
 
 func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, reordered bool, warnings *annotations.Annotations) *table {
@@ -66,12 +72,18 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, reordered bool, w
 				g.sole = e.clone(c)
 				return
 			}
-		} else if g.sole != nil {
-			accumulate(n.Op, g.floats.cover(e, v.grid, g.sole), g.sole.values)
+		}
+		if n.Op == parser.QUANTILE {
+			g.members = append(g.members, e.clone(c))
+			histograms.add(g, nil, v.labels[i], c)
+			return
+		}
+		if g.sole != nil {
+			accumulate(n.Op, g.floats.cover(e, v.grid, g.sole.first, g.sole.end()), g.sole.values)
 			e.allocate(-g.sole.bytes())
 			g.sole = nil
 		}
-		floats := g.floats.cover(e, v.grid, c)
+		floats := g.floats.cover(e, v.grid, c.first, c.end())
 		accumulate(n.Op, floats, c.values)
 		if len(c.histograms) > 0 {
 			histograms.add(g, floats, v.labels[i], c)
@@ -85,6 +97,10 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, reordered bool, w
 			t.add(g.labels, g.sole)
 			continue
 		}
+		if g.members != nil {
+			t.add(g.labels, e.quantiles(scalarAt(n.Param, 0), g.members))
+			continue
+		}
 		c := e.newColumn(g.floats.first, len(g.floats.values))
 		for k := range c.values {
 			c.values[k] = g.floats.values[k].result(n.Op)
@@ -96,6 +112,28 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, reordered bool, w
 	return t
 }
 
+// quantiles returns the q-quantile of the floats in columns at each step.
+func (e *evaluator) quantiles(q float64, columns []*column) *column {
+	first, end := extent(columns)
+	out, values := e.newColumn(first, end-first), make([]float64, 0, len(columns))
+	e.allocate(out.bytes())
+	for i := range out.values {
+		if i%16 == 15 {
+			e.interrupt()
+		}
+		values = values[:0]
+		for _, c := range columns {
+			if v := c.at(first + i); !isAbsent(v) {
+				values = append(values, v)
+			}
+		}
+		if out.values[i] = absent; len(values) > 0 {
+			out.values[i] = quantile(q, values)
+		}
+	}
+	return out
+}
+
 // aggregatesToItself reports whether c is the result for a group without other series. Such groups
 // are common, because dashboards aggregate to drop labels and to guard joins against duplicates.
 func aggregatesToItself(op parser.ItemType, c *column) bool {
@@ -105,7 +143,7 @@ func aggregatesToItself(op parser.ItemType, c *column) bool {
 	if op == parser.SUM { // A sum starts at 0, and 0 + -0 is 0.
 		return !slices.ContainsFunc(c.values, func(v float64) bool { return math.Float64bits(v) == 1<<63 })
 	}
-	return op == parser.MIN || op == parser.MAX || op == parser.TOPK || op == parser.BOTTOMK
+	return op == parser.MIN || op == parser.MAX || op == parser.TOPK || op == parser.BOTTOMK || op == parser.LIMITK
 }
 
 // accumulator aggregates the floats of one group at one step.

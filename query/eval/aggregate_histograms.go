@@ -49,7 +49,7 @@ func (x *histogramAggregation) add(g *group, floats []accumulator, ls labels.Lab
 			return
 		default:
 			if all == nil {
-				all = g.histograms.cover(x.evaluator, x.grid, c)
+				all = g.histograms.cover(x.evaluator, x.grid, c.first, c.end())
 			}
 			if all[i] == nil {
 				all[i] = &histogramAccumulator{}

@@ -17,13 +17,14 @@ import (
 
 // grid holds the steps of a query or subquery. Times are in milliseconds.
 type grid struct {
-	start, interval int64
-	steps           int
-	samples         *stats.QuerySamples // what the selectors on this grid have read
+	start, end, interval int64
+	inSubquery           bool
+	steps                int
+	samples              *stats.QuerySamples // what the selectors on this grid have read
 }
 
 func newGrid(start, end, interval int64, perStepStats bool) *grid {
-	g := &grid{start, interval, int((end-start)/interval) + 1, stats.NewQuerySamples(perStepStats)}
+	g := &grid{start: start, end: end, interval: interval, steps: int((end-start)/interval) + 1, samples: stats.NewQuerySamples(perStepStats)}
 	g.samples.InitStepTracking(start, end, interval)
 	return g
 }
@@ -69,6 +70,23 @@ func (c *column) histogram(i int) *histogram.FloatHistogram {
 	return nil
 }
 
+// at returns the float at any step.
+func (c *column) at(step int) float64 {
+	if i := step - c.first; i >= 0 && i < len(c.values) {
+		return c.values[i]
+	}
+	return absent
+}
+
+// extent returns the first step of any of the columns, and the step after the last one.
+func extent(columns []*column) (first, end int) {
+	first = math.MaxInt
+	for _, c := range columns {
+		first, end = min(first, c.first), max(end, c.end())
+	}
+	return first, end
+}
+
 func (c *column) hasPoint(i int) bool { return !isAbsent(c.values[i]) || c.histogram(i) != nil }
 
 // reset empties the column, and keeps its memory.
@@ -105,6 +123,16 @@ func (c *column) setHistogram(i int, h *histogram.FloatHistogram) {
 		c.histograms = append(c.histograms, nil)
 	}
 	c.values[i], c.histograms[i] = absent, h
+}
+
+// copyPoint sets the point at index i to that of other at index k, if there is one. They share a
+// histogram.
+func (c *column) copyPoint(i int, other *column, k int) {
+	if h := other.histogram(k); h != nil {
+		c.setHistogram(i, h)
+	} else if !isAbsent(other.values[k]) {
+		c.values[i] = other.values[k]
+	}
 }
 
 // newHistogram returns the histogram at index i for the caller to overwrite.
@@ -205,18 +233,18 @@ type cells[T any] struct {
 	values []T
 }
 
-// cover returns the values at the steps of the non-empty column c. New ones are zero.
-func (s *cells[T]) cover(e *evaluator, g *grid, c *column) []T {
+// cover returns the values at the steps from from to to, which is later. New ones are zero.
+func (s *cells[T]) cover(e *evaluator, g *grid, from, to int) []T {
 	if len(s.values) == 0 {
-		s.first = c.first
+		s.first = from
 	}
 	// Growing by at least a half keeps the copying linear.
 	first, end := s.first, s.first+len(s.values)
-	if c.first < first {
-		first = max(0, min(c.first, first-len(s.values)/2))
+	if from < first {
+		first = max(0, min(from, first-len(s.values)/2))
 	}
-	if c.end() > end {
-		end = min(g.steps, max(c.end(), end+len(s.values)/2))
+	if to > end {
+		end = min(g.steps, max(to, end+len(s.values)/2))
 	}
 	if more := end - first - len(s.values); more > 0 {
 		e.allocate(more * int(reflect.TypeFor[T]().Size()))
@@ -224,7 +252,7 @@ func (s *cells[T]) cover(e *evaluator, g *grid, c *column) []T {
 		copy(values[s.first-first:], s.values)
 		s.first, s.values = first, values
 	}
-	return s.values[c.first-s.first : c.end()-s.first]
+	return s.values[from-s.first : to-s.first]
 }
 
 // at returns the value at any step.

@@ -23,40 +23,56 @@ func implements(n parser.Expr) bool {
 		return false
 	}
 	switch n := n.(type) {
-	case *parser.ParenExpr, *parser.UnaryExpr:
-		return true
 	case *parser.VectorSelector:
-		return isPlain(n, false)
+		return isPlain(n)
 	case *parser.BinaryExpr:
 		m := n.VectorMatching
 		if m == nil {
-			return operators[n.Op] != nil && (isSimpleScalar(n.LHS) || isSimpleScalar(n.RHS))
+			return operators[n.Op] != nil
 		}
 		return n.Op.IsSetOperator() || operators[n.Op] != nil && m.FillValues.LHS == nil && m.FillValues.RHS == nil
 	case *parser.AggregateExpr:
-		if n.Op == parser.TOPK || n.Op == parser.BOTTOMK {
-			return isNumberIn(n.Param, 1, math.MaxInt32)
-		}
-		return slices.Contains(aggregations, n.Op)
+		return implementsAggregation(n)
 	case *parser.Call:
 		return implementsCall(n)
 	}
-	return vectorArgument(n) != nil
+	return true // parentheses, signs and step-invariant expressions
+}
+
+func implementsAggregation(n *parser.AggregateExpr) bool {
+	switch n.Op {
+	case parser.TOPK, parser.BOTTOMK, parser.LIMITK:
+		return isNumberIn(n.Param, 1, math.MaxInt32)
+	case parser.QUANTILE:
+		return isNumberIn(n.Param, 0, 1)
+	case parser.COUNT_VALUES:
+		name := n.Param.(*parser.StringLiteral).Val
+		return !isInvalidName(n.Param) && !(n.Without && (slices.Contains(n.Grouping, name) || slices.Contains(metadataLabels, name)))
+	}
+	return slices.Contains(aggregations, n.Op)
 }
 
 func implementsCall(n *parser.Call) bool {
 	switch n.Func.Name {
 	case "histogram_quantile":
 		return isNumberIn(n.Args[0], 0, 1)
-	case "label_replace":
+	case "histogram_fraction":
+		return isConstant(n.Args[0]) && isConstant(n.Args[1])
+	case "label_replace", "label_join", "absent", "timestamp", "vector":
 		return true
+	case "info":
+		return !shiftsTime(n.Args[0])
+	case "double_exponential_smoothing":
+		if slices.ContainsFunc(n.Args[1:], func(arg parser.Expr) bool { return !isNumberIn(arg, math.SmallestNonzeroFloat64, math.Nextafter(1, 0)) }) {
+			return false
+		}
 	}
 	_, isPointwise := pointFunctions[n.Func.Name]
-	f, takesRange := rangeFunctions[n.Func.Name]
-	return (isPointwise || takesRange) && len(n.Args) > 0 && !slices.ContainsFunc(n.Args, func(arg parser.Expr) bool {
+	_, takesRange := rangeFunctions[n.Func.Name]
+	return (isPointwise || takesRange) && !slices.ContainsFunc(n.Args, func(arg parser.Expr) bool {
 		switch arg := arg.(type) {
 		case *parser.MatrixSelector:
-			return !isWindow(arg.Range) || !isPlain(arg.VectorSelector.(*parser.VectorSelector), f.detectsResets)
+			return !isWindow(arg.Range) || !isPlain(arg.VectorSelector.(*parser.VectorSelector))
 		case *parser.SubqueryExpr:
 			return !isWindow(arg.Range) || arg.Timestamp != nil || !isWholeMillis(arg.OriginalOffset) || !isWholeMillis(arg.Step)
 		}
@@ -64,11 +80,23 @@ func implementsCall(n *parser.Call) bool {
 	})
 }
 
-// isPlain reports whether the selector n is implemented. If the engine skips the buckets of
-// histograms, it derives their reset hints from the samples that it happens to visit, so the hints
-// must only be used to detect resets.
-func isPlain(n *parser.VectorSelector, forResets bool) bool {
-	return n.Timestamp == nil && !n.Anchored && !n.Smoothed && isWholeMillis(n.OriginalOffset) && (forResets || !n.SkipHistogramBuckets)
+// isPlain reports whether the modifiers of the selector n are implemented.
+func isPlain(n *parser.VectorSelector) bool {
+	return !n.Anchored && !n.Smoothed && isWholeMillis(n.OriginalOffset)
+}
+
+// shiftsTime reports whether anything in e has an offset or @.
+func shiftsTime(e parser.Expr) (shifts bool) {
+	parser.Inspect(e, func(n parser.Node, _ []parser.Node) error {
+		switch n := n.(type) {
+		case *parser.VectorSelector:
+			shifts = shifts || n.Timestamp != nil || n.OriginalOffset != 0
+		case *parser.SubqueryExpr:
+			shifts = shifts || n.Timestamp != nil || n.OriginalOffset != 0
+		}
+		return nil
+	})
+	return shifts
 }
 
 func isWholeMillis(d time.Duration) bool { return d%time.Millisecond == 0 }
@@ -96,8 +124,7 @@ func operandSlots(n parser.Expr) (slots []*parser.Expr) {
 			return []*parser.Expr{&n.Param, &n.Expr}
 		}
 	case *parser.Call:
-		if n.Func.Name == "info" || slices.ContainsFunc(n.Args, isRange) ||
-			n.Func.Name == "label_join" && (isInvalidName(n.Args[1]) || slices.ContainsFunc(n.Args[3:], isInvalidName)) {
+		if n.Func.Name == "info" || slices.ContainsFunc(n.Args, isRange) {
 			return nil
 		}
 		for i := range n.Args {
@@ -121,7 +148,9 @@ func hasOperator(n parser.Expr) bool {
 	switch n := n.(type) {
 	case *parser.ParenExpr:
 		return hasOperator(n.Expr)
-	case *parser.VectorSelector, *parser.StepInvariantExpr:
+	case *parser.StepInvariantExpr:
+		return hasOperator(n.Expr)
+	case *parser.VectorSelector:
 		return false
 	}
 	return implements(n) || slices.ContainsFunc(operandSlots(n), func(slot *parser.Expr) bool { return hasOperator(*slot) })

@@ -17,41 +17,44 @@ type rangeFunction struct {
 	keepsName, detectsResets, extrapolates bool
 }
 
-// rangeFunctions lists the range functions that need only the samples of a window and cannot fail.
+// rangeFunctions lists the range functions that need only the samples of a window.
 var rangeFunctions = map[string]rangeFunction{
 	"rate":     {floats: floatRates, steady: histogramRate, detectsResets: true, extrapolates: true},
 	"increase": {floats: floatRates, steady: histogramRate, detectsResets: true, extrapolates: true},
+	"delta":    {floats: delta},
 	"irate":    {floats: irate, detectsResets: true},
-	"resets":   {floats: perWindow(resets), steady: noResets, detectsResets: true},
-	"changes":  {floats: perWindow(changes)},
+	"idelta":   {floats: perWindow(2, func(values []float64) float64 { return values[len(values)-1] - values[len(values)-2] })},
+	"resets":   {floats: countPairs(true), steady: noResets, detectsResets: true},
+	"changes":  {floats: countPairs(false)},
 
 	"min_over_time":     {floats: extremeOverTime(-1)},
 	"max_over_time":     {floats: extremeOverTime(1)},
-	"sum_over_time":     {floats: perWindow(sumOverTime)},
-	"avg_over_time":     {floats: perWindow(avgOverTime)},
-	"count_over_time":   {floats: perWindow(func(values []float64) float64 { return float64(len(values)) })},
-	"present_over_time": {floats: perWindow(func([]float64) float64 { return 1 })},
-	"last_over_time":    {floats: perWindow(func(values []float64) float64 { return values[len(values)-1] }), keepsName: true},
-	"first_over_time":   {keepsName: true},
+	"sum_over_time":     {floats: sumOverTime},
+	"avg_over_time":     {floats: avgOverTime},
+	"count_over_time":   {floats: perWindow(1, func(values []float64) float64 { return float64(len(values)) })},
+	"present_over_time": {floats: perWindow(1, func([]float64) float64 { return 1 })},
+	"absent_over_time":  {floats: perWindow(1, func([]float64) float64 { return 1 }), keepsName: true}, // See absence.
+	"last_over_time":    {floats: perWindow(1, func(values []float64) float64 { return values[len(values)-1] }), keepsName: true},
+	"first_over_time":   {floats: perWindow(1, func(values []float64) float64 { return values[0] }), keepsName: true},
 
-	"delta": {}, "idelta": {}, "deriv": {}, "predict_linear": {},
-	"quantile_over_time": {}, "mad_over_time": {}, "stddev_over_time": {}, "stdvar_over_time": {},
+	"deriv":              {floats: linearFit(false)},
+	"predict_linear":     {floats: linearFit(true)},
+	"quantile_over_time": {floats: quantileOverTime},
+	"mad_over_time":      {floats: madOverTime},
+	"stddev_over_time":   {floats: inLanes(variances)},
+	"stdvar_over_time":   {floats: inLanes(variances)},
+
+	"double_exponential_smoothing": {floats: inLanes(smoothings)},
+
 	"ts_of_min_over_time": {}, "ts_of_max_over_time": {}, "ts_of_first_over_time": {}, "ts_of_last_over_time": {},
 }
 
-// perWindow applies f to each window with samples. f returns absent if it needs the engine.
-func perWindow(f func([]float64) float64) func(*rangeWorker, []float64) bool {
+// perWindow applies f, which takes constant time, to each window with at least n samples.
+func perWindow(n int32, f func([]float64) float64) func(*rangeWorker, []float64) bool {
 	return func(w *rangeWorker, out []float64) bool {
-		visited := 0
 		for i, b := range w.bounds {
-			if visited += int(b.to - b.from); visited > runCost {
-				w.call.interrupt()
-				visited = 0
-			}
-			if b.from == b.to {
-				out[i] = absent
-			} else if out[i] = f(w.values[b.from:b.to]); isAbsent(out[i]) {
-				return false
+			if out[i] = absent; b.to-b.from >= n {
+				out[i] = f(w.values[b.from:b.to])
 			}
 		}
 		return true
@@ -73,76 +76,63 @@ func irate(w *rangeWorker, out []float64) bool {
 	return true
 }
 
-func changes(values []float64) float64 {
-	n := 0
-	for i, b := range values[1:] {
-		if a := values[i]; a != b && (!math.IsNaN(a) || !math.IsNaN(b)) {
-			n++
-		}
-	}
-	return float64(n)
-}
-
-func resets(values []float64) float64 {
-	n := 0
-	for i, v := range values[1:] {
-		if v < values[i] {
-			n++
-		}
-	}
-	return float64(n)
-}
-
-func noResets(w *rangeWorker, k int, c *column) { c.values[w.first+k-c.first] = 0 }
-
-// extremeOverTime returns the maximum if sign is 1, and the minimum if it is -1. It looks only at
-// the new samples of a window as long as that contains the previous result.
-func extremeOverTime(sign float64) func(*rangeWorker, []float64) bool {
+// countPairs counts the values that are below their predecessor, or else those that differ from it.
+func countPairs(onlyDrops bool) func(*rangeWorker, []float64) bool {
 	return func(w *rangeWorker, out []float64) bool {
-		values, best, next := w.values, int32(-1), int32(0)
+		w.buffer = resize(w.buffer, len(w.values))
+		upTo, n, a := w.buffer, 0, w.values[0]
+		for i, b := range w.values {
+			if onlyDrops {
+				n += countIf(b < a)
+			} else {
+				n += countIf(a != b) &^ countIf(math.IsNaN(a) && math.IsNaN(b))
+			}
+			upTo[i], a = float64(n), b
+		}
 		for k, b := range w.bounds {
-			if b.from == b.to {
-				out[k] = absent
-				continue
+			if out[k] = absent; b.from < b.to {
+				out[k] = upTo[b.to-1] - upTo[b.from]
 			}
-			if best < b.from {
-				best, next = b.from, b.from+1
-			}
-			for highest := sign * values[best]; next < b.to; next++ {
-				// Of equal values, the last stays valid longest. Only zeros differ, by their sign.
-				v := sign * values[next]
-				if v > highest || math.Float64bits(v) == math.Float64bits(highest) && (v != 0 || best == next-1) || math.IsNaN(highest) {
-					best, highest = next, v
-				}
-			}
-			out[k] = values[best]
 		}
 		return true
 	}
 }
 
-func sumOverTime(values []float64) float64 {
-	sum, lost, ok := kahanSum(values)
-	if !ok {
-		return absent
+func noResets(w *rangeWorker, k int, c *column) { c.values[w.first+k-c.first] = 0 }
+
+// extremeOverTime returns the maximum if sign is 1, and the minimum if it is -1. It splits a window
+// where an earlier one ended, so that it visits each sample at most twice.
+func extremeOverTime(sign float64) func(*rangeWorker, []float64) bool {
+	return func(w *rangeWorker, out []float64) bool {
+		w.buffer = resize(w.buffer, len(w.values))
+		// The maximum is older[i] from i to the split, and newer from there to next.
+		values, older, newer := w.values, w.buffer, math.NaN()
+		var split, next int32
+		for k, b := range w.bounds {
+			if b.from == b.to {
+				out[k] = absent
+				continue
+			}
+			if b.from >= split {
+				split, next, newer = b.to, b.to, math.NaN()
+				for i, best := split-1, newer; i >= b.from; i-- {
+					best = higher(sign*values[i], best)
+					older[i] = best
+				}
+			}
+			for ; next < b.to; next++ {
+				newer = higher(newer, sign*values[next])
+			}
+			out[k] = sign * higher(older[b.from], newer)
+		}
+		return true
 	}
-	return sum + lost
 }
 
-func avgOverTime(values []float64) float64 {
-	sum, lost, ok := kahanSum(values)
-	if !ok {
-		return absent
+// higher ignores NaN, and prefers the earlier of 0 and -0, as the engine does.
+func higher(earlier, later float64) float64 {
+	if later > earlier || math.IsNaN(earlier) {
+		return later
 	}
-	return sum/float64(len(values)) + lost/float64(len(values))
-}
-
-// kahanSum returns the sum and its compensation. ok is false unless all numbers stay finite.
-func kahanSum(values []float64) (sum, lost float64, ok bool) {
-	for _, v := range values {
-		var missed float64
-		sum, missed = twoSum(sum, v)
-		lost += missed
-	}
-	return sum, lost, math.Abs(lost) < maxTwoSum
+	return earlier
 }

@@ -6,6 +6,7 @@ package eval
 import (
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -46,29 +47,72 @@ func areDistinct(all []labels.Labels) bool {
 	return true
 }
 
+func stringArgument(n *parser.Call, i int) string { return n.Args[i].(*parser.StringLiteral).Val }
+
 func (e *evaluator) labelReplace(n *parser.Call, g *grid) *vector {
-	text := func(arg int) string { return n.Args[arg].(*parser.StringLiteral).Val }
-	target, template, source := text(1), text(2), text(3)
-	pattern, err := regexp.Compile("^(?s:" + text(4) + ")$")
+	template, source := stringArgument(n, 2), stringArgument(n, 3)
+	pattern, err := regexp.Compile("^(?s:" + stringArgument(n, 4) + ")$")
+	if err != nil {
+		return nil
+	}
+	type replacement struct {
+		value   string
+		matches bool
+	}
+	const maxKnown = 1 << 10
+	known := map[string]replacement{} // Most labels have few values, and matching one is slow.
+	return e.setLabel(n, g, func(ls labels.Labels) (string, bool) {
+		old := ls.Get(source)
+		r, ok := known[old]
+		if ok {
+			return r.value, r.matches
+		}
+		if match := pattern.FindStringSubmatchIndex(old); match != nil {
+			r = replacement{string(pattern.ExpandString(nil, template, old, match)), true}
+		}
+		if len(known) < maxKnown {
+			known[old] = r
+		}
+		return r.value, r.matches
+	})
+}
+
+func (e *evaluator) labelJoin(n *parser.Call, g *grid) *vector {
+	if slices.ContainsFunc(n.Args[3:], isInvalidName) {
+		return nil
+	}
+	values := make([]string, len(n.Args)-3)
+	return e.setLabel(n, g, func(ls labels.Labels) (string, bool) {
+		for i := range values {
+			values[i] = ls.Get(stringArgument(n, 3+i))
+		}
+		return strings.Join(values, stringArgument(n, 2)), true
+	})
+}
+
+// setLabel evaluates the first argument of n, and sets the label that the second one names wherever
+// value returns true.
+func (e *evaluator) setLabel(n *parser.Call, g *grid, value func(labels.Labels) (string, bool)) *vector {
 	// The engine removes a restored type or unit again if the operand had dropped it.
-	if err != nil || isInvalidName(n.Args[1]) || target == model.MetricTypeLabel || target == model.MetricUnitLabel {
+	target := stringArgument(n, 1)
+	if isInvalidName(n.Args[1]) || target == model.MetricTypeLabel || target == model.MetricUnitLabel {
 		return nil
 	}
 	v := e.eval(&n.Args[0], g)
 	if v == nil {
 		return nil
 	}
-	b, out := labels.NewBuilder(labels.EmptyLabels()), slices.Clone(v.labels)
+	b, out, overwrites := labels.NewBuilder(labels.EmptyLabels()), slices.Clone(v.labels), false
 	for i, ls := range out {
 		e.interrupt()
-		old := ls.Get(source)
-		if match := pattern.FindStringSubmatchIndex(old); match != nil {
+		overwrites = overwrites || ls.Has(target)
+		if text, ok := value(ls); ok {
 			b.Reset(ls)
-			out[i] = b.Set(target, string(pattern.ExpandString(nil, template, old, match))).Labels()
+			out[i] = b.Set(target, text).Labels()
 			e.allocate(int(out[i].ByteSize()))
 		}
 	}
-	if !areDistinct(out) {
+	if overwrites && !areDistinct(out) {
 		return nil
 	}
 	v.labels, v.table = out, nil

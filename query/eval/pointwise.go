@@ -4,6 +4,7 @@
 package eval
 
 import (
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/promql"
@@ -13,25 +14,85 @@ import (
 
 // This file has the nodes that compute each point from one point of their operand.
 
-// pointFunctions lists the functions that return a float for each float of their first argument, or
-// for each histogram if the value is true. They ignore the other points.
-var pointFunctions = map[string]bool{
-	"abs": false, "ceil": false, "floor": false, "round": false, "sgn": false, "sqrt": false,
-	"exp": false, "ln": false, "log2": false, "log10": false,
-	"clamp": false, "clamp_min": false, "clamp_max": false,
-	"histogram_count": true, "histogram_sum": true, "histogram_avg": true, "histogram_stddev": true, "histogram_stdvar": true,
+// pointFunction describes a function that returns a float for each float of its first argument, or
+// else for each histogram. It ignores the other points.
+type pointFunction struct {
+	takesHistograms bool
+	// float is faster than the engine's implementation. args are the further arguments. Optional.
+	float func(args []float64) func(float64) float64
+}
+
+var pointFunctions = map[string]pointFunction{
+	"abs": plain(math.Abs), "ceil": plain(math.Ceil), "floor": plain(math.Floor), "sqrt": plain(math.Sqrt),
+	"exp": plain(math.Exp), "ln": plain(math.Log), "log2": plain(math.Log2), "log10": plain(math.Log10),
+	"round":     {float: round},
+	"clamp":     {float: func(args []float64) func(float64) float64 { return clamp(args[0], args[1]) }},
+	"clamp_min": {float: func(args []float64) func(float64) float64 { return clamp(args[0], math.Inf(1)) }},
+	"clamp_max": {float: func(args []float64) func(float64) float64 { return clamp(math.Inf(-1), args[0]) }},
+
+	"sgn": {}, "deg": {}, "rad": {}, "sin": {}, "cos": {}, "tan": {}, "asin": {}, "acos": {}, "atan": {},
+	"sinh": {}, "cosh": {}, "tanh": {}, "asinh": {}, "acosh": {}, "atanh": {},
+	"minute": {}, "hour": {}, "day_of_week": {}, "day_of_month": {}, "day_of_year": {}, "days_in_month": {}, "month": {}, "year": {},
+
+	"histogram_count": {takesHistograms: true}, "histogram_sum": {takesHistograms: true}, "histogram_avg": {takesHistograms: true},
+	"histogram_stddev": {takesHistograms: true}, "histogram_stdvar": {takesHistograms: true},
+}
+
+func plain(f func(float64) float64) pointFunction {
+	return pointFunction{float: func([]float64) func(float64) float64 { return f }}
+}
+
+func round(args []float64) func(float64) float64 {
+	inverse := 1 / append(args, 1)[0]
+	return func(v float64) float64 { return math.Floor(v*inverse+0.5) / inverse }
+}
+
+func clamp(low, high float64) func(float64) float64 {
+	return func(v float64) float64 {
+		switch {
+		case low < v && v < high:
+			return v
+		case high < low:
+			return absent
+		}
+		return math.Max(low, math.Min(high, v))
+	}
 }
 
 func (e *evaluator) call(slot *parser.Expr, n *parser.Call, g *grid) *vector {
-	switch {
-	case n.Func.Name == "label_replace":
+	switch name := n.Func.Name; {
+	case name == "label_replace":
 		return e.labelReplace(n, g)
-	case n.Func.Name == "histogram_quantile":
-		return e.histogramQuantile(slot, n, g)
+	case name == "label_join":
+		return e.labelJoin(n, g)
+	case name == "histogram_quantile", name == "histogram_fraction":
+		return e.bucketFunction(slot, n, g)
+	case name == "absent", name == "absent_over_time":
+		return e.absence(slot, n, g)
+	case name == "timestamp":
+		return e.timestamp(n, g)
+	case name == "info":
+		return e.info(slot, n, g)
+	case name == "vector", len(n.Args) == 0:
+		return e.unlabeledVector(slot, n, g)
 	case slices.ContainsFunc(n.Args, isRange):
 		return e.rangeFunction(n, g)
 	}
-	return e.pointFunction(n, g)
+	before, f := e.held, pointFunctions[n.Func.Name]
+	return e.mapPoints(e.dropNames(e.eval(&n.Args[0], g)), before, scalars{trailing: n.Args[1:]}, func(*worker) func(int, *column) {
+		if f.float == nil {
+			return f.byEngine(n, g)
+		}
+		apply := f.float(constants(n.Args[1:]))
+		return func(_ int, c *column) {
+			for i, v := range c.values {
+				if !isAbsent(v) {
+					c.values[i] = apply(v)
+				}
+			}
+			c.dropHistograms()
+		}
+	})
 }
 
 // scalars describes the scalar operands of a node: those before its vector, which have been
@@ -49,7 +110,7 @@ func (e *evaluator) mapPoints(v *vector, before int, s scalars, start func(*work
 	}
 	var all []*stepCounts
 	g := v.grid
-	v.holdsScalars = false
+	v.miscounted = false
 	return v.then(stage{
 		start: func(w *worker) func(int, *column) {
 			apply, counts := start(w), newStepCounts(g)
@@ -69,34 +130,31 @@ func (e *evaluator) mapPoints(v *vector, before int, s scalars, start func(*work
 	})
 }
 
-// pointFunction passes the points of a series to the engine's function, as if they were the points
-// of one step.
-func (e *evaluator) pointFunction(n *parser.Call, g *grid) *vector {
+// byEngine passes the points of a series to the engine's function, as if they were the points of one
+// step.
+func (f pointFunction) byEngine(n *parser.Call, g *grid) func(int, *column) {
 	const batch = 128
-	before, function, takesHistograms := e.held, promql.FunctionCalls[n.Func.Name], pointFunctions[n.Func.Name]
-	return e.mapPoints(e.dropNames(e.eval(&n.Args[0], g)), before, scalars{trailing: n.Args[1:]}, func(*worker) func(int, *column) {
-		args := append([]promql.Vector{nil}, constantArguments(n.Args[1:])...)
-		in, helper := make(promql.Vector, min(batch, g.steps)), &promql.EvalNodeHelper{}
-		return func(_ int, c *column) {
-			for i := 0; i < len(c.values); {
-				count := 0
-				for ; i < len(c.values) && count < len(in); i++ {
-					if h := c.histogram(i); c.hasPoint(i) && takesHistograms == (h != nil) {
-						in[count].T, in[count].F, in[count].H = int64(i), c.values[i], h
-						count++
-					}
-					c.values[i] = absent
+	function, args := promql.FunctionCalls[n.Func.Name], []promql.Vector{nil}
+	in, helper := make(promql.Vector, min(batch, g.steps)), &promql.EvalNodeHelper{}
+	return func(_ int, c *column) {
+		for i := 0; i < len(c.values); {
+			count := 0
+			for ; i < len(c.values) && count < len(in); i++ {
+				if h := c.histogram(i); c.hasPoint(i) && f.takesHistograms == (h != nil) {
+					in[count].T, in[count].F, in[count].H = int64(i), c.values[i], h
+					count++
 				}
-				args[0] = in[:count]
-				out, _ := function(args, nil, n.Args, helper) // These functions have no annotations.
-				for k := range out {
-					c.values[in[k].T] = out[k].F
-				}
-				helper.Out = out[:0]
+				c.values[i] = absent
 			}
-			c.dropHistograms()
+			args[0] = in[:count]
+			out, _ := function(args, nil, n.Args, helper) // These functions have no annotations.
+			for k := range out {
+				c.values[in[k].T] = out[k].F
+			}
+			helper.Out = out[:0]
 		}
-	})
+		c.dropHistograms()
+	}
 }
 
 func (e *evaluator) unary(n *parser.UnaryExpr, g *grid) *vector {
@@ -120,24 +178,30 @@ func (e *evaluator) unary(n *parser.UnaryExpr, g *grid) *vector {
 	}})
 }
 
-// withScalar evaluates an operator between a vector and a simple scalar.
+// withScalar evaluates an operator between a vector and a scalar.
 func (e *evaluator) withScalar(n *parser.BinaryExpr, g *grid) *vector {
-	before, op := e.held, operatorOf(n)
-	slot, scalar, s := &n.LHS, n.RHS, scalars{trailing: parser.Expressions{n.RHS}}
-	if op.swapped = isSimpleScalar(n.LHS); op.swapped {
-		slot, scalar, s = &n.RHS, n.LHS, scalars{leading: 1}
-		e.holdScalar(scalar, g)
+	var (
+		v       *vector
+		numbers []float64
+	)
+	before, op, s := e.held, operatorOf(n), scalars{leading: 1}
+	switch op.swapped = n.LHS.Type() == parser.ValueTypeScalar; {
+	case op.swapped:
+		if numbers = e.scalar(n.LHS, g); numbers != nil {
+			v = e.eval(&n.RHS, g)
+		}
+	case isSimpleScalar(n.RHS):
+		v, numbers, s = e.eval(&n.LHS, g), simpleScalar(n.RHS, g), scalars{trailing: parser.Expressions{n.RHS}}
+	default: // The engine holds the vector while it evaluates the scalar.
+		if t := e.operand(&n.LHS, e.eval(&n.LHS, g)); t != nil {
+			v, numbers = t.vector(), e.scalar(n.RHS, g)
+		}
 	}
-	v := e.eval(slot, g)
-	if !op.filters {
-		v = e.dropNames(v)
-	}
-	if v == nil {
+	if numbers == nil {
 		return nil
 	}
-	numbers := make([]float64, g.steps)
-	for step := range numbers {
-		numbers[step] = scalarAt(scalar, g.time(step))
+	if !op.filters {
+		v = e.dropNames(v)
 	}
 	return e.mapPoints(v, before, s, func(w *worker) func(int, *column) {
 		return func(_ int, c *column) {

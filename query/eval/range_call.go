@@ -24,13 +24,13 @@ type rangeCall struct {
 	rangeFunction
 	name          string
 	args, scalars parser.Expressions // all arguments as the engine passes them, and the scalar ones
-	width, offset time.Duration
+	numbers       []float64          // the values of scalars
+	width         time.Duration
 	grid          *grid
 
-	labels       []labels.Labels  // of the input
-	series       []storage.Series // of a selector
-	skipsBuckets bool
-	inner        *grid // of a subquery
+	labels   []labels.Labels // of the input
+	selected                 // A subquery has only the offset.
+	inner    *grid           // of a subquery
 
 	workers       []*rangeWorker
 	sizes         []seriesSize
@@ -47,12 +47,17 @@ func (e *evaluator) rangeFunction(n *parser.Call, g *grid) *vector {
 	if needsStartTimestamps(n, e.Engine) {
 		return nil
 	}
+	r.numbers = constants(r.scalars)
 	var v *vector
 	switch arg := n.Args[index].(type) {
 	case *parser.MatrixSelector:
 		s := arg.VectorSelector.(*parser.VectorSelector)
-		s.Offset, r.width, r.offset, r.skipsBuckets = s.OriginalOffset, arg.Range, s.OriginalOffset, s.SkipHistogramBuckets
-		v, r.series = e.selector(s, g, r.width)
+		in, ok := e.selected(s, g, r.detectsResets)
+		if !ok {
+			return nil
+		}
+		s.Offset, r.selected, r.width = in.offset, in, arg.Range
+		v = e.source(in, g, r.width)
 	case *parser.SubqueryExpr:
 		if v = e.subquery(arg, g); v == nil {
 			return nil
@@ -61,7 +66,7 @@ func (e *evaluator) rangeFunction(n *parser.Call, g *grid) *vector {
 		r.args[index] = &parser.MatrixSelector{Range: r.width, VectorSelector: &parser.VectorSelector{Offset: r.offset}}
 	}
 	r.labels, r.sizes = v.labels, seriesutil.Make[seriesSize](e.arena, len(v.labels))
-	v.grid, v.holdsScalars = g, v.holdsScalars || len(r.scalars) > 0
+	v.grid, v.miscounted = g, v.miscounted || len(r.scalars) > 0
 	if v.then(stage{r.start, r.finish}); r.keepsName {
 		return v
 	}
@@ -69,10 +74,10 @@ func (e *evaluator) rangeFunction(n *parser.Call, g *grid) *vector {
 }
 
 func (r *rangeCall) start(worker *worker) func(int, *column) {
-	w := &rangeWorker{window: r.newWindow(worker, r.grid, r.width, r.offset), call: r}
-	w.skipsBuckets, r.workers = r.skipsBuckets, append(r.workers, w)
+	w := &rangeWorker{window: r.newWindow(worker, r.selected, r.grid, r.width), call: r}
+	r.workers = append(r.workers, w)
 	if r.inner == nil {
-		return func(i int, c *column) { w.process(i, r.series[i], c) }
+		return func(i int, c *column) { w.process(i, r.selected.series[i], c) }
 	}
 	input := &columnSeries{grid: r.inner, column: &column{}}
 	return func(i int, c *column) {
@@ -112,8 +117,20 @@ type rangeWorker struct {
 	counts      windowCounts
 	sizesBefore []int
 	rates       rateState
+	sums        runningSums
+	axes        axisCache
+	buffer      []float64 // for the function's own use
 	general     generalState
 	checkedName string
+	visited     int // samples since the last interrupt
+}
+
+// spend must be called for each window whose samples are all visited.
+func (w *rangeWorker) spend(b bounds) {
+	if w.visited += int(b.to - b.from); w.visited > runCost {
+		w.call.interrupt()
+		w.visited = 0
+	}
 }
 
 // process sets c to the result for the series s with index i.

@@ -28,11 +28,13 @@ type generalState struct {
 func (w *rangeWorker) applyGeneral(ls labels.Labels, c *column) {
 	r, g := w.call, &w.general
 	if g.function == nil {
-		g.function, g.scalars = promql.FunctionCalls[r.name], constantArguments(r.scalars)
+		g.function = promql.FunctionCalls[r.name]
+		for _, v := range r.numbers {
+			g.scalars = append(g.scalars, promql.Vector{{F: v}})
+		}
 	}
 	w.splitByType()
 	g.input[0].Metric = ls
-	visited := 0
 	for k, b := range w.bounds {
 		i := w.first + k - c.first
 		if c.values[i] = absent; b.from == b.to {
@@ -42,10 +44,7 @@ func (w *rangeWorker) applyGeneral(ls labels.Labels, c *column) {
 			r.steady(w, k, c)
 			continue
 		}
-		if visited += int(b.to - b.from); visited > segmentSamples {
-			r.interrupt()
-			visited = 0
-		}
+		w.spend(b)
 		from, to := g.floatsBefore[b.from], g.floatsBefore[b.to]
 		g.input[0].Floats, g.input[0].Histograms = g.floats[from:to], g.histograms[b.from-from:b.to-to]
 		g.helper.Ts = r.grid.time(w.first + k)

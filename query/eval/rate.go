@@ -9,7 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// rateState holds the part of rate and increase that depends only on timestamps, which takes most
+// rateState holds the part of rate, increase and delta that depends only on timestamps, which takes most
 // of the divisions.
 type rateState struct {
 	version int       // of the layout
@@ -45,6 +45,16 @@ func floatRates(w *rangeWorker, out []float64) bool {
 			out[k] = increase * w.factor(k, first, increase)
 		} else {
 			out[k] = increase * factors[k]
+		}
+	}
+	return true
+}
+
+func delta(w *rangeWorker, out []float64) bool {
+	factors := w.factors()
+	for k, b := range w.bounds {
+		if out[k] = absent; b.to-b.from >= 2 {
+			out[k] = (w.values[b.to-1] - w.values[b.from]) * factors[k]
 		}
 	}
 	return true

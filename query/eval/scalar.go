@@ -29,12 +29,7 @@ var operators = map[parser.ItemType]func(a, b float64) float64{
 	parser.GTE:   func(a, b float64) float64 { return oneIf(a >= b) },
 }
 
-func oneIf(condition bool) float64 {
-	if condition {
-		return 1
-	}
-	return 0
-}
+func oneIf(condition bool) float64 { return float64(countIf(condition)) }
 
 // isSimpleScalar reports whether n consists of numbers, time() and operators.
 func isSimpleScalar(n parser.Expr) bool { return isArithmetic(n, true) }
@@ -95,35 +90,104 @@ func scalarPeak(n parser.Expr, steps int) int {
 	return steps
 }
 
-// constantArguments returns the values of constants as the engine passes them to a function.
-func constantArguments(args parser.Expressions) (out []promql.Vector) {
+// constants returns the values of constant expressions.
+func constants(args parser.Expressions) (out []float64) {
 	for _, arg := range args {
-		out = append(out, promql.Vector{{F: scalarAt(arg, 0)}})
+		out = append(out, scalarAt(arg, 0))
 	}
 	return out
 }
 
-// vectorArgument returns c if n is vector(c) for a constant c, and otherwise nil.
-func vectorArgument(n parser.Expr) parser.Expr {
-	if invariant, ok := n.(*parser.StepInvariantExpr); ok {
-		if call, ok := invariant.Expr.(*parser.Call); ok && call.Func.Name == "vector" && isConstant(call.Args[0]) {
-			return call.Args[0]
+// simpleScalar returns the values of a simple scalar at all steps.
+func simpleScalar(n parser.Expr, g *grid) []float64 {
+	values := make([]float64, g.steps)
+	for step := range values {
+		values[step] = scalarAt(n, g.time(step))
+	}
+	return values
+}
+
+// scalar returns the values of n at all steps, or nil if the engine must take over. It leaves n in
+// the syntax tree, because the engine can quickly compute it again from the vectors in it.
+func (e *evaluator) scalar(n parser.Expr, g *grid) []float64 {
+	if isSimpleScalar(n) {
+		e.holdScalar(n, g)
+		return simpleScalar(n, g)
+	}
+	switch n := n.(type) {
+	case *parser.ParenExpr:
+		return e.scalar(n.Expr, g)
+	case *parser.StepInvariantExpr:
+		return e.invariantScalar(n, g)
+	case *parser.BinaryExpr:
+		return e.scalarOperation(n, g)
+	case *parser.Call:
+		if n.Func.Name == "scalar" {
+			return e.soleValues(n, g)
 		}
 	}
+	e.evalOperands(n, g)
 	return nil
 }
 
-// constantVector evaluates vector(c).
-func (e *evaluator) constantVector(n parser.Expr, g *grid) *vector {
-	const callPeak = 3 // the argument, its copy and the result, at a single step
-	arg := vectorArgument(n)
-	return (&vector{grid: g, labels: []labels.Labels{labels.EmptyLabels()}}).then(stage{
-		start: func(*worker) func(int, *column) {
-			return func(_ int, c *column) { c.values = slices.Repeat([]float64{scalarAt(arg, 0)}, g.steps) }
-		},
-		finish: func() {
-			e.reach(max(scalarPeak(arg, 1), callPeak, g.steps))
-			e.held += g.steps
-		},
-	})
+func (e *evaluator) scalarOperation(n *parser.BinaryExpr, g *grid) []float64 {
+	before, compute := e.held, operators[n.Op]
+	left := e.scalar(n.LHS, g)
+	if left == nil {
+		return nil
+	}
+	right := e.scalar(n.RHS, g)
+	if right == nil || compute == nil {
+		return nil
+	}
+	for i := range left {
+		left[i] = compute(left[i], right[i])
+	}
+	e.reach(g.steps + 2)
+	e.holdResult(before, g.steps)
+	return left
+}
+
+// soleValues evaluates the function scalar.
+func (e *evaluator) soleValues(n *parser.Call, g *grid) []float64 {
+	before := e.held
+	t := e.operand(&n.Args[0], e.eval(&n.Args[0], g))
+	if t == nil {
+		return nil
+	}
+	out, floats := &column{values: slices.Repeat([]float64{math.NaN()}, g.steps)}, make([]int, g.steps)
+	for _, c := range t.columns {
+		for i, v := range c.values {
+			if step := c.first + i; !isAbsent(v) {
+				if floats[step]++; floats[step] > 1 {
+					v = math.NaN()
+				}
+				out.values[step] = v
+			}
+		}
+	}
+	counts := countInputs(t)
+	counts.addOutput(out)
+	e.holdSteps(before, 0, counts)
+	return out.values
+}
+
+// unlabeledVector evaluates the function vector, or a date function without an argument.
+func (e *evaluator) unlabeledVector(slot *parser.Expr, n *parser.Call, g *grid) *vector {
+	before, c := e.held, &column{}
+	if len(n.Args) > 0 {
+		if c.values = e.scalar(n.Args[0], g); c.values == nil {
+			return nil
+		}
+	} else {
+		function, helper := promql.FunctionCalls[n.Func.Name], &promql.EvalNodeHelper{}
+		for step := range c.extend(0, g.steps) {
+			helper.Ts = g.time(step)
+			out, _ := function(nil, nil, nil, helper)
+			c.values[step], helper.Out = out[0].F, out[:0]
+		}
+	}
+	e.reach(len(n.Args) + g.steps)
+	e.holdResult(before, g.steps)
+	return e.replace(slot, &table{grid: g, labels: []labels.Labels{labels.EmptyLabels()}, columns: []*column{c}})
 }

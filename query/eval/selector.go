@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -27,9 +29,36 @@ const maxScratchSeries = 2048
 // maxScratchPoints limits the discarded columns that the arena keeps alive during an evaluation.
 const maxScratchPoints = 1 << 19
 
-// selector returns the vector for the series of n, without a stage that reads them.
-func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
-	series, warnings := e.Selected(n)
+// maxTimeShift keeps the offset that follows from @ within a time.Duration. It is 139 years.
+const maxTimeShift = 1 << 42
+
+// selected is the input from a selector.
+type selected struct {
+	series       []storage.Series
+	warnings     annotations.Annotations
+	offset       time.Duration
+	skipsBuckets bool
+	// floatsOnly is set if a histogram needs the engine. If that skips the buckets, it derives the
+	// reset hints from the samples that it happens to visit, so they must only be used to detect resets.
+	floatsOnly bool
+}
+
+// selected returns the input from n. ok is false if it is left to the engine.
+func (e *evaluator) selected(n *parser.VectorSelector, g *grid, anyHints bool) (in selected, ok bool) {
+	in = selected{offset: n.OriginalOffset, skipsBuckets: n.SkipHistogramBuckets, floatsOnly: n.SkipHistogramBuckets && !anyHints}
+	if at := n.Timestamp; at != nil {
+		if g.steps > 1 || g.inSubquery || *at < g.start-maxTimeShift || *at > g.start+maxTimeShift {
+			return in, false
+		}
+		in.offset += time.Duration(g.start-*at) * time.Millisecond
+	}
+	in.series, in.warnings = e.Selected(n)
+	return in, !in.floatsOnly || e.ignoresValues // Otherwise histograms are to be expected.
+}
+
+// source returns the vector for the series of in, without a stage that reads them.
+func (e *evaluator) source(in selected, g *grid, width time.Duration) *vector {
+	series := in.series
 	if total := e.series + int64(len(series)); total > maxScratchSeries || total*int64(g.steps) > maxScratchPoints {
 		e.scratch = nil
 	}
@@ -42,28 +71,58 @@ func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Durat
 		v.labels[i] = s.Labels()
 	}
 	v.stages = []stage{{finish: func() {
-		e.warnings.Merge(warnings)
+		e.warnings.Merge(in.warnings)
 		e.series += int64(len(series))
 	}}}
-	return v, series
+	return v
 }
 
 func (e *evaluator) instantSelector(n *parser.VectorSelector, g *grid) *vector {
-	if !isWindow(e.lookback) {
+	in, ok := e.selected(n, g, false)
+	if !ok || !isWindow(e.lookback) {
 		return nil
 	}
-	v, series := e.selector(n, g, e.lookback)
+	return e.latest(in, g, true, (*window).selectLatest)
+}
+
+// timestamp evaluates the function of that name.
+func (e *evaluator) timestamp(n *parser.Call, g *grid) *vector {
+	before := e.held
+	if s, ok := n.Args[0].(*parser.VectorSelector); ok {
+		in, _ := e.selected(s, g, true)
+		if s.Timestamp != nil || !isPlain(s) || !isWindow(e.lookback) {
+			return nil
+		}
+		v := e.dropNames(e.latest(in, g, false, (*window).selectTimes))
+		return e.mapPoints(v, before, scalars{}, func(*worker) func(int, *column) { return func(int, *column) {} })
+	}
+	return e.mapPoints(e.dropNames(e.evalPresence(&n.Args[0], g)), before, scalars{}, func(*worker) func(int, *column) {
+		return func(_ int, c *column) {
+			for i := range c.values {
+				if c.hasPoint(i) {
+					c.values[i] = float64(g.time(c.first+i)) / 1000
+				}
+			}
+			c.dropHistograms()
+		}
+	})
+}
+
+// latest returns the vector of the points that pick derives from the last sample within the
+// lookback. isHeld is false if the engine reads them one step at a time.
+func (e *evaluator) latest(in selected, g *grid, isHeld bool, pick func(*window, *column)) *vector {
+	v := e.source(in, g, e.lookback)
 	var (
 		total   atomic.Int64
 		windows []*window
 	)
 	return v.then(stage{
 		start: func(worker *worker) func(int, *column) {
-			w := e.newWindow(worker, g, e.lookback, n.OriginalOffset)
+			w := e.newWindow(worker, in, g, e.lookback)
 			w.keepsMarkers, windows = true, append(windows, w)
 			return func(i int, c *column) {
-				for w.open(series[i]); w.next(); {
-					w.selectLatest(c)
+				for w.open(in.series[i]); w.next(); {
+					pick(w, c)
 				}
 				size := int64(c.samples())
 				if e.checkLimit(int(total.Add(size))); w.samples.EnablePerStepStats {
@@ -75,7 +134,9 @@ func (e *evaluator) instantSelector(n *parser.VectorSelector, g *grid) *vector {
 			}
 		},
 		finish: func() {
-			e.holdResult(e.held, int(total.Load()))
+			if isHeld {
+				e.holdResult(e.held, int(total.Load()))
+			}
 			for _, w := range windows {
 				AddSamples(g.samples, w.samples)
 			}
@@ -103,6 +164,17 @@ func (w *window) selectLatest(c *column) {
 	}
 }
 
+// selectTimes appends the time of the last sample of each window to c, in seconds.
+func (w *window) selectTimes(c *column) {
+	out := c.extend(w.first, w.end)
+	for i, b := range w.bounds {
+		out[i] = absent
+		if last := b.to - 1; last >= b.from && (!isAbsent(w.values[last]) || len(w.histograms) > 0 && w.histograms[last] != nil) {
+			out[i] = float64(w.times[last]) / 1000
+		}
+	}
+}
+
 // subquery returns the vector for the inner expression of n.
 func (e *evaluator) subquery(n *parser.SubqueryExpr, g *grid) *vector {
 	interval, offset := n.Step.Milliseconds(), n.OriginalOffset.Milliseconds()
@@ -117,6 +189,11 @@ func (e *evaluator) subquery(n *parser.SubqueryExpr, g *grid) *vector {
 	}
 	e.allocate(sampleBytes * int((end-start)/interval)) // for the statistics of each step
 	inner := newGrid(start, end, interval, true)
-	e.subqueries = append(e.subqueries, subquery{n, inner, g})
+	inner.inSubquery = true
+	e.addStatistics = append(e.addStatistics, func() {
+		consumer := stats.SubqueryConsumer{Start: g.start, Interval: g.interval, NumSteps: g.steps, Offset: offset, Range: n.Range.Milliseconds()}
+		g.samples.MergeTotalSamplesFromSubquery(inner.samples, consumer)
+		g.samples.MergeSamplesReadFromSubquery(inner.samples, consumer)
+	})
 	return e.eval(&n.Expr, inner)
 }

@@ -34,7 +34,7 @@ func (e *evaluator) filter(m *parser.VectorMatching, t, other *table, keepMatche
 	for i, c := range other.columns {
 		e.interrupt()
 		g, _ := groupOf(by, &groups, other.labels[i])
-		present := g.cover(e, t.grid, c)
+		present := g.cover(e, t.grid, c.first, c.end())
 		for k := range present {
 			present[k] = present[k] || c.hasPoint(k)
 		}
@@ -64,12 +64,8 @@ func union(a, b *column) *column {
 	out := &column{}
 	blank(out.extend(min(a.first, b.first), max(a.end(), b.end())))
 	for _, c := range []*column{a, b} {
-		for i, v := range c.values {
-			if h := c.histogram(i); h != nil {
-				out.setHistogram(c.first+i-out.first, h)
-			} else if !isAbsent(v) {
-				out.values[c.first+i-out.first] = v
-			}
+		for i := range c.values {
+			out.copyPoint(c.first+i-out.first, c, i)
 		}
 	}
 	return out

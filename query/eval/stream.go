@@ -11,8 +11,9 @@
 //
 // The nodes of an expression are evaluated in the engine's order too, up to the first node that is
 // not implemented here or whose input may be an error, such as an ambiguous match. The finished
-// operands are left in the syntax tree as selectors, and the engine continues from there. Nothing
-// is evaluated twice, and the sample limit, the statistics and the annotations are the engine's.
+// operands are left in the syntax tree as selectors, and the engine continues from there. The
+// sample limit, the statistics and the annotations are the engine's. Nothing is evaluated twice,
+// except in the rare cases that call abandon.
 package eval
 
 import (
@@ -22,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
@@ -41,6 +43,8 @@ type Options struct {
 	MaxWorkers int
 	// Selected returns the series of a selector, which must implement seriesutil.SharedSeries.
 	Selected func(*parser.VectorSelector) ([]storage.Series, annotations.Annotations)
+	// Select asks the storage for further series, as the function info does.
+	Select func(*storage.SelectHints, []*labels.Matcher) storage.SeriesSet
 	// Reserve is called with the total bytes allocated so far, whenever they have grown notably. An
 	// error fails the evaluation. The calls are not concurrent.
 	Reserve func(bytes int64) error
@@ -79,12 +83,14 @@ type evaluator struct {
 	scratch  *seriesutil.Arena // Scratch, or nil beyond maxScratchSeries or maxScratchPoints
 	lookback time.Duration
 
-	warnings   annotations.Annotations
-	operands   map[*parser.VectorSelector]*table
-	subqueries []subquery
-	series     int64
-	order      orderTracker
-	held, peak int // samples that the engine would hold now, and has held at most
+	warnings annotations.Annotations
+	operands map[*parser.VectorSelector]*table
+	// addStatistics has a function for each inner grid, after that for the enclosing one.
+	addStatistics []func()
+	ignoresValues bool // see evalPresence
+	series        int64
+	order         orderTracker
+	held, peak    int // samples that the engine would hold now, and has held at most
 
 	allocated, reserved atomic.Int64
 	reserving           sync.Mutex
@@ -98,6 +104,12 @@ func check(err error) {
 		panic(failure{err})
 	}
 }
+
+// ErrAbandoned means that the engine must evaluate the whole original statement.
+var ErrAbandoned = errors.New("query cannot be streamed")
+
+// abandon ends an evaluation that the engine cannot continue.
+func abandon() { check(ErrAbandoned) }
 
 // Evaluate evaluates as much of s as it can, and modifies s.Expr accordingly.
 func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err error) {
@@ -150,7 +162,7 @@ func (e *evaluator) eval(slot *parser.Expr, g *grid) *vector {
 	case *parser.Call:
 		return e.call(slot, n, g)
 	case *parser.StepInvariantExpr:
-		return e.constantVector(n, g)
+		return e.invariantVector(n, g)
 	}
 	return nil
 }
@@ -165,10 +177,14 @@ func (e *evaluator) evalOperands(n parser.Expr, g *grid) {
 	for _, slot := range slots {
 		switch {
 		case (*slot).Type() == parser.ValueTypeString:
-		case isSimpleScalar(*slot):
-			e.holdScalar(*slot, g)
-		case e.operand(slot, e.eval(slot, g)) == nil:
-			return
+		case (*slot).Type() == parser.ValueTypeScalar:
+			if e.scalar(*slot, g) == nil {
+				return
+			}
+		default:
+			if v := e.eval(slot, g); v == nil || v.miscounted || e.operand(slot, v) == nil {
+				return
+			}
 		}
 	}
 }

@@ -17,14 +17,15 @@ import (
 
 // table is an instant vector expression whose columns are in memory. Each has at least one point.
 type table struct {
-	grid    *grid
-	labels  []labels.Labels
-	columns []*column
+	grid       *grid
+	labels     []labels.Labels
+	columns    []*column
+	miscounted bool // see vector
 }
 
 // newTable returns an empty table with a capacity of n series.
 func (e *evaluator) newTable(g *grid, n int) *table {
-	return &table{g, seriesutil.Make[labels.Labels](e.scratch, n)[:0], seriesutil.Make[*column](e.scratch, n)[:0]}
+	return &table{grid: g, labels: seriesutil.Make[labels.Labels](e.scratch, n)[:0], columns: seriesutil.Make[*column](e.scratch, n)[:0]}
 }
 
 // add appends c, unless it has no points.
@@ -41,22 +42,29 @@ func (t *table) hasHistograms() bool {
 // operand returns the table for v, which is the vector for the expression in slot. It returns nil
 // if the engine must take over.
 func (e *evaluator) operand(slot *parser.Expr, v *vector) *table {
-	if v == nil || v.holdsScalars {
+	if v == nil {
 		return nil
 	}
-	t := v.table
-	if t == nil {
-		columns := seriesutil.Make[*column](e.scratch, len(v.labels))
-		e.collect(v, func(i int, c *column) {
-			e.allocate(groupBytes(v.labels[i]))
-			columns[i] = e.clone(c)
-		})
-		t = e.newTable(v.grid, len(columns))
-		for i, c := range columns {
-			t.add(v.labels[i], c)
-		}
-	}
+	t := e.tabulate(v)
 	e.replace(slot, t)
+	return t
+}
+
+// tabulate runs v.
+func (e *evaluator) tabulate(v *vector) *table {
+	if v.table != nil {
+		return v.table
+	}
+	columns := seriesutil.Make[*column](e.scratch, len(v.labels))
+	e.collect(v, func(i int, c *column) {
+		e.allocate(groupBytes(v.labels[i]))
+		columns[i] = e.clone(c)
+	})
+	t := e.newTable(v.grid, len(columns))
+	t.miscounted = v.miscounted
+	for i, c := range columns {
+		t.add(v.labels[i], c)
+	}
 	return t
 }
 
@@ -72,14 +80,22 @@ func (e *evaluator) replace(slot *parser.Expr, t *table) *vector {
 	// timestamp, which treat one specially.
 	selector := &parser.VectorSelector{PosRange: (*slot).PositionRange()}
 	*slot, e.operands[selector] = &parser.ParenExpr{Expr: selector, PosRange: selector.PosRange}, t
+	return t.vector()
+}
+
+// vector returns a vector that reads t.
+func (t *table) vector() *vector {
 	read := func(*worker) func(int, *column) { return func(i int, c *column) { c.copyFrom(t.columns[i]) } }
-	return &vector{grid: t.grid, labels: t.labels, stages: []stage{{start: read}}, table: t}
+	return &vector{grid: t.grid, labels: t.labels, stages: []stage{{start: read}}, table: t, miscounted: t.miscounted}
 }
 
 // handOver returns the series of the tables that the engine needs.
 func (e *evaluator) handOver() map[*parser.VectorSelector]Operand {
 	out := make(map[*parser.VectorSelector]Operand, len(e.operands))
 	for selector, t := range e.operands {
+		if t.miscounted {
+			abandon()
+		}
 		o := Operand{Series: make([]storage.Series, len(t.columns))}
 		for i, c := range t.columns {
 			o.Series[i] = &columnSeries{t.labels[i], t.grid, c}

@@ -36,11 +36,9 @@ func (h *candidates) Pop() any {
 	return last
 }
 
-func (h *candidates) Less(i, j int) bool {
-	return math.IsNaN((*h)[i].value) || (*h)[i].value < (*h)[j].value
-}
+func (h *candidates) Less(i, j int) bool { return engineLess((*h)[i].value, (*h)[j].value) }
 
-// topK evaluates topk and bottomk.
+// topK evaluates topk, bottomk and limitk.
 func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, warnings *annotations.Annotations) *table {
 	e.order.operand = unstable // A series takes its place at the first step that selects it.
 	type group struct {
@@ -54,13 +52,15 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, war
 		sign = -1
 	}
 	offer := func(g *group, series int, c *column) {
-		heaps, added := g.cover(e, v.grid, c), 0
+		heaps, added := g.cover(e, v.grid, c.first, c.end()), 0
 		for i, f := range c.values {
 			switch h, x := &heaps[i], (candidate{sign * f, int32(series), false}); {
 			case isAbsent(f):
 			case len(*h) < k:
 				*h, added = append(*h, x), added+1
 				heap.Fix(h, len(*h)-1) // This is Push without its allocation.
+			case n.Op == parser.LIMITK:
+				e.order.matters = e.order.matters || reordered
 			case (*h)[0].value < x.value || math.IsNaN((*h)[0].value) && !math.IsNaN(f):
 				x, (*h)[0] = (*h)[0], x
 				heap.Fix(h, 0)
@@ -73,6 +73,9 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, war
 	}
 	e.run(v, func(series int, c *column) {
 		if histogramSamples(c.histograms...) > 0 {
+			if n.Op == parser.LIMITK { // It keeps histograms.
+				abandon()
+			}
 			warnings.Add(annotations.NewHistogramIgnoredInAggregationInfo(n.Op.String(), n.PosRange))
 		}
 		g, isNew := groupOf(by, &groups, v.labels[series])
@@ -95,7 +98,7 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, war
 	for _, g := range groups {
 		t.add(v.labels[g.soleSeries], g.sole)
 		for i := range g.values {
-			if e.interrupt(); v.grid.steps == 1 {
+			if e.interrupt(); v.grid.steps == 1 && n.Op != parser.LIMITK {
 				sort.Sort(sort.Reverse(&g.values[i]))
 			}
 			added := 0

@@ -24,9 +24,9 @@ type vector struct {
 	cost   int             // rough number of samples and points to process per series
 	// table is the result if there is only the stage that reads it.
 	table *table
-	// holdsScalars is set if the engine would continue to count scalar arguments beside the result.
-	// A selector cannot stand for such an expression.
-	holdsScalars bool
+	// miscounted is set if the engine would continue to count other samples than those of the result,
+	// such as scalar arguments. A selector cannot stand for such an expression.
+	miscounted bool
 }
 
 // stage is one node of a vector.

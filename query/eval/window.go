@@ -24,12 +24,12 @@ const segmentSamples = 4096
 // of all steps whose windows lie in that segment.
 type window struct {
 	*worker
-	evaluator    *evaluator
-	ends         grid  // the ends of the windows
-	width        int64 // in milliseconds
-	keepsMarkers bool
-	skipsBuckets bool
-	samples      *stats.QuerySamples // this worker's part of the statistics
+	evaluator                *evaluator
+	ends                     grid  // the ends of the windows
+	width                    int64 // in milliseconds
+	keepsMarkers             bool
+	skipsBuckets, floatsOnly bool                // see selected
+	samples                  *stats.QuerySamples // this worker's part of the statistics
 
 	it, raw chunkenc.Iterator
 	single  seriesutil.Single
@@ -61,9 +61,13 @@ type layout struct {
 // bounds are the indexes of the samples in one window.
 type bounds struct{ from, to int32 }
 
-func (e *evaluator) newWindow(w *worker, g *grid, width, offset time.Duration) *window {
-	ends := newGrid(g.start-offset.Milliseconds(), g.time(g.steps-1)-offset.Milliseconds(), g.interval, g.samples.EnablePerStepStats)
-	return &window{worker: w, evaluator: e, ends: *ends, width: width.Milliseconds(), samples: ends.samples}
+func (e *evaluator) newWindow(w *worker, in selected, g *grid, width time.Duration) *window {
+	offset := in.offset.Milliseconds()
+	ends := newGrid(g.start-offset, g.time(g.steps-1)-offset, g.interval, g.samples.EnablePerStepStats)
+	return &window{
+		worker: w, evaluator: e, ends: *ends, width: width.Milliseconds(), samples: ends.samples,
+		skipsBuckets: in.skipsBuckets, floatsOnly: in.floatsOnly,
+	}
 }
 
 // open starts to read s.
@@ -190,6 +194,9 @@ func ascends(previous float64, values []float64) bool {
 
 // readHistogram appends the current sample, and returns its size.
 func (w *window) readHistogram() int {
+	if w.floatsOnly {
+		abandon()
+	}
 	t, h := w.it.AtFloatHistogram(w.spare.get())
 	w.readTo = t
 	if !isAbsent(h.Sum) {
