@@ -47,11 +47,10 @@ func (b *readBuffers) copyOpenChunk(r *run) chunk {
 	return c
 }
 
-// copyTail returns a copy of tail. Zeros after its data let the decoder load whole words to the end.
 func (b *readBuffers) copyTail(tail seriesutil.XORTail) *seriesutil.XORTail {
 	c := &seriesutil.Take(b.arena, &b.tails, 1, chunksPerBatch)[0]
 	*c = tail
-	c.Data = seriesutil.Take(b.arena, &b.bytes, len(tail.Data)+2*wordBytes, bytesPerBatch)
+	c.Data = seriesutil.Take(b.arena, &b.bytes, len(tail.Data), bytesPerBatch)
 	copy(c.Data, tail.Data)
 	return c
 }

@@ -48,7 +48,8 @@ func (r *run) addFloat(t int64, v float64) {
 		}
 		r.writeChange(r.addTime(t), value^r.value)
 	}
-	if r.value = value; r.n%samplesPerBookmark == 0 {
+	r.value = value
+	if r.n%samplesPerBookmark == 0 {
 		r.addBookmark()
 	}
 }

@@ -40,7 +40,8 @@ func (r *run) tail(t int64) (_ seriesutil.XORTail, ok bool) {
 	}
 	newest, start := int(r.n/samplesPerBookmark), partitionOf(r.maxt)
 	for i := newest; i > max(0, newest-bookmarksPerRun); i-- {
-		if b := r.bookmarks[i%bookmarksPerRun]; b != 0 && start+int64(b&127)*minute <= t {
+		b := r.bookmarks[i%bookmarksPerRun]
+		if b != 0 && start+int64(b&127)*minute <= t {
 			return seriesutil.XORTail{
 				Data: r.bytes[b>>21:], SkippedBits: uint8(b >> 18 & 7), Leading: uint8(b >> 13 & 31), Trailing: uint8(b >> 7 & 63),
 				Changes: r.n - uint8(i*samplesPerBookmark), LastTime: r.maxt, LastInterval: r.step, LastValue: r.value,

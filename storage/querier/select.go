@@ -174,6 +174,16 @@ func (s *sourceSet) decode() bool {
 	return s.err == nil
 }
 
+// decodeMetas is like decode if the labels are known.
+func (s *sourceSet) decodeMetas() bool {
+	x, ok := s.index.(seriesutil.MetaReader)
+	if !ok {
+		return s.decode()
+	}
+	s.err = x.ChunkMetas(s.ref, &s.b, &s.metas)
+	return s.err == nil
+}
+
 // labels returns the labels of the current series in a form that the caller may retain.
 func (s *sourceSet) labels() labels.Labels {
 	if s.keyIsScratch && s.reused == nil {
@@ -185,7 +195,7 @@ func (s *sourceSet) labels() labels.Labels {
 // load returns the current series without its labels. It returns nil on error, or if the series has
 // no samples in the range.
 func (s *sourceSet) load() *series {
-	if !s.decoded && !s.decode() {
+	if !s.decoded && !s.decodeMetas() {
 		return nil
 	}
 	found := overlappingChunks(s.metas, s.mint, s.maxt)

@@ -175,7 +175,8 @@ func (i *iterator) openChunk() bool {
 	if i.err = err; err != nil {
 		return false
 	}
-	if i.fast = nil; i.xor == nil {
+	i.fast = nil
+	if i.xor == nil {
 		i.xor = &xorIterator{}
 	}
 	switch x := c.(type) {

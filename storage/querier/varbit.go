@@ -11,9 +11,24 @@ import (
 
 // bitReader reads the numbers in a histogram chunk. Beyond the end, have is negative.
 type bitReader struct {
-	bits uint64 // See xorIterator.
-	have int
-	in   []byte
+	bits uint64 // A buffer. The next bit is the most significant one.
+	have int    // Number of valid bits in the buffer.
+	in   []byte // Input that has not been loaded into the buffer.
+}
+
+// fill refills the bit buffer to at least 56 bits, or with all remaining input.
+func fill(bits uint64, have int, in []byte) (uint64, int, []byte) {
+	if len(in) >= 8 && have >= 0 {
+		// This loads more bits than it counts. The next fill loads them again.
+		bits |= binary.BigEndian.Uint64(in) >> have
+		return bits, have | 56, in[(63-have)>>3:]
+	}
+	for have <= 56 && len(in) > 0 {
+		bits |= uint64(in[0]) << (56 - have)
+		in = in[1:]
+		have += 8
+	}
+	return bits, have, in
 }
 
 // read returns the next n bits.

@@ -26,29 +26,37 @@ type xorIterator struct {
 	values [decodeBatch]float64
 	at, n  int // Index of the current sample in the batch, and size of the batch.
 
-	in          []byte // Input that has not been loaded into bits yet.
-	bits        uint64 // Bit buffer. The next bit is the most significant one.
-	have        int    // Number of valid bits in the buffer.
-	read, total int    // Number of samples decoded so far, and in the whole chunk.
+	data        []byte // At the end of a chunk, this is the start of padded.
+	position    uint   // Of the next bit in data.
+	end         uint   // The last position from which a sample may be decoded.
+	isPadded    bool
+	padded      [2*maxSampleBytes + 1]byte
+	read, total int // Number of samples decoded so far, and in the whole chunk.
 	err         error
 
-	t, step           int64
-	value             uint64
-	leading, trailing int // Zero bits on each side of the current XOR window.
+	t, step int64
+	value   uint64
+	// The current XOR window: its bits, the zero bits before it, and its width.
+	mask          uint64
+	leading, size uint
 }
+
+// maxSampleBytes is more than the decoder loads for one sample.
+const maxSampleBytes = 24
 
 // reset positions the iterator before the first sample of chunk.
 func (f *xorIterator) reset(chunk []byte) {
-	f.at, f.n, f.read, f.total, f.in = -1, 0, 0, int(binary.BigEndian.Uint16(chunk)), chunk[2:]
-	f.bits, f.have, f.leading, f.trailing, f.err = 0, 0, 0, 0, nil
+	f.at, f.n, f.read, f.total, f.data = -1, 0, 0, int(binary.BigEndian.Uint16(chunk)), chunk[2:]
+	f.isPadded, f.err = false, nil
+	f.setWindow(0, 64)
 }
 
 // resetTail decodes all of tail, and positions the iterator before its first sample.
 func (f *xorIterator) resetTail(tail *seriesutil.XORTail) {
 	const header = 2 // The first two samples of a chunk have another format.
-	f.bits, f.have, f.in = fill(0, 0, tail.Data)
-	f.bits, f.have = f.bits<<tail.SkippedBits, f.have-int(tail.SkippedBits)
-	f.t, f.step, f.value, f.leading, f.trailing, f.err = 0, 0, 0, int(tail.Leading), int(tail.Trailing), nil
+	f.data, f.position, f.isPadded, f.err = tail.Data, uint(tail.SkippedBits), false, nil
+	f.t, f.step, f.value = 0, 0, 0
+	f.setWindow(uint(tail.Leading), uint(64-tail.Leading-tail.Trailing))
 	f.at, f.n, f.read, f.total = -1, 0, header, header+1+int(tail.Changes)
 	f.put()
 	f.fillBatch()
@@ -64,21 +72,16 @@ func (f *xorIterator) resetTail(tail *seriesutil.XORTail) {
 // readHeader decodes the byte-aligned start of the chunk: the first sample and the interval to the
 // second. It returns false if the chunk is truncated.
 func (f *xorIterator) readHeader() bool {
-	t, n := binary.Varint(f.in)
-	if n <= 0 || len(f.in) < n+8 {
+	t, n := binary.Varint(f.data)
+	if n <= 0 || len(f.data) < n+8 {
 		return false
 	}
-	f.t, f.value, f.in = t, binary.BigEndian.Uint64(f.in[n:]), f.in[n+8:]
+	f.t, f.value = t, binary.BigEndian.Uint64(f.data[n:])
 	f.put()
-	if f.total == 1 {
-		return true
-	}
-	step, n := binary.Uvarint(f.in)
-	if n <= 0 {
-		return false
-	}
-	f.step, f.in = int64(step), f.in[n:]
-	return true
+	step, size := binary.Uvarint(f.data[n+8:])
+	// The second sample lacks the bit for its interval, so decode skips the header's last bit instead.
+	f.step, f.position = int64(step), uint(8*(n+8+max(size, 0))-1)
+	return size > 0 || f.total == 1
 }
 
 func (f *xorIterator) put() {
@@ -96,7 +99,8 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 	if f.read == 0 && !f.readHeader() {
 		f.err = io.EOF
 	}
-	if f.fillBatch(); f.n == 0 {
+	f.fillBatch()
+	if f.n == 0 {
 		return chunkenc.ValNone
 	}
 	return chunkenc.ValFloat
@@ -104,184 +108,113 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 
 func (f *xorIterator) fillBatch() {
 	for f.err == nil && f.n < decodeBatch && f.read < f.total {
-		mayRepeat := f.bits>>56 == 0
-		if f.read > 1 && (mayRepeat && f.decodeRepeats() || f.decodeRegular()) {
-			break
+		if !f.isPadded {
+			f.findEnd()
 		}
-		f.decodeOne()
-	}
-}
-
-// decodeRepeats continues the batch for as long as neither the interval nor the value changes, as in
-// most series. Each such sample is two zero bits. It reports whether the batch is complete.
-func (f *xorIterator) decodeRepeats() bool {
-	for {
-		f.bits, f.have, f.in = fill(f.bits, f.have, f.in)
 		missing := min(decodeBatch-f.n, f.total-f.read)
-		n := min(mathbits.LeadingZeros64(f.bits)/2, f.have/2, missing)
-		if n == 0 {
-			return missing == 0
+		zeros := mathbits.LeadingZeros64(bitsAt(f.data, f.position) | 1<<7)
+		if zeros >= 8 && f.read > 1 {
+			f.repeat(min(zeros/2, missing))
+		} else {
+			f.decode(f.n + missing)
 		}
-		t, step, value := f.t, f.step, math.Float64frombits(f.value)
-		for i, end := f.n, f.n+n; i < end; i++ {
-			t += step
-			f.times[i], f.values[i] = t, value
+		if f.isPadded && f.position > f.end {
+			f.n, f.err = 0, io.EOF
 		}
-		f.t, f.n, f.read = t, f.n+n, f.read+n
-		f.bits, f.have = f.bits<<(2*n), f.have-2*n
 	}
 }
 
-// decodeRegular continues the batch for as long as each sample fits into the bit buffer, which is
-// the usual case. It reports whether the batch is complete. Its masks only save checks of the shift
-// counts.
-func (f *xorIterator) decodeRegular() bool {
-	n, end := f.n, min(decodeBatch, f.n+f.total-f.read)
-	t, step, value, in, at, bits, have := f.t, f.step, f.value, f.in, 0, f.bits, f.have
-	size, trailing := 64-f.leading-f.trailing, f.trailing
-	for ; uint(n) < decodeBatch && n < end && at+8 <= len(in); n++ {
-		bits |= binary.BigEndian.Uint64(in[at:]) >> (have & 63)
-		at, have = at+(63-have)>>3, have|56
-		rest, used, change := bits<<1, 1, int64(0)
-		if bits>>63 != 0 {
-			if bits>>62 != 0b10 {
-				break
-			}
-			if rest, used, change = bits<<16, 16, int64(bits>>48&(1<<14-1)); change > 1<<13 {
-				change -= 1 << 14
-			}
-		}
-		if rest>>63 == 0 {
-			used++
-		} else if rest>>62 == 0b10 {
-			if used += 2 + size; used > 56 {
-				break
-			}
-			value ^= rest << 2 >> ((64 - size) & 63) << (trailing & 63)
-		} else {
-			leading, width := int(rest>>57&31), int(rest>>51&63)
-			if used += 13 + width; used > 56 || width == 0 || leading+width > 64 {
-				break
-			}
-			size, trailing = width, 64-leading-width
-			value ^= rest << 13 >> ((64 - size) & 63) << (trailing & 63)
-		}
-		bits, have, step = bits<<(used&63), have-used, step+change
-		t += step
-		f.times[n], f.values[n] = t, math.Float64frombits(value)
-	}
-	f.t, f.step, f.value, f.in, f.bits, f.have = t, step, value, in[at:], bits, have
-	f.leading, f.trailing, f.read, f.n = 64-size-trailing, trailing, f.read+n-f.n, n
-	return n == end
-}
-
-// decodeOne adds any sample other than the first to the batch, or sets f.err.
-func (f *xorIterator) decodeOne() {
-	t, step, value, in, bits, have := f.t, f.step, f.value, f.in, f.bits, f.have
-	bits, have, in = fill(bits, have, in)
-	if f.read > 1 { // readHeader has already read the interval of the second sample.
-		if bits>>63 == 0 {
-			bits <<= 1
-			have--
-		} else {
-			var change int64
-			change, bits, have, in = readDeltaOfDelta(bits, have, in)
-			step += change
-		}
-	}
-	t += step
-	if bits>>63 == 0 {
-		bits <<= 1
-		have--
-	} else {
-		if bits>>62 == 0b10 {
-			bits <<= 2
-			have -= 2
-		} else {
-			f.setWindow(int(bits >> 51))
-			bits <<= 13
-			have -= 13
-		}
-		size := 64 - f.leading - f.trailing
-		if size > have {
-			bits, have, in = fill(bits, have, in)
-		}
-		if size <= 56 {
-			value ^= bits >> (64 - size) << uint(f.trailing)
-			bits <<= size
-			have -= size
-		} else {
-			var x uint64
-			x, bits, have, in = readLong(size, bits, have, in)
-			value ^= x << uint(f.trailing)
-		}
-	}
-	f.t, f.step, f.value, f.in, f.bits, f.have = t, step, value, in, bits, have
-	if have < 0 {
-		f.err = io.EOF
+// findEnd sets f.end. It appends zeros to the last bytes of a chunk, so that all loads are whole words.
+func (f *xorIterator) findEnd() {
+	rest := f.data[f.position/8:]
+	if len(rest) > maxSampleBytes {
+		f.end = 8 * uint(len(f.data)-maxSampleBytes)
 		return
 	}
-	f.put()
+	clear(f.padded[:])
+	copy(f.padded[:], rest)
+	f.data, f.position, f.end, f.isPadded = f.padded[:], f.position%8, 8*uint(len(rest)), true
 }
 
-// setWindow sets the XOR window from the low 11 bits of x: 5 bits for the leading zeros and 6 for
-// the width.
-func (f *xorIterator) setWindow(x int) {
-	f.leading = x >> 6 & 31
-	size := x & 63
-	if size == 0 {
-		size = 64
+// bitsAt returns at least 57 bits from a position on, followed by zeros.
+func bitsAt(data []byte, position uint) uint64 {
+	return binary.BigEndian.Uint64(data[position/8:position/8+8]) << (position % 8)
+}
+
+// wordAt returns 64 bits from a position on.
+func wordAt(data []byte, position uint) uint64 {
+	return bitsAt(data, position) | uint64(data[position/8+8])<<(position%8)>>8
+}
+
+// repeat adds n samples that change neither the interval nor the value, as in most series. Each is
+// two zero bits.
+func (f *xorIterator) repeat(n int) {
+	t, step, value := f.t, f.step, math.Float64frombits(f.value)
+	for i, end := f.n, f.n+n; i < end; i++ {
+		t += step
+		f.times[i], f.values[i] = t, value
 	}
-	f.trailing = 64 - f.leading - size
+	f.t, f.n, f.read, f.position = t, f.n+n, f.read+n, f.position+2*uint(n)
 }
 
-// fill refills the bit buffer to at least 56 bits, or with all remaining input.
-func fill(bits uint64, have int, in []byte) (uint64, int, []byte) {
-	if len(in) >= 8 && have >= 0 {
-		// This loads more bits than it counts. The next fill loads them again.
-		bits |= binary.BigEndian.Uint64(in) >> have
-		return bits, have | 56, in[(63-have)>>3:]
+// decode continues the batch up to the size end, the position f.end, or a long run of repeats. The
+// next position depends on the input only through branches, so the CPU can decode ahead.
+func (f *xorIterator) decode(end int) {
+	n, data, position, t, value := uint(f.n), f.data, f.position, f.t, f.value
+	for ; n < decodeBatch && int(n) < end && position <= f.end; n++ {
+		bits := bitsAt(data, position)
+		if bits>>63 != 0 {
+			position += f.changeInterval(bits, position, n)
+			bits = bitsAt(data, position)
+		} else if bits>>40 == 0 && int(n) > f.n {
+			break
+		}
+		switch {
+		case bits>>62&1 == 0:
+			position += 2
+		case bits>>61&1 == 0 && f.size <= 57-3:
+			value ^= mathbits.RotateLeft64(bits, 3-int(f.leading)) & f.mask
+			position += 3 + f.size
+		default:
+			position += 3
+			if bits>>61&1 != 0 {
+				f.setWindow(uint(bits>>56&31), uint((bits>>50-1)&63+1)) // 64 is encoded as 0.
+				position += 11
+			}
+			value ^= wordAt(data, position) >> (f.leading & 63) & f.mask
+			position += f.size
+		}
+		t += f.step
+		f.times[n], f.values[n] = t, math.Float64frombits(value)
 	}
-	for have <= 56 && len(in) > 0 {
-		bits |= uint64(in[0]) << (56 - have)
-		in = in[1:]
-		have += 8
-	}
-	return bits, have, in
+	f.t, f.value, f.position, f.read, f.n = t, value, position, f.read+int(n)-f.n, int(n)
 }
 
-// readLong consumes n bits, where n is between 33 and 64, and returns them with the new buffer
-// state.
-func readLong(n int, bits uint64, have int, in []byte) (uint64, uint64, int, []byte) {
-	high := bits >> (96 - n)
-	bits, have, in = fill(bits<<(n-32), have-n+32, in)
-	return high<<32 | bits>>32, bits << 32, have - 32, in
+func (f *xorIterator) setWindow(leading, size uint) {
+	f.leading, f.size, f.mask = leading, size, math.MaxUint64<<(-size&63)>>(leading&63)
 }
 
-// readDeltaOfDelta consumes a non-zero change in the interval between samples, and returns it with
-// the new buffer state.
-func readDeltaOfDelta(bits uint64, have int, in []byte) (int64, uint64, int, []byte) {
-	prefix, size := 4, 0
+// changeInterval decodes the non-zero change in the interval before the sample with the index n. It
+// returns the number of bits after the first one.
+func (f *xorIterator) changeInterval(bits uint64, position, n uint) uint {
+	prefix, size := uint(4), uint(20)
 	switch {
+	case n == 1 && f.read == 1: // See readHeader.
+		return 0
 	case bits>>62 == 0b10:
 		prefix, size = 2, 14
 	case bits>>61 == 0b110:
 		prefix, size = 3, 17
-	case bits>>60 == 0b1110:
-		size = 20
+	case bits>>60 == 0b1111:
+		f.step += int64(wordAt(f.data, position+prefix))
+		return prefix + 64 - 1
 	}
-	bits <<= prefix
-	have -= prefix
-	if size == 0 {
-		x, bits, have, in := readLong(64, bits, have, in)
-		bits, have, in = fill(bits, have, in)
-		return int64(x), bits, have, in
+	change := int64(bits << prefix >> (64 - size))
+	if change > 1<<(size-1) {
+		change -= 1 << size
 	}
-	d := int64(bits >> (64 - size))
-	if d > 1<<(size-1) {
-		d -= 1 << size
-	}
-	return d, bits << size, have - size, in
+	f.step += change
+	return prefix + size - 1
 }
 
 // Next implements chunkenc.Iterator.

@@ -31,7 +31,8 @@ func TestTailsOfOpenChunks(t *testing.T) {
 		var all []sample
 		for it := randomChunk(t, r, 300).Iterator(nil); it.Next() != chunkenc.ValNone; {
 			_, v := it.At()
-			if at += 15_000; seed%2 == 0 && r.IntN(4) == 0 {
+			at += 15_000
+			if seed%2 == 0 && r.IntN(4) == 0 {
 				at += r.Int64N(1<<r.IntN(21)) - r.Int64N(100)
 			}
 			all = append(all, sample{at, math.Float64bits(v)})
