@@ -174,7 +174,8 @@ func (p *plan) evaluate() *promql.Result {
 // streaming, if any.
 func (p *plan) attempt() (*promql.Result, *stats.QuerySamples) {
 	if p.method, p.remainder = ByEngine, nil; p.maxWorkers > 0 {
-		if result, streamed := p.attemptStreaming(); !errors.Is(result.Err, eval.ErrAbandoned) {
+		result, streamed := p.attemptStreaming()
+		if !errors.Is(result.Err, eval.ErrAbandoned) {
 			return result, streamed
 		}
 		p.method, p.maxWorkers = ByEngine, 0

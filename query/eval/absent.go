@@ -26,14 +26,16 @@ func (e *evaluator) absence(slot *parser.Expr, n *parser.Call, g *grid) *vector 
 
 	c, present := e.newColumn(0, g.steps), 0
 	for step := range c.values {
-		if present += counts.in[step]; present > 0 {
+		present += counts.in[step]
+		if present > 0 {
 			c.values[step] = absent
 		} else {
 			c.values[step] = 1
 		}
 	}
 	t := &table{grid: g, miscounted: overTime}
-	if t.add(result[0].Metric, c); !overTime {
+	t.add(result[0].Metric, c)
+	if !overTime {
 		e.holdTable(before, 0, counts, t)
 	}
 	return e.replace(slot, t)

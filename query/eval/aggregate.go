@@ -123,11 +123,13 @@ func (e *evaluator) quantiles(q float64, columns []*column) *column {
 		}
 		values = values[:0]
 		for _, c := range columns {
-			if v := c.at(first + i); !isAbsent(v) {
+			v := c.at(first + i)
+			if !isAbsent(v) {
 				values = append(values, v)
 			}
 		}
-		if out.values[i] = absent; len(values) > 0 {
+		out.values[i] = absent
+		if len(values) > 0 {
 			out.values[i] = quantile(q, values)
 		}
 	}

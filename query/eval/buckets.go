@@ -82,7 +82,8 @@ func (f bucketFunction) applyNative(w *worker, position posrange.PositionRange, 
 	for i, h := range c.histograms {
 		if h != nil {
 			var warnings annotations.Annotations
-			if c.values[i], warnings = f.native(h); warnings != nil {
+			c.values[i], warnings = f.native(h)
+			if warnings != nil {
 				w.warnings.Merge(warnings)
 			}
 		}
@@ -154,7 +155,8 @@ func (h classicHistogram) apply(f bucketFunction) *column {
 	for step := first; step < end; step++ {
 		buckets = buckets[:0]
 		for _, b := range all {
-			if count := b.at(step); !isAbsent(count) {
+			count := b.at(step)
+			if !isAbsent(count) {
 				buckets = append(buckets, promql.Bucket{UpperBound: b.bound, Count: count})
 			}
 		}

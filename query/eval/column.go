@@ -72,7 +72,8 @@ func (c *column) histogram(i int) *histogram.FloatHistogram {
 
 // at returns the float at any step.
 func (c *column) at(step int) float64 {
-	if i := step - c.first; i >= 0 && i < len(c.values) {
+	i := step - c.first
+	if i >= 0 && i < len(c.values) {
 		return c.values[i]
 	}
 	return absent
@@ -128,7 +129,8 @@ func (c *column) setHistogram(i int, h *histogram.FloatHistogram) {
 // copyPoint sets the point at index i to that of other at index k, if there is one. They share a
 // histogram.
 func (c *column) copyPoint(i int, other *column, k int) {
-	if h := other.histogram(k); h != nil {
+	h := other.histogram(k)
+	if h != nil {
 		c.setHistogram(i, h)
 	} else if !isAbsent(other.values[k]) {
 		c.values[i] = other.values[k]

@@ -55,15 +55,18 @@ func (e *evaluator) countValues(slot *parser.Expr, n *parser.AggregateExpr, g *g
 			if math.IsNaN(f) {
 				f = math.NaN() // All have the same text.
 			}
-			if key := math.Float64bits(f); key != previous {
-				if x, previous = in.byValue[key], key; x == nil {
+			key := math.Float64bits(f)
+			if key != previous {
+				x, previous = in.byValue[key], key
+				if x == nil {
 					b.Reset(in.labels)
 					x = &counter{labels: b.Set(name, strconv.FormatFloat(f, 'f', -1, 64)).Labels()}
 					in.byValue[key], counters = x, append(counters, x)
 					e.allocate(groupBytes(x.labels))
 				}
 			}
-			if at := c.first + k - x.first; at >= 0 && at < len(x.values) {
+			at := c.first + k - x.first
+			if at >= 0 && at < len(x.values) {
 				x.values[at]++
 			} else {
 				x.cover(e, g, c.first+k, c.first+k+1)[0]++

@@ -53,7 +53,8 @@ var rangeFunctions = map[string]rangeFunction{
 func perWindow(n int32, f func([]float64) float64) func(*rangeWorker, []float64) bool {
 	return func(w *rangeWorker, out []float64) bool {
 		for i, b := range w.bounds {
-			if out[i] = absent; b.to-b.from >= n {
+			out[i] = absent
+			if b.to-b.from >= n {
 				out[i] = f(w.values[b.from:b.to])
 			}
 		}
@@ -63,7 +64,8 @@ func perWindow(n int32, f func([]float64) float64) func(*rangeWorker, []float64)
 
 func irate(w *rangeWorker, out []float64) bool {
 	for k, b := range w.bounds {
-		if out[k] = absent; b.to-b.from < 2 {
+		out[k] = absent
+		if b.to-b.from < 2 {
 			continue
 		}
 		i := b.to - 1
@@ -90,7 +92,8 @@ func countPairs(onlyDrops bool) func(*rangeWorker, []float64) bool {
 			upTo[i], a = float64(n), b
 		}
 		for k, b := range w.bounds {
-			if out[k] = absent; b.from < b.to {
+			out[k] = absent
+			if b.from < b.to {
 				out[k] = upTo[b.to-1] - upTo[b.from]
 			}
 		}

@@ -95,7 +95,8 @@ func (x *infoCall) selectInfos(base *table) {
 		x.warnings.Merge(set.Warnings())
 	}
 	x.infos = x.tabulate(x.latest(selected{series: series}, g, true, func(w *window, c *column) {
-		if w.selectTimes(c); len(w.histograms) > 0 {
+		w.selectTimes(c)
+		if len(w.histograms) > 0 {
 			abandon()
 		}
 	}))
@@ -153,7 +154,8 @@ func (x *infoCall) findVariants(t *target) {
 		}
 		if !slices.Equal(t.variants[at].series, chosen) {
 			x.interrupt()
-			if at = slices.IndexFunc(t.variants, func(v variant) bool { return slices.Equal(v.series, chosen) }); at < 0 {
+			at = slices.IndexFunc(t.variants, func(v variant) bool { return slices.Equal(v.series, chosen) })
+			if at < 0 {
 				at, t.variants = len(t.variants), append(t.variants, variant{series: slices.Clone(chosen), first: step})
 			}
 		}
@@ -178,7 +180,8 @@ func (x *infoCall) enrich(base *table) *table {
 	for i, ls := range base.labels {
 		x.interrupt()
 		t, isInfo := unknown, x.names.Matches(ls)
-		if index, found := by.find(ls); found && !isInfo {
+		index, found := by.find(ls)
+		if found && !isInfo {
 			t = &targets[index]
 		}
 		for k, v := range t.variants {
@@ -221,7 +224,8 @@ func (x *infoCall) stepsOf(c *column, t *target, index int) *column {
 	out := x.newColumn(first, end-first)
 	x.allocate(out.bytes())
 	for i := range out.values {
-		if out.values[i] = absent; t.atStep.at(first+i) == int32(index) {
+		out.values[i] = absent
+		if t.atStep.at(first+i) == int32(index) {
 			out.copyPoint(i, c, first+i-c.first)
 		}
 	}
@@ -240,7 +244,8 @@ func (x *infoCall) addLabels(b *labels.Builder, base labels.Labels, t *target, v
 			if !isWanted || schema.IsMetadataLabel(l.Name) || base.Has(l.Name) {
 				return
 			}
-			if other := b.Get(l.Name); other != "" && other != l.Value {
+			other := b.Get(l.Name)
+			if other != "" && other != l.Value {
 				abandon()
 			}
 			b.Set(l.Name, l.Value)

@@ -45,7 +45,8 @@ func (e *evaluator) invariantVector(n *parser.StepInvariantExpr, g *grid) *vecto
 			return func(i int, c *column) {
 				point, out := t.columns[i], c.extend(0, g.steps)
 				for step := range out {
-					if out[step] = point.values[0]; len(point.histograms) > 0 && point.histograms[0] != nil {
+					out[step] = point.values[0]
+					if len(point.histograms) > 0 && point.histograms[0] != nil {
 						point.histograms[0].CopyTo(c.newHistogram(step))
 					}
 				}

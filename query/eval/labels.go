@@ -31,7 +31,8 @@ func (e *evaluator) dropNames(v *vector) *vector {
 		out[i] = ls.DropReserved(schema.IsMetadataLabel)
 		alike = alike && ls.ByteSize()-out[i].ByteSize() == nameBytes && (name == "" || ls.Get(model.MetricNameLabel) == name)
 	}
-	if v.labels, v.table = out, nil; !alike && !areDistinct(out) {
+	v.labels, v.table = out, nil
+	if !alike && !areDistinct(out) {
 		return nil
 	}
 	return v
@@ -40,7 +41,8 @@ func (e *evaluator) dropNames(v *vector) *vector {
 func areDistinct(all []labels.Labels) bool {
 	seen := make(map[uint64]struct{}, len(all))
 	for i, ls := range all {
-		if seen[ls.Hash()] = struct{}{}; len(seen) <= i {
+		seen[ls.Hash()] = struct{}{}
+		if len(seen) <= i {
 			return false
 		}
 	}
@@ -67,7 +69,8 @@ func (e *evaluator) labelReplace(n *parser.Call, g *grid) *vector {
 		if ok {
 			return r.value, r.matches
 		}
-		if match := pattern.FindStringSubmatchIndex(old); match != nil {
+		match := pattern.FindStringSubmatchIndex(old)
+		if match != nil {
 			r = replacement{string(pattern.ExpandString(nil, template, old, match)), true}
 		}
 		if len(known) < maxKnown {

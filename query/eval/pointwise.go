@@ -140,7 +140,8 @@ func (f pointFunction) byEngine(n *parser.Call, g *grid) func(int, *column) {
 		for i := 0; i < len(c.values); {
 			count := 0
 			for ; i < len(c.values) && count < len(in); i++ {
-				if h := c.histogram(i); c.hasPoint(i) && f.takesHistograms == (h != nil) {
+				h := c.histogram(i)
+				if c.hasPoint(i) && f.takesHistograms == (h != nil) {
 					in[count].T, in[count].F, in[count].H = int64(i), c.values[i], h
 					count++
 				}
@@ -168,9 +169,10 @@ func (e *evaluator) unary(n *parser.UnaryExpr, g *grid) *vector {
 	return v.then(stage{start: func(*worker) func(int, *column) {
 		return func(_ int, c *column) {
 			for i, f := range c.values {
+				h := c.histogram(i)
 				if !isAbsent(f) {
 					c.values[i] = -f
-				} else if h := c.histogram(i); h != nil {
+				} else if h != nil {
 					h.Mul(-1)
 				}
 			}
@@ -187,13 +189,15 @@ func (e *evaluator) withScalar(n *parser.BinaryExpr, g *grid) *vector {
 	before, op, s := e.held, operatorOf(n), scalars{leading: 1}
 	switch op.swapped = n.LHS.Type() == parser.ValueTypeScalar; {
 	case op.swapped:
-		if numbers = e.scalar(n.LHS, g); numbers != nil {
+		numbers = e.scalar(n.LHS, g)
+		if numbers != nil {
 			v = e.eval(&n.RHS, g)
 		}
 	case isSimpleScalar(n.RHS):
 		v, numbers, s = e.eval(&n.LHS, g), simpleScalar(n.RHS, g), scalars{trailing: parser.Expressions{n.RHS}}
 	default: // The engine holds the vector while it evaluates the scalar.
-		if t := e.operand(&n.LHS, e.eval(&n.LHS, g)); t != nil {
+		t := e.operand(&n.LHS, e.eval(&n.LHS, g))
+		if t != nil {
 			v, numbers = t.vector(), e.scalar(n.RHS, g)
 		}
 	}

@@ -127,7 +127,8 @@ type rangeWorker struct {
 
 // spend must be called for each window whose samples are all visited.
 func (w *rangeWorker) spend(b bounds) {
-	if w.visited += int(b.to - b.from); w.visited > runCost {
+	w.visited += int(b.to - b.from)
+	if w.visited > runCost {
 		w.call.interrupt()
 		w.visited = 0
 	}

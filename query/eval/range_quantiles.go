@@ -27,7 +27,8 @@ func (w *rangeWorker) rankWindows(out []float64, f func(values []float64, isSort
 			out[k], isSorted = absent, false
 			continue
 		}
-		if w.spend(b); isSorted && slides(w.bounds[k-1], b) {
+		w.spend(b)
+		if isSorted && slides(w.bounds[k-1], b) {
 			last := w.bounds[k-1]
 			for _, v := range w.values[last.from:b.from] {
 				i := rankOf(values, v)
@@ -38,7 +39,8 @@ func (w *rangeWorker) rankWindows(out []float64, f func(values []float64, isSort
 			}
 		} else {
 			values = append(values[:0], w.values[b.from:b.to]...)
-			if isSorted = k+1 < len(w.bounds) && slides(b, w.bounds[k+1]); isSorted {
+			isSorted = k+1 < len(w.bounds) && slides(b, w.bounds[k+1])
+			if isSorted {
 				slices.Sort(values)
 			}
 		}

@@ -48,10 +48,12 @@ func variances(w *rangeWorker, batch []bounds, longest int32, out []float64) boo
 		}
 	}
 	for k, b := range batch {
-		if out[k] = absent; b.from == b.to {
+		out[k] = absent
+		if b.from == b.to {
 			continue
 		}
-		if out[k] = (all[k].squares + all[k].squaresLost) / float64(b.to-b.from); !(out[k] < maxTwoSum) {
+		out[k] = (all[k].squares + all[k].squaresLost) / float64(b.to-b.from)
+		if !(out[k] < maxTwoSum) {
 			return false
 		}
 		if w.call.name == "stddev_over_time" {
@@ -80,7 +82,8 @@ func smoothings(w *rangeWorker, batch []bounds, longest int32, out []float64) bo
 		}
 	}
 	for k, b := range batch {
-		if out[k] = all[k].level; b.to-b.from < 2 {
+		out[k] = all[k].level
+		if b.to-b.from < 2 {
 			out[k] = absent
 		}
 	}

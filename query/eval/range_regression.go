@@ -12,7 +12,8 @@ func linearFit(predicts bool) func(*rangeWorker, []float64) bool {
 		// The samples before next have one value from constant on, and one interval from regular on.
 		var constant, regular, next int32 = 0, 0, 1
 		for k, b := range w.bounds {
-			if out[k] = absent; b.to-b.from < 2 {
+			out[k] = absent
+			if b.to-b.from < 2 {
 				continue
 			}
 			for ; next < b.to; next++ {
@@ -38,7 +39,8 @@ func linearFit(predicts bool) func(*rangeWorker, []float64) bool {
 			if !(math.Abs(slope)+math.Abs(intercept) < maxTwoSum) {
 				return false
 			}
-			if out[k] = slope; predicts {
+			out[k] = slope
+			if predicts {
 				out[k] = slope*w.call.numbers[0] + intercept
 			}
 		}
@@ -86,11 +88,13 @@ func (c *axisCache) get(w *rangeWorker, times []int64, origin int64, isRegular b
 		}
 	}
 	x, found := c.known[key]
-	if c.latest, c.latestKey = x, key; found {
+	c.latest, c.latestKey = x, key
+	if found {
 		return &c.latest
 	}
 	if cap(c.memory)-len(c.memory) < len(times) {
-		if size := max(len(times), min(4*cap(c.memory), runCost)); size > cap(c.memory) {
+		size := max(len(times), min(4*cap(c.memory), runCost))
+		if size > cap(c.memory) {
 			w.call.allocate(8 * (size - cap(c.memory)))
 			c.memory, c.known = make([]float64, size), map[axisKey]axis{}
 		}
@@ -102,7 +106,8 @@ func (c *axisCache) get(w *rangeWorker, times []int64, origin int64, isRegular b
 		seconds[i] = float64(t-origin) / 1000
 	}
 	sum, lost, _ := kahanSum(seconds)
-	if c.latest = (axis{seconds, sum + lost, dot(seconds, seconds)}); isRegular {
+	c.latest = (axis{seconds, sum + lost, dot(seconds, seconds)})
+	if isRegular {
 		c.known[key], c.memory = c.latest, c.memory[:len(c.memory)+len(times)]
 	}
 	return &c.latest

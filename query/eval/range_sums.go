@@ -33,7 +33,8 @@ func (w *rangeWorker) runningSums() *runningSums {
 	// A sum has at most digits+growth bits. Each rounding error is the part beyond a mantissa, and the
 	// errors are summed in turn. Two bits are spare for the differences in window.
 	digits, growth := significantBits(w.values), bits.Len(uint(len(w.values)))
-	if s.neverRounds = digits+growth <= mantissa; digits+2*growth > 2*mantissa-2 {
+	s.neverRounds = digits+growth <= mantissa
+	if digits+2*growth > 2*mantissa-2 {
 		return s
 	}
 	s.before = resize(s.before, len(w.values)+1)
@@ -53,7 +54,8 @@ func significantBits(values []float64) int {
 	const fraction, maxExponent = 52, 2047
 	highest, lowest := 0, math.MaxInt32
 	for _, v := range values {
-		if x := math.Float64bits(math.Abs(v)); x != 0 {
+		x := math.Float64bits(math.Abs(v))
+		if x != 0 {
 			exponent := max(int(x>>fraction), 1)
 			highest, lowest = max(highest, exponent), min(lowest, exponent+bits.TrailingZeros64(x|1<<fraction))
 		}
@@ -90,7 +92,10 @@ func sumOverTime(w *rangeWorker, out []float64) bool {
 	for k, b := range w.bounds {
 		if b.from == b.to {
 			out[k] = absent
-		} else if out[k] = sums.sum(w, b); isAbsent(out[k]) {
+			continue
+		}
+		out[k] = sums.sum(w, b)
+		if isAbsent(out[k]) {
 			return false
 		}
 	}

@@ -23,7 +23,8 @@ func quantile(q float64, values []float64) float64 {
 		return quantileOfSorted(q, values)
 	}
 	k := int(q * float64(len(values)-1))
-	if selectRank(values, k); k+1 < len(values) {
+	selectRank(values, k)
+	if k+1 < len(values) {
 		selectRank(values[k+1:], 0)
 	}
 	return quantileOfSorted(q, values)
@@ -57,7 +58,8 @@ func selectRank(s []float64, k int) {
 		pivot := max(min(a, b), min(max(a, b), c))
 		n := partition(s, pivot)
 		if n == 0 { // The pivot is the minimum.
-			if n = partition(s, math.Nextafter(pivot, math.Inf(1))); k < n || n == 0 {
+			n = partition(s, math.Nextafter(pivot, math.Inf(1)))
+			if k < n || n == 0 {
 				return
 			}
 		}

@@ -53,7 +53,8 @@ func floatRates(w *rangeWorker, out []float64) bool {
 func delta(w *rangeWorker, out []float64) bool {
 	factors := w.factors()
 	for k, b := range w.bounds {
-		if out[k] = absent; b.to-b.from >= 2 {
+		out[k] = absent
+		if b.to-b.from >= 2 {
 			out[k] = (w.values[b.to-1] - w.values[b.from]) * factors[k]
 		}
 	}

@@ -158,8 +158,10 @@ func (e *evaluator) soleValues(n *parser.Call, g *grid) []float64 {
 	out, floats := &column{values: slices.Repeat([]float64{math.NaN()}, g.steps)}, make([]int, g.steps)
 	for _, c := range t.columns {
 		for i, v := range c.values {
-			if step := c.first + i; !isAbsent(v) {
-				if floats[step]++; floats[step] > 1 {
+			step := c.first + i
+			if !isAbsent(v) {
+				floats[step]++
+				if floats[step] > 1 {
 					v = math.NaN()
 				}
 				out.values[step] = v
@@ -176,7 +178,8 @@ func (e *evaluator) soleValues(n *parser.Call, g *grid) []float64 {
 func (e *evaluator) unlabeledVector(slot *parser.Expr, n *parser.Call, g *grid) *vector {
 	before, c := e.held, &column{}
 	if len(n.Args) > 0 {
-		if c.values = e.scalar(n.Args[0], g); c.values == nil {
+		c.values = e.scalar(n.Args[0], g)
+		if c.values == nil {
 			return nil
 		}
 	} else {

@@ -46,7 +46,8 @@ type selected struct {
 // selected returns the input from n. ok is false if it is left to the engine.
 func (e *evaluator) selected(n *parser.VectorSelector, g *grid, anyHints bool) (in selected, ok bool) {
 	in = selected{offset: n.OriginalOffset, skipsBuckets: n.SkipHistogramBuckets, floatsOnly: n.SkipHistogramBuckets && !anyHints}
-	if at := n.Timestamp; at != nil {
+	at := n.Timestamp
+	if at != nil {
 		if g.steps > 1 || g.inSubquery || *at < g.start-maxTimeShift || *at > g.start+maxTimeShift {
 			return in, false
 		}
@@ -59,12 +60,13 @@ func (e *evaluator) selected(n *parser.VectorSelector, g *grid, anyHints bool) (
 // source returns the vector for the series of in, without a stage that reads them.
 func (e *evaluator) source(in selected, g *grid, width time.Duration) *vector {
 	series := in.series
-	if total := e.series + int64(len(series)); total > maxScratchSeries || total*int64(g.steps) > maxScratchPoints {
+	total := e.series + int64(len(series))
+	if total > maxScratchSeries || total*int64(g.steps) > maxScratchPoints {
 		e.scratch = nil
 	}
 	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)
 	v := &vector{grid: g, labels: seriesutil.Make[labels.Labels](e.arena, len(series)), cost: int(read / usualInterval.Milliseconds())}
-	if g.steps > 1 { // Rules stay on one CPU, which costs less in total.
+	if g.steps > 1 {
 		v.cost += seekCost
 	}
 	for i, s := range series {
@@ -125,7 +127,8 @@ func (e *evaluator) latest(in selected, g *grid, isHeld bool, pick func(*window,
 					pick(w, c)
 				}
 				size := int64(c.samples())
-				if e.checkLimit(int(total.Add(size))); w.samples.EnablePerStepStats {
+				e.checkLimit(int(total.Add(size)))
+				if w.samples.EnablePerStepStats {
 					countSelected(w.samples, c, 1)
 				} else {
 					w.samples.TotalSamples += size
@@ -169,7 +172,8 @@ func (w *window) selectTimes(c *column) {
 	out := c.extend(w.first, w.end)
 	for i, b := range w.bounds {
 		out[i] = absent
-		if last := b.to - 1; last >= b.from && (!isAbsent(w.values[last]) || len(w.histograms) > 0 && w.histograms[last] != nil) {
+		last := b.to - 1
+		if last >= b.from && (!isAbsent(w.values[last]) || len(w.histograms) > 0 && w.histograms[last] != nil) {
 			out[i] = float64(w.times[last]) / 1000
 		}
 	}

@@ -182,7 +182,8 @@ func (e *evaluator) evalOperands(n parser.Expr, g *grid) {
 				return
 			}
 		default:
-			if v := e.eval(slot, g); v == nil || v.miscounted || e.operand(slot, v) == nil {
+			v := e.eval(slot, g)
+			if v == nil || v.miscounted || e.operand(slot, v) == nil {
 				return
 			}
 		}

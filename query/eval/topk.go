@@ -98,7 +98,8 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, war
 	for _, g := range groups {
 		t.add(v.labels[g.soleSeries], g.sole)
 		for i := range g.values {
-			if e.interrupt(); v.grid.steps == 1 && n.Op != parser.LIMITK {
+			e.interrupt()
+			if v.grid.steps == 1 && n.Op != parser.LIMITK {
 				sort.Sort(sort.Reverse(&g.values[i]))
 			}
 			added := 0

@@ -54,6 +54,9 @@ const (
 	// runCost is the number of samples and points in a run of series that a goroutine takes at a
 	// time. It is large compared with waking a goroutine, and fits into a CPU's cache.
 	runCost = 1 << 15
+	// instantShare is the least cost for each goroutine of an instant query. Most are rules, which
+	// nobody waits for, and which take less CPU time in total on one CPU.
+	instantShare = 16 * runCost
 	// maxRunLength limits the columns that a goroutine buffers.
 	maxRunLength = 256
 	// WorkerBytes is the usual memory of a goroutine's buffers.
@@ -63,7 +66,11 @@ const (
 // run computes the columns of v, on all idle CPUs if that is worthwhile. If consume is not nil, it
 // is called for each column with points, in order and not concurrently. It must not keep the column.
 func (e *evaluator) run(v *vector, consume func(i int, c *column)) {
-	n := max(1, min(e.MaxWorkers, len(v.labels), len(v.labels)*v.cost/runCost))
+	share := runCost
+	if v.grid.steps == 1 {
+		share = instantShare
+	}
+	n := max(1, min(e.MaxWorkers, len(v.labels), len(v.labels)*v.cost/share))
 	if n > 1 {
 		n = e.task.Widen(n)
 		defer e.task.Widen(1)
