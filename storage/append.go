@@ -41,7 +41,7 @@ func (s *Store) Appender() Appender {
 }
 
 // Append adds a sample. The caller must have checked that the series has no sample at that
-// timestamp. The store takes ownership of the sample's histogram.
+// timestamp. The store may modify the sample's histogram, and keeps it until the commit.
 func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 	if a.next == nil && a.m.hides(ls, x.T) {
 		a.next = a.s.newMemtable()

@@ -115,7 +115,7 @@ func (t *Table) at(ref storage.SeriesRef) *series {
 }
 
 // Append buffers a sample until Commit. The series must not already have a sample at that
-// timestamp. The Table takes ownership of the sample's histogram.
+// timestamp. The Table may modify the sample's histogram, and keeps it until then.
 func (t *Table) Append(ref storage.SeriesRef, x Sample) {
 	t.AppendFloat(ref, x.T, x.V)
 	if !x.isPlainFloat() {
