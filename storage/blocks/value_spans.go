@@ -12,6 +12,8 @@ import (
 	"weak"
 
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // A label call whose range starts or ends within a block reads one series entry per value, which
@@ -19,7 +21,7 @@ import (
 // moves, so the times in those entries are cached.
 
 const (
-	// maxCachedSpans limits the cache of a Folder to 8 MiB.
+	// maxCachedSpans limits the cache of a Folder to 12 MiB.
 	maxCachedSpans = 1 << 20
 	// minCachedSpans is the number of values that are worth a cache entry and its timer.
 	minCachedSpans = 64
@@ -41,15 +43,22 @@ type valueSpanKey struct {
 	numValues int
 }
 
+// valueSpans has one element for each value, for the readers to fill in.
+type valueSpans struct {
+	spans []atomic.Uint64
+	// inner has the time of a sample that was found in a range within the span, in the same unit, or 0.
+	inner []atomic.Uint32
+}
+
 // valueSpanCache keeps each list of spans for labelCacheTTL. Safe for concurrent use.
 type valueSpanCache struct {
 	mu    sync.Mutex
-	lists map[valueSpanKey][]atomic.Uint64
+	lists map[valueSpanKey]*valueSpans
 	size  int // The number of spans in all lists.
 }
 
-// get returns one span per value, for the caller to fill in, or nil if they are not cached.
-func (c *valueSpanCache) get(key valueSpanKey) []atomic.Uint64 {
+// get returns nil if the spans are not cached.
+func (c *valueSpanCache) get(key valueSpanKey) *valueSpans {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	spans := c.lists[key]
@@ -57,10 +66,10 @@ func (c *valueSpanCache) get(key valueSpanKey) []atomic.Uint64 {
 		return spans
 	}
 	if c.lists == nil {
-		c.lists = map[valueSpanKey][]atomic.Uint64{}
+		c.lists = map[valueSpanKey]*valueSpans{}
 	}
 	key.name = strings.Clone(key.name) // It may be a part of a large request.
-	c.lists[key] = make([]atomic.Uint64, key.numValues)
+	c.lists[key] = &valueSpans{make([]atomic.Uint64, key.numValues), make([]atomic.Uint32, key.numValues)}
 	c.size += key.numValues
 	time.AfterFunc(labelCacheTTL, func() {
 		c.mu.Lock()
@@ -75,23 +84,39 @@ func (c *valueSpanCache) get(key valueSpanKey) []atomic.Uint64 {
 // a sample in the closed range, and whether that is known. It ignores deletes. The values must be
 // passed in ascending order, each with its position among the lowest numValues of the label.
 // RangeTest returns nil if it would save no work.
-func (x *indexReader) RangeTest(name string, numValues int, mint, maxt int64) func(position int, value string) (has, known bool) {
-	spans := x.block.folder.valueSpans.get(valueSpanKey{weak.Make(x.block), name, numValues})
-	if spans == nil {
+func (x *indexReader) RangeTest(name string, numValues int, mint, maxt int64, search seriesutil.SampleSearch) func(int, string) (has, known bool) {
+	cached := x.block.folder.valueSpans.get(valueSpanKey{weak.Make(x.block), name, numValues})
+	if cached == nil {
 		return nil
 	}
 	find, start := x.FirstPostings(name), x.block.MinTime()
 	return func(position int, value string) (has, known bool) {
-		span := spans[position].Load()
+		var ref storage.SeriesRef
+		span := cached.spans[position].Load()
 		if span == 0 {
-			span = x.readSpan(find(value))
-			spans[position].Store(span)
+			var numSeries int
+			ref, numSeries = find(value)
+			span = x.readSpan(ref, numSeries)
+			cached.spans[position].Store(span)
 		}
 		first, last := start+int64(span>>spanTimeBits&maxSpanTime), start+int64(span&maxSpanTime)
-		if last < mint || maxt < first {
+		inner := start + int64(cached.inner[position].Load()) // The start of the block is not after first.
+		switch {
+		case span == 0:
+			return false, false
+		case last < mint || maxt < first:
 			return false, span&spanOnlySeries != 0
+		case mint <= first || last <= maxt || mint <= inner && inner <= maxt:
+			return true, true
+		case ref == 0:
+			ref, _ = find(value)
 		}
-		has = span != 0 && (mint <= first || last <= maxt)
+		if ref != 0 {
+			inner, has = search(ref)
+		}
+		if has {
+			cached.inner[position].Store(uint32(inner - start))
+		}
 		return has, has
 	}
 }

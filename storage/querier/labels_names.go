@@ -110,13 +110,37 @@ func (s *labelSearch) hasValue(name string) (bool, error) {
 	}
 }
 
-// markMatchingNames decodes the first matching series. For the names that those lack, it either
-// decodes all others or intersects the postings of all values, whichever is less work.
+// markNamesByWitness tests one series for each of the first values of the unmarked names.
+func (s *labelSearch) markNamesByWitness(names []string, present []bool) error {
+	const triedValues = 4
+	for i := 0; i < len(names) && s.prober != nil; i++ {
+		if present[i] {
+			continue
+		}
+		values, err := s.listValues(names[i], triedValues, false)
+		if err != nil {
+			return err
+		}
+		found, err := s.markByWitness(names[i], values, make([]bool, len(values)))
+		if err != nil {
+			return err
+		}
+		present[i] = found > 0
+	}
+	return nil
+}
+
+// markMatchingNames decodes the first matching series, and tries a few witnesses for the names that
+// those lack. For the rest, it either decodes all other series or intersects the postings of all
+// values, whichever is less work.
 func (s *labelSearch) markMatchingNames(names []string, present []bool) error {
 	if err := s.match(sampledSeries); err != nil {
 		return err
 	}
 	if err := s.markNamesOf(s.matched, names, present); err != nil || s.unread == nil || s.namesDecided(present) {
+		return err
+	}
+	if err := s.markNamesByWitness(names, present); err != nil || s.namesDecided(present) {
 		return err
 	}
 	if err := s.readMatches(math.MaxInt); err != nil {

@@ -107,6 +107,10 @@ func (r *labelResult) blankKnown(sorted []string) {
 func (r *labelResult) blankKnownLocked(sorted []string) {
 	known := r.sorted
 	for i, s := range sorted {
+		if len(known) > 0 && known[0] == s { // Most sources have the same strings.
+			sorted[i], known = "", known[1:]
+			continue
+		}
 		if len(known) > 0 && known[0] < s {
 			at, _ := slices.BinarySearch(known, s)
 			known = known[at:]

@@ -39,6 +39,8 @@ type indexScan struct {
 	b       labels.ScratchBuilder
 	scratch labels.Labels
 	metas   []chunks.Meta
+	chunk   []byte
+	decoder *Decoder // Nil until a chunk is read.
 }
 
 func newIndexScan(ctx context.Context, source *Source, mint, maxt int64, ms []*labels.Matcher) indexScan {
@@ -111,23 +113,43 @@ func (s *indexScan) hasSample(ref storage.SeriesRef) (_ bool, err error) {
 	if deleted, err = s.decode(ref, &s.metas); err != nil {
 		return false, err
 	}
+	_, found, err := s.findSample(deleted)
+	return found, err
+}
+
+// sampleTime returns the time of any sample that a series has in the range. It ignores deletes and
+// errors.
+func (s *indexScan) sampleTime(ref storage.SeriesRef) (t int64, found bool) {
+	if _, err := s.decode(ref, &s.metas); err == nil {
+		t, found, _ = s.findSample(nil)
+	}
+	return t, found
+}
+
+// findSample returns the time of an undeleted sample in the range from the chunks in s.metas.
+func (s *indexScan) findSample(deleted tombstones.Intervals) (t int64, found bool, err error) {
 	for _, m := range overlappingChunks(s.metas, s.mint, s.maxt) {
-		if s.isVisible(m.MinTime, deleted) || s.isVisible(m.MaxTime, deleted) {
-			return true, nil
-		}
 		overlap := tombstones.Interval{Mint: max(m.MinTime, s.mint), Maxt: min(m.MaxTime, s.maxt)}
-		if overlap.IsSubrange(deleted) {
-			continue
+		switch {
+		case s.isVisible(m.MaxTime, deleted):
+			return m.MaxTime, true, nil
+		case s.isVisible(m.MinTime, deleted):
+			return m.MinTime, true, nil
+		case !overlap.IsSubrange(deleted):
+			t, found, err = s.searchChunk(m, deleted)
 		}
-		if found, err := s.chunkHasSample(m, deleted); found || err != nil {
-			return found, err
+		if found || err != nil {
+			break
 		}
 	}
-	return false, nil
+	return t, found, err
 }
 
 // decode reads the index entry of a series, and returns its deleted intervals. metas may be nil.
 func (s *indexScan) decode(ref storage.SeriesRef, metas *[]chunks.Meta) (tombstones.Intervals, error) {
+	if x, ok := s.Index.(seriesutil.MetaReader); ok && s.Gone == nil {
+		return nil, x.ChunkMetas(ref, &s.b, metas)
+	}
 	if err := s.Index.Series(ref, &s.b, metas); err != nil || s.Gone == nil {
 		return nil, err
 	}
@@ -138,20 +160,40 @@ func (s *indexScan) isVisible(t int64, deleted tombstones.Intervals) bool {
 	return s.mint <= t && t <= s.maxt && !(tombstones.Interval{Mint: t, Maxt: t}).IsSubrange(deleted)
 }
 
-// chunkHasSample reads a chunk and reports whether it has an undeleted sample in the range.
-func (s *indexScan) chunkHasSample(m chunks.Meta, deleted tombstones.Intervals) (bool, error) {
+// searchChunk is findSample for one chunk, which it reads.
+func (s *indexScan) searchChunk(m chunks.Meta, deleted tombstones.Intervals) (t int64, found bool, _ error) {
+	it, err := s.openChunk(m)
+	if err != nil {
+		return 0, false, err
+	}
+	for vt := it.Seek(s.mint); vt != chunkenc.ValNone && it.AtT() <= s.maxt; vt = it.Next() {
+		if s.isVisible(it.AtT(), deleted) {
+			return it.AtT(), true, nil
+		}
+	}
+	return 0, false, it.Err()
+}
+
+func (s *indexScan) openChunk(m chunks.Meta) (chunkenc.Iterator, error) {
+	if s.decoder == nil {
+		s.decoder = &Decoder{}
+	}
+	if copier, ok := s.Chunks.(seriesutil.ChunkCopier); ok {
+		encoding, data, err := copier.CopyChunk(m.Ref, &s.chunk)
+		if err != nil {
+			return nil, err
+		}
+		return s.decoder.Open(encoding, data)
+	}
 	c, iterable, err := s.Chunks.ChunkOrIterable(m)
 	if err != nil {
-		return false, err
+		return nil, err
+	}
+	if x, ok := c.(*chunkenc.XORChunk); ok {
+		return s.decoder.Open(chunkenc.EncXOR, x.Bytes())
 	}
 	if iterable == nil {
 		iterable = c
 	}
-	it := iterable.Iterator(nil)
-	for vt := it.Seek(s.mint); vt != chunkenc.ValNone && it.AtT() <= s.maxt; vt = it.Next() {
-		if s.isVisible(it.AtT(), deleted) {
-			return true, nil
-		}
-	}
-	return false, it.Err()
+	return chunkIterator(iterable, nil), nil
 }

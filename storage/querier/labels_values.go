@@ -52,7 +52,7 @@ func (s *labelSearch) addBatch(name string, listed []string, first int, own []*l
 	var inRange func(int, string) (has, known bool)
 	tester, canTest := s.Index.(seriesutil.RangeTester)
 	if canTest && len(s.matchers) == 0 && s.Gone == nil && !s.allInRange() {
-		inRange = tester.RangeTest(name, len(listed), s.mint, s.maxt)
+		inRange = tester.RangeTest(name, len(listed), s.mint, s.maxt, s.sampleTime)
 	}
 	if err := s.step(len(listed) - first); err != nil {
 		return err

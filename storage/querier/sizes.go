@@ -125,7 +125,7 @@ func (s *sizeScan) addSize(sum *CardinalitySeries) (err error) {
 		share := visibleShare(m, s.mint, s.maxt, deleted)
 		found := s.isVisible(m.MaxTime, deleted) || s.isVisible(m.MinTime, deleted)
 		if !found && share > 0 {
-			if found, err = s.chunkHasSample(m, deleted); err != nil {
+			if _, found, err = s.searchChunk(m, deleted); err != nil {
 				return err
 			}
 		}

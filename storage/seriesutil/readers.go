@@ -41,8 +41,11 @@ type LazySorter interface {
 
 // RangeTester is an index reader that caches when the series of label values have samples.
 type RangeTester interface {
-	RangeTest(name string, numValues int, mint, maxt int64) func(position int, value string) (has, known bool)
+	RangeTest(name string, numValues int, mint, maxt int64, search SampleSearch) func(position int, value string) (has, known bool)
 }
+
+// SampleSearch returns the time of any sample that a series has in the range of a RangeTest.
+type SampleSearch func(storage.SeriesRef) (t int64, found bool)
 
 // NewestReader is an index reader that can skip older samples itself.
 type NewestReader interface {
