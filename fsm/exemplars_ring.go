@@ -118,16 +118,6 @@ func (e *Ring) Resize(size int64) {
 	})
 }
 
-// Add is AddWithin without an out-of-order window.
-func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWithin(ls, x, 0) }
-
-// AddWithin stores an exemplar unless it is already present. It returns false if the exemplar is
-// rejected because it is too far behind the newest one of its series for the out-of-order window,
-// its labels are invalid or too long, or the ring has no capacity.
-func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
-	return e.addHashed(hashExemplar(ls, x), window)
-}
-
 // hashedExemplar is an exemplar with its keys in the indexes of a Ring.
 type hashedExemplar struct {
 	series           labels.Labels
@@ -161,7 +151,9 @@ func (e *Ring) prefetch(xs []hashedExemplar) {
 	runtime.KeepAlive(sum)
 }
 
-// addHashed is AddWithin.
+// addHashed stores an exemplar unless it is already present. It returns false if the exemplar is
+// rejected because it is too far behind the newest one of its series for the out-of-order window,
+// its labels are invalid or too long, or the ring has no capacity.
 func (e *Ring) addHashed(h hashedExemplar, window time.Duration) bool {
 	ls, x, seriesHash, hash := h.series, h.x, h.seriesHash, h.hash
 	if _, exists := e.contents.hashes[hash]; exists {

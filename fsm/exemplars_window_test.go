@@ -107,3 +107,11 @@ func TestScrapeTimeDoesNotMakeExemplarNew(t *testing.T) {
 	require.False(t, ring.IsNewest(ls, exemplar.Exemplar{Ts: 20, Value: 2}))
 	require.False(t, ring.IsNewest(ls, exemplar.Exemplar{Ts: 20, Value: 1, HasTs: true}))
 }
+
+// Add is AddWithin without an out-of-order window.
+func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWithin(ls, x, 0) }
+
+// AddWithin adds one exemplar as a log entry would.
+func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
+	return e.addHashed(hashExemplar(ls, x), window)
+}
