@@ -14,9 +14,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
-// A call is repeated fewRounds times, or manyRounds times if it is cheap. Its cost is the median,
-// because the CPU time of a server includes its background work.
-const fewRounds, manyRounds, cheapCallMillis = 3, 15, 10
+// A call is repeated about as often as fits into roundsMillis on a node, within these bounds. Its
+// cost is the median, because the CPU time of a server includes its background work.
+const fewRounds, manyRounds, roundsMillis = 3, 60, 150
 
 // read is one kind of read.
 type read struct {
@@ -120,9 +120,7 @@ func (r read) measure(ctx context.Context, products []*product, cost *callCost) 
 				return err
 			}
 		}
-		if ms[deucalionIndex][0] < cheapCallMillis {
-			rounds = manyRounds
-		}
+		rounds = max(rounds, int(min(roundsMillis/ms[deucalionIndex][k], manyRounds)))
 		if hasSeries(bodies[stockIndex]) && !hasSeries(bodies[victoriaIndex]) {
 			ms[victoriaIndex] = nil // It must not save time by finding no data.
 		}

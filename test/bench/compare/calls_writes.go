@@ -36,6 +36,8 @@ type writeKind struct {
 	// isText is set for a text import, which Prometheus lacks. With isFile, a cluster gets all
 	// rounds from the deucalion command, and VictoriaMetrics gets them in one request.
 	isText, isFile bool
+	// meetsBlocks is set if the samples fall into the time of writeHistory.
+	meetsBlocks bool
 }
 
 // writeRun is the run of Writes.
@@ -74,6 +76,9 @@ func (w *writeRun) isSelected(kind writeKind) bool { return w.Match.MatchString(
 
 // writeHistory leaves the time before round 0 in blocks, which the oldest late samples meet.
 func (w *writeRun) writeHistory(ctx context.Context) error {
+	if !slices.ContainsFunc(w.kinds(), func(kind writeKind) bool { return kind.meetsBlocks && w.isSelected(kind) }) {
+		return nil
+	}
 	history := backlog{
 		end: w.start.Add(-writeInterval), span: 900 * writeInterval, interval: writeInterval,
 		add: func(s *prompb.TimeSeries, _, k int, t int64) { addFloat(s, t, k) },

@@ -41,7 +41,7 @@ func (w *writeRun) kinds() []writeKind {
 		{name: "OTLP histograms", request: w.otlp("f", gzipOTLP, otlpHistogram)},
 		{name: "OTLP exponential histograms", request: w.otlp("g", gzipOTLP, otlpExponential)},
 		{name: "OTLP as JSON", request: w.otlp("queue.size", jsonOTLP, otlpGauge)},
-		{name: "late floats, 3 h old", request: floats("old_total", between-155*time.Minute, byRound)},
+		{name: "late floats, 3 h old", meetsBlocks: true, request: floats("old_total", between-155*time.Minute, byRound)},
 		{name: "text import", request: w.text("h"), isText: true},
 		{name: "deucalion import", request: w.text("i"), isText: true, isFile: true},
 	}
