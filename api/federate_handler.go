@@ -87,8 +87,7 @@ func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	format := expfmt.NegotiateAccept(r.Header, expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
-		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain))
+	format := federationFormat(r.Header)
 	w.Header().Set("Content-Type", string(format))
 	out := newExposition(expfmt.NewEncoder(w, format), format, h.cfg.ExternalLabels())
 	for _, s := range samples {
@@ -198,4 +197,15 @@ func latest(it *storage.MemoizedSeriesIterator, maxt int64, s *promql.Sample) bo
 
 func stale(s promql.Sample) bool {
 	return value.IsStaleNaN(s.F) || s.H != nil && value.IsStaleNaN(s.H.Sum)
+}
+
+// federationFormat negotiates as Prometheus 3.16 does. A scraper asks for UTF-8 names only in the
+// newer formats, which federation does not serve, and expfmt would ignore that request with them.
+func federationFormat(h http.Header) expfmt.Format {
+	served := []expfmt.Format{
+		expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
+		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain),
+	}
+	preferred := expfmt.NegotiateAccept(h, append(served, expfmt.FmtText_1_0_0, expfmt.NewFormat(expfmt.TypeOpenMetrics))...)
+	return expfmt.NegotiateAccept(h, served...).WithEscapingScheme(preferred.ToEscapingScheme())
 }

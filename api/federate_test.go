@@ -120,6 +120,21 @@ func TestFederate(t *testing.T) {
 	require.Equal(t, "gzip", i.get("/federate?match[]=a", "Accept-Encoding", "gzip").header.Get("Content-Encoding"))
 }
 
+// The headers are those of Prometheus, by default and with a single scrape protocol.
+func TestFederateEscapesNamesAsRequested(t *testing.T) {
+	i := newInstance(t, nil)
+	i.store(t, floats(time.Now(), 1, "__name__", "a.b", "c.d", "e"))
+	for accept, want := range map[string]string{
+		"application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=0.0.1;q=0.5," +
+			"text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2": `{"a.b","c.d"="e"`,
+		"text/plain;version=1.0.0;escaping=allow-utf-8;q=0.6,*/*;q=0.5":               `{"a.b","c.d"="e"`,
+		"application/openmetrics-text;version=1.0.0;escaping=dots;q=0.6,*/*;q=0.5":    `a_dot_b{c_dot_d="e"`,
+		"text/plain;version=0.0.4;q=0.6,text/plain;version=1.0.0;escaping=dots;q=0.5": `a_b{c_d="e"`,
+	} {
+		require.Contains(t, i.get("/federate?"+url.Values{"match[]": {`{"a.b"}`}}.Encode(), "Accept", accept).text, want, accept)
+	}
+}
+
 // Prometheus's parser must be able to read federated native histograms, including an empty one,
 // which Prometheus's own handler encodes differently.
 func TestFederateHistograms(t *testing.T) {
