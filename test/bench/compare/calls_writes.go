@@ -24,6 +24,8 @@ const (
 	maxWriteRange = 50 * time.Minute
 	// writeTail is measured after the last response. VictoriaMetrics stores samples a second later.
 	writeTail = 1500 * time.Millisecond
+	// turnRequests go to one product before the next gets them.
+	turnRequests = 60
 )
 
 // writeKind is one kind of write.
@@ -153,24 +155,49 @@ func (w *writeRun) measure(ctx context.Context, kind writeKind) (callCost, error
 	if err := sleep(ctx, writeTail); err != nil {
 		return cost, err
 	}
+	if w.Profiles != "" && w.isSelected(kind) {
+		p := w.products[deucalionIndex]
+		return cost, w.profile(ctx, p, kind.name, func() error { return w.send(ctx, p, kind, requests) })
+	}
+	used, err := w.takeTurns(ctx, kind, requests)
+	for p, cpu := range used {
+		cost.cpu[p.index] = float64(cpu.Microseconds()) / points
+	}
+	return cost, err
+}
+
+// takeTurns returns the CPU time of each product that takes the requests. All are timed over the
+// same period, so that a change of the machine's speed affects them alike.
+func (w *writeRun) takeTurns(ctx context.Context, kind writeKind, requests []request) (map[*product]time.Duration, error) {
+	used := map[*product]time.Duration{}
 	for _, p := range w.products {
-		work := func() error {
-			if err := w.send(ctx, p, kind, requests); err != nil {
-				return err
+		before, err := p.cpuTime()
+		if err != nil {
+			return nil, err
+		}
+		used[p] = -before
+	}
+	for turn := range slices.Chunk(requests, turnRequests) {
+		for p := range used {
+			if err := w.send(ctx, p, kind, turn); err != nil {
+				if err := p.failure(kind.name, err); err != nil {
+					return nil, err
+				}
+				delete(used, p)
 			}
-			return sleep(ctx, writeTail)
-		}
-		if w.Profiles != "" && w.isSelected(kind) {
-			return cost, w.profile(ctx, p, kind.name, work)
-		}
-		used, err := p.cpuDuring(work)
-		if err == nil {
-			cost.cpu[p.index] = float64(used.Microseconds()) / points
-		} else if err := p.failure(kind.name, err); err != nil {
-			return cost, err
 		}
 	}
-	return cost, nil
+	if err := sleep(ctx, writeTail); err != nil {
+		return nil, err
+	}
+	for p := range used {
+		after, err := p.cpuTime()
+		if err != nil {
+			return nil, err
+		}
+		used[p] += after
+	}
+	return used, nil
 }
 
 func (w *writeRun) file() string { return filepath.Join(w.Dir, "samples.txt") }
