@@ -357,14 +357,11 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	}
 	batch := make([]hashedExemplar, 0, prefetchBatch)
 	flush := func() {
-		a.f.Ring.prefetch(batch)
-		for _, h := range batch {
-			kept := !h.series.IsEmpty() && a.f.Ring.addHashed(h, window)
-			// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar
-			// from the other replica.
-			if !kept && a.sender.Replica == 0 {
-				a.result.Exemplars++
-			}
+		rejected := a.f.Ring.addAll(batch, window)
+		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar from
+		// the other replica.
+		if a.sender.Replica == 0 {
+			a.result.Exemplars += uint32(rejected)
 		}
 		batch = batch[:0]
 	}

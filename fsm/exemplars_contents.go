@@ -20,9 +20,7 @@ import (
 const (
 	// pageSlots makes a page fit the allocator's size class of 20 KiB.
 	pageSlots = 511
-	// Measured average sizes of an element of contents.hashes, and of a series with its element of
-	// contents.series.
-	hashBytes   = 20
+	// seriesBytes is the measured average size of a series with its element of contents.series.
 	seriesBytes = 96
 )
 
@@ -109,17 +107,17 @@ func (v ExemplarView) All() iter.Seq[snapshot.Exemplar] {
 type contents struct {
 	ExemplarView
 	// hashes detects duplicates, because a client that retries a request resends all exemplars.
-	hashes     map[uint64]struct{}
+	hashes     hashSet
 	series     map[uint64]*exemplarSeries // Keyed by hashOf.
 	labelBytes int64
 }
 
 func newContents() contents {
-	return contents{hashes: map[uint64]struct{}{}, series: map[uint64]*exemplarSeries{}}
+	return contents{series: map[uint64]*exemplarSeries{}}
 }
 
 func (c *contents) bytes() int64 {
-	return int64(len(c.pages))*int64(unsafe.Sizeof(page{})) + int64(c.len)*hashBytes +
+	return int64(len(c.pages))*int64(unsafe.Sizeof(page{})) + c.hashes.bytes() +
 		int64(len(c.series))*seriesBytes + c.labelBytes
 }
 
@@ -155,7 +153,7 @@ func (c *contents) push(ls labels.Labels, seriesHash uint64, x exemplar.Exemplar
 	}
 	s.add(added)
 	c.len++
-	c.hashes[hash] = struct{}{}
+	c.hashes.add(hash)
 	c.labelBytes += allocatedSize(x.Labels)
 }
 
@@ -163,7 +161,7 @@ func (c *contents) push(ls labels.Labels, seriesHash uint64, x exemplar.Exemplar
 func (c *contents) trim(size int) {
 	for c.len > size {
 		x := c.at(0)
-		delete(c.hashes, exemplarHash(x.series.hash, x.exemplar()))
+		c.hashes.remove(exemplarHash(x.series.hash, x.exemplar()))
 		c.labelBytes -= allocatedSize(x.labels)
 		s := c.series[x.series.hash]
 		s.evict(x)
@@ -187,12 +185,13 @@ func (c *contents) shrink(size int) {
 		return
 	}
 	c.trim(size)
-	c.hashes, c.series = compacted(c.hashes), compacted(c.series)
+	c.hashes.fit()
+	c.series = compacted(c.series)
 }
 
 // compacted returns a copy of m. Unlike maps.Clone, it does not preserve the capacity.
-func compacted[V any](m map[uint64]V) map[uint64]V {
-	out := make(map[uint64]V, len(m))
+func compacted(m map[uint64]*exemplarSeries) map[uint64]*exemplarSeries {
+	out := make(map[uint64]*exemplarSeries, len(m))
 	for k, v := range m {
 		out[k] = v
 	}

@@ -133,12 +133,15 @@ func hashExemplar(ls labels.Labels, x exemplar.Exemplar) hashedExemplar {
 // prefetch loads the index entries that adding up to prefetchBatch exemplars will touch into the CPU
 // cache. The loads of one loop do not depend on each other, so the CPU can overlap their cache misses.
 func (e *Ring) prefetch(xs []hashedExemplar) {
-	var sum int64
+	hashes := make([]uint64, 0, 2*prefetchBatch)
 	for i := range xs {
-		if _, ok := e.contents.hashes[xs[i].hash]; ok {
-			sum++
-		}
+		hashes = append(hashes, xs[i].hash)
 	}
+	for i := range min(e.contents.len+len(xs)-e.size, e.contents.len) {
+		evicted := e.contents.at(i)
+		hashes = append(hashes, exemplarHash(evicted.series.hash, evicted.exemplar()))
+	}
+	sum := int64(e.contents.hashes.prefetch(hashes))
 	var series [prefetchBatch]*exemplarSeries
 	for i := range xs {
 		series[i] = e.contents.series[xs[i].seriesHash]
@@ -151,26 +154,40 @@ func (e *Ring) prefetch(xs []hashedExemplar) {
 	runtime.KeepAlive(sum)
 }
 
-// addHashed stores an exemplar unless it is already present. It returns false if the exemplar is
-// rejected because it is too far behind the newest one of its series for the out-of-order window,
-// its labels are invalid or too long, or the ring has no capacity.
-func (e *Ring) addHashed(h hashedExemplar, window time.Duration) bool {
-	ls, x, seriesHash, hash := h.series, h.x, h.seriesHash, h.hash
-	if _, exists := e.contents.hashes[hash]; exists {
-		return true
-	}
-	if e.size == 0 || !HasValidExemplarLabels(x) {
+// addAll stores up to prefetchBatch exemplars in order, and returns the number of rejected ones.
+func (e *Ring) addAll(xs []hashedExemplar, window time.Duration) (rejected int) {
+	e.prefetch(xs)
+	added := 0
+	e.update(func() {
+		for i := range xs {
+			switch h := &xs[i]; {
+			case h.series.IsEmpty():
+				rejected++
+			case e.contents.hashes.has(h.hash):
+			case e.admits(h, window):
+				e.contents.push(h.series, h.seriesHash, h.x, h.hash)
+				e.contents.trim(e.size)
+				added++
+			default:
+				rejected++
+			}
+		}
+	})
+	e.appended.Add(float64(added))
+	return rejected
+}
+
+// admits returns false if an exemplar is too far behind the newest one of its series for the
+// out-of-order window, if its labels are invalid or too long, or if the ring has no capacity.
+func (e *Ring) admits(h *hashedExemplar, window time.Duration) bool {
+	if e.size == 0 || !HasValidExemplarLabels(h.x) {
 		return false
 	}
-	if s := e.contents.series[seriesHash]; s != nil && !mayFollow(s.newest, x, window.Milliseconds()) {
+	s := e.contents.series[h.seriesHash]
+	if s != nil && !mayFollow(s.newest, h.x, window.Milliseconds()) {
 		e.outOfOrder.Inc()
 		return false
 	}
-	e.update(func() {
-		e.contents.push(ls, seriesHash, x, hash)
-		e.contents.trim(e.size)
-	})
-	e.appended.Inc()
 	return true
 }
 
@@ -216,7 +233,7 @@ func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	s := e.contents.series[h]
-	if s == nil || !labels.Equal(s.newest.series.labels, ls) {
+	if s == nil || x.Value != s.newest.value || x.HasTs && x.Ts != s.newest.ts || !labels.Equal(s.newest.series.labels, ls) {
 		return false
 	}
 	newest := s.newest.exemplar()

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
@@ -37,7 +38,7 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 		case 1:
 			x.Labels = labels.EmptyLabels()
 		}
-		if _, exists := e.contents.hashes[exemplarHash(hashOf(ls), x)]; exists {
+		if e.contents.hashes.has(exemplarHash(hashOf(ls), x)) {
 			continue
 		}
 		want := stock.AddExemplar(ls, x) == nil
@@ -54,9 +55,10 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 	}
 	require.Greater(t, accepted, 1000)
 	require.Greater(t, rejected, 1000)
-	for _, s := range []string{"a", strings.Repeat("a", 254), strings.Repeat("a", 255), strings.Repeat("a", 70_000)} {
-		ls := labels.FromStrings("__name__", "m", "x", s)
-		require.Equal(t, ls.Hash(), hashOf(ls), len(s))
+	for size, encoded := range map[int]string{1: "\x01", 254: "\xfe", 255: "\xff\xff\x00\x00", 70_000: "\xff\x70\x11\x01"} {
+		value := strings.Repeat("a", size)
+		want := xxhash.Sum64String("\x08__name__\x01m\x01x" + encoded + value)
+		require.Equal(t, want, hashOf(labels.FromStrings("__name__", "m", "x", value)), size)
 	}
 }
 

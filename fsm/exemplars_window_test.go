@@ -113,5 +113,5 @@ func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWit
 
 // AddWithin adds one exemplar as a log entry would.
 func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
-	return e.addHashed(hashExemplar(ls, x), window)
+	return e.addAll([]hashedExemplar{hashExemplar(ls, x)}, window) == 0
 }

@@ -181,14 +181,14 @@ func (w *stateWriter) putAllExemplars(source ExemplarSource) {
 
 func putExemplars(b []byte, xs []Exemplar) []byte {
 	var enc record.Encoder
-	var series []record.RefSeries
-	var refs []record.RefExemplar
+	series, refs, size := make([]record.RefSeries, 0, len(xs)), make([]record.RefExemplar, 0, len(xs)), 0
 	for i, x := range xs {
+		size += 16 + int(x.Series.ByteSize())
 		ref := chunks.HeadSeriesRef(i)
 		series = append(series, record.RefSeries{Ref: ref, Labels: x.Series})
 		refs = append(refs, record.RefExemplar{Ref: ref, T: x.Ts, V: x.Value, Labels: x.Labels})
 	}
-	rec := enc.Series(series, nil)
+	rec := enc.Series(series, make([]byte, 0, size))
 	b = binary.AppendUvarint(b, uint64(len(rec)))
 	return enc.Exemplars(refs, append(b, rec...))
 }
