@@ -5,13 +5,14 @@ package remotewrite
 
 import (
 	"fmt"
+	"math"
 	"unicode/utf8"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	"github.com/prometheus/prometheus/storage"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // maxExemplarBytes limits the size of an exemplar's labels before they are built: 128 characters of
@@ -19,23 +20,35 @@ import (
 const maxExemplarBytes = 4 * exemplar.ExemplarMaxLabelSetLength
 
 func (d *decoder) exemplarV1(b []byte, ok bool) error {
-	var e prompb.Exemplar
-	if err := e.Unmarshal(b); err != nil {
-		return fmt.Errorf("%w: exemplar: %w", ErrMalformed, err)
-	}
-	if !ok {
-		return nil
-	}
+	var e exemplar.Exemplar
 	size := 0
-	for _, l := range e.Labels {
-		size += len(l.Name) + len(l.Value)
+	d.builder.Reset()
+	c := cursor{rest: b}
+	for c.next() {
+		switch {
+		case c.num == 1 && c.want(protowire.BytesType):
+			name, value, err := label(c.raw)
+			if err != nil {
+				return err
+			}
+			size += len(name) + len(value)
+			d.builder.Add(yoloString(name), yoloString(value))
+		case c.num == 2 && c.want(protowire.Fixed64Type):
+			e.Value = math.Float64frombits(c.val)
+		case c.num == 3 && c.want(protowire.VarintType):
+			e.Ts, e.HasTs = int64(c.val), c.val != 0
+		}
 	}
-	if size > maxExemplarBytes {
+	switch {
+	case c.err != nil || !ok:
+	case size > maxExemplarBytes:
 		d.badExemplar(storage.ErrExemplarLabelLength)
-		return nil
+	default:
+		d.builder.Sort()
+		e.Labels = d.builder.Labels()
+		d.exemplar(e)
 	}
-	d.exemplar(e.ToExemplar(&d.builder, nil))
-	return nil
+	return c.err
 }
 
 func (d *decoder) exemplarV2(b []byte, ok bool) error {
