@@ -51,6 +51,7 @@ func (g *grouping) lookup(ls labels.Labels) *int32 {
 		}
 	}
 	switch g.key = seriesutil.Grow(g.arena, g.key[:0], int(ls.ByteSize())); {
+	case g.only && len(g.names) == 0: // Reading the labels would cost a cache miss.
 	case g.only:
 		g.key = ls.BytesWithLabels(g.key, g.names...)
 	case len(g.names) == 0:
