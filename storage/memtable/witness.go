@@ -5,6 +5,7 @@ package memtable
 
 import (
 	"math"
+	"runtime"
 	"slices"
 
 	"github.com/prometheus/prometheus/storage"
@@ -20,10 +21,16 @@ func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef
 	p.mu.Lock()
 	v := p.names[name]
 	p.mu.Unlock()
-	next := 0 // A caller that skips no value follows v.order, which saves the hash lookups.
+	// A caller that skips no value follows v.order, which saves the hash lookups, and lets the next
+	// series be loaded into the CPU cache together.
+	next, prefetched := 0, 1
 	return func(value string) storage.SeriesRef {
 		if v == nil {
 			return 0
+		}
+		if next == prefetched {
+			x.prefetchWitnesses(v, next)
+			prefetched += prefetchSeries
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -37,6 +44,24 @@ func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef
 		}
 		return storage.SeriesRef(v.postings[number].last)
 	}
+}
+
+// prefetchWitnesses loads the witnesses of the values from v.order[first] on into the CPU cache.
+func (x indexReader) prefetchWitnesses(v *valueIndex, first int) {
+	refs, p := make([]storage.SeriesRef, 0, prefetchSeries), x.index()
+	p.mu.Lock()
+	for i := first; i < min(first+prefetchSeries, len(v.order)); i++ {
+		refs = append(refs, storage.SeriesRef(v.postings[v.order[i]].last))
+	}
+	p.mu.Unlock()
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	var sum int64
+	for _, ref := range refs {
+		s := x.at(ref)
+		sum += s.maxt + int64(s.commit)
+	}
+	runtime.KeepAlive(sum)
 }
 
 // ValuePostings implements seriesutil.Prober.
