@@ -185,7 +185,7 @@ func (c *contents) shrink(size int) {
 		return
 	}
 	c.trim(size)
-	c.hashes.fit()
+	c.hashes.rehash()
 	c.series = compacted(c.series)
 }
 

@@ -8,19 +8,18 @@ import (
 	"math/rand/v2"
 )
 
-// hashSpread is random, so that a sender cannot choose hashes that crowd into one part of a hashSet.
-var hashSpread = rand.Uint64() | 1
-
 // hashSet is a set of hashes with linear probing. Unlike with a map, the place of an element is known
 // without a load, so the cache misses of a batch can overlap. The zero value is empty.
 type hashSet struct {
 	slots   []uint64 // 0 marks a free slot. The length is a power of two.
 	used    int
 	hasZero bool
+	// multiplier is odd and random, so that a sender cannot choose hashes that collide in the table.
+	multiplier uint64
 }
 
 func (s *hashSet) home(h uint64) int {
-	i, _ := bits.Mul64(h*hashSpread, uint64(len(s.slots)))
+	i, _ := bits.Mul64(h*s.multiplier, uint64(len(s.slots)))
 	return int(i)
 }
 
@@ -58,7 +57,7 @@ func (s *hashSet) add(h uint64) {
 		return
 	}
 	if 4*s.used >= 3*len(s.slots) {
-		s.fit()
+		s.rehash()
 	}
 	i := s.find(h)
 	if s.slots[i] == 0 {
@@ -86,8 +85,11 @@ func (s *hashSet) remove(h uint64) {
 	s.used--
 }
 
-// fit moves the elements to the smallest table that has room for half as many again.
-func (s *hashSet) fit() {
+// rehash moves the elements to a new table with a load factor below one half.
+func (s *hashSet) rehash() {
+	if s.multiplier == 0 {
+		s.multiplier = rand.Uint64() | 1
+	}
 	old := s.slots
 	s.slots = make([]uint64, 1<<bits.Len(uint(2*s.used+2)))
 	for _, h := range old {

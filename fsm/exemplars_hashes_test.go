@@ -17,13 +17,13 @@ func TestHashSetActsAsMap(t *testing.T) {
 		for range size {
 			keys = append(keys, rng.Uint64())
 		}
-		var set hashSet
+		set := hashSet{multiplier: rng.Uint64() | 1}
 		want := map[uint64]bool{}
 		for range 3000 {
 			h := keys[rng.IntN(len(keys))]
 			switch n := rng.IntN(100); {
 			case n == 0:
-				set.fit()
+				set.rehash()
 			case n < 35:
 				set.remove(h)
 				delete(want, h)

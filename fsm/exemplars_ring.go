@@ -163,7 +163,7 @@ func (e *Ring) addAll(xs []hashedExemplar, window time.Duration) (rejected int) 
 			switch h := &xs[i]; {
 			case h.series.IsEmpty():
 				rejected++
-			case e.contents.hashes.has(h.hash):
+			case e.contents.hashes.has(h.hash): // A retry, which is stored already.
 			case e.admits(h, window):
 				e.contents.push(h.series, h.seriesHash, h.x, h.hash)
 				e.contents.trim(e.size)
@@ -233,6 +233,7 @@ func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	s := e.contents.series[h]
+	// Equals compares the labels first, which costs a cache miss.
 	if s == nil || x.Value != s.newest.value || x.HasTs && x.Ts != s.newest.ts || !labels.Equal(s.newest.series.labels, ls) {
 		return false
 	}

@@ -6,6 +6,7 @@ package fsm
 import (
 	"unicode/utf8"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 )
@@ -45,5 +46,30 @@ func mayFollow(newest *slot, x exemplar.Exemplar, window int64) bool {
 	return x.Value != newest.value || hashOf(x.Labels) >= hashOf(newest.labels)
 }
 
-// hashOf orders exemplars, so TestExemplarValidationIsFrozen requires the hash of Prometheus 3.16.
-func hashOf(ls labels.Labels) uint64 { return ls.Hash() }
+// hashOf is portableHash. In the default build, Labels.Hash is the same and faster, which
+// TestExemplarValidationIsFrozen checks.
+func hashOf(ls labels.Labels) uint64 {
+	if labels.ImplementationName == "stringlabels" {
+		return ls.Hash()
+	}
+	return portableHash(ls)
+}
+
+// portableHash is Labels.Hash as of Prometheus 3.16. It hashes each name and value prefixed with
+// its length, which takes one byte, or four bytes for lengths of 255 and more.
+func portableHash(ls labels.Labels) uint64 {
+	b := make([]byte, 0, 512)
+	add := func(s string) {
+		if n := len(s); n < 255 {
+			b = append(b, byte(n))
+		} else {
+			b = append(b, 255, byte(n), byte(n>>8), byte(n>>16))
+		}
+		b = append(b, s...)
+	}
+	ls.Range(func(l labels.Label) {
+		add(l.Name)
+		add(l.Value)
+	})
+	return xxhash.Sum64(b)
+}

@@ -58,7 +58,9 @@ func TestExemplarValidationIsFrozen(t *testing.T) {
 	for size, encoded := range map[int]string{1: "\x01", 254: "\xfe", 255: "\xff\xff\x00\x00", 70_000: "\xff\x70\x11\x01"} {
 		value := strings.Repeat("a", size)
 		want := xxhash.Sum64String("\x08__name__\x01m\x01x" + encoded + value)
-		require.Equal(t, want, hashOf(labels.FromStrings("__name__", "m", "x", value)), size)
+		ls := labels.FromStrings("__name__", "m", "x", value)
+		require.Equal(t, want, hashOf(ls), size)
+		require.Equal(t, want, portableHash(ls), size)
 	}
 }
 

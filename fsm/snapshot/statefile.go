@@ -183,7 +183,7 @@ func putExemplars(b []byte, xs []Exemplar) []byte {
 	var enc record.Encoder
 	series, refs, size := make([]record.RefSeries, 0, len(xs)), make([]record.RefExemplar, 0, len(xs)), 0
 	for i, x := range xs {
-		size += 16 + int(x.Series.ByteSize())
+		size += 16 + int(x.Series.ByteSize()) // With room for the ref and the number of labels.
 		ref := chunks.HeadSeriesRef(i)
 		series = append(series, record.RefSeries{Ref: ref, Labels: x.Series})
 		refs = append(refs, record.RefExemplar{Ref: ref, T: x.Ts, V: x.Value, Labels: x.Labels})
