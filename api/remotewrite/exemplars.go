@@ -32,7 +32,9 @@ func (d *decoder) exemplarV1(b []byte, ok bool) error {
 				return err
 			}
 			size += len(name) + len(value)
-			d.builder.Add(yoloString(name), yoloString(value))
+			if size <= maxExemplarBytes {
+				d.builder.Add(yoloString(name), yoloString(value))
+			}
 		case c.num == 2 && c.want(protowire.Fixed64Type):
 			e.Value = math.Float64frombits(c.val)
 		case c.num == 3 && c.want(protowire.VarintType):
