@@ -167,11 +167,16 @@ func (s *FileServer) release(l *lease, sent int64) {
 	s.transfers.Done()
 }
 
-// expire lets a lease end as soon as it has no transfer.
+// expire ends an unused lease at once, because a leader keeps offering a leased snapshot. Any other
+// lease is left to Expire, so that a node that is between two files can renew it.
 func (s *FileServer) expire(l *lease) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	l.last = time.Time{}
+	isUnused := l.sent == 0
+	s.mu.Unlock()
+	if isUnused {
+		s.releaseIdle(false)
+	}
 }
 
 // Expire releases sets whose lease has expired, until ctx is done.
