@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	golangsnappy "github.com/golang/snappy"
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
@@ -26,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
+	"github.com/prometheus/prometheus/util/compression"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
@@ -110,8 +110,8 @@ func TestRemoteReadEqualsThatOfPrometheus(t *testing.T) {
 			require.Equal(t, want.Body.String(), got.text)
 			continue
 		}
-		wantMessage, wantErr := golangsnappy.Decode(nil, want.Body.Bytes())
-		gotMessage, gotErr := golangsnappy.Decode(nil, []byte(got.text))
+		wantMessage, wantErr := compression.Decode(compression.Snappy, want.Body.Bytes(), nil)
+		gotMessage, gotErr := compression.Decode(compression.Snappy, []byte(got.text), nil)
 		require.NoError(t, errors.Join(wantErr, gotErr))
 		require.Equal(t, wantMessage, gotMessage)
 	}

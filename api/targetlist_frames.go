@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/golang/snappy"
+	"github.com/klauspost/compress/s2"
 )
 
 // FrameContentType identifies a stream of frames. A frame holds one API response: the HTTP status in two
@@ -61,8 +61,8 @@ func (w *FrameWriter) Send(out io.Writer) error {
 	if len(w.body) > maxResponseBytes {
 		return errTooLarge
 	}
-	w.frame = slices.Grow(w.frame[:0], frameHeaderBytes+snappy.MaxEncodedLen(len(w.body)))
-	block := snappy.Encode(w.frame[frameHeaderBytes:cap(w.frame)], w.body)
+	w.frame = slices.Grow(w.frame[:0], frameHeaderBytes+s2.MaxEncodedLen(len(w.body)))
+	block := s2.EncodeSnappy(w.frame[frameHeaderBytes:cap(w.frame)], w.body)
 	w.frame = binary.BigEndian.AppendUint16(w.frame, uint16(w.status))
 	w.frame = binary.BigEndian.AppendUint32(w.frame, uint32(len(block)))
 	w.status, w.body = 0, w.body[:0]
@@ -103,7 +103,7 @@ func (r *FrameReader) readFrame() (status int, body []byte, err error) {
 	if _, err := io.CopyN(&r.block, r.Response.Body, int64(binary.BigEndian.Uint32(header[2:]))); err != nil {
 		return 0, nil, err
 	}
-	size, err := snappy.DecodedLen(r.block.Bytes())
+	size, err := s2.DecodedLen(r.block.Bytes())
 	if err != nil {
 		return 0, nil, err
 	}
@@ -113,6 +113,6 @@ func (r *FrameReader) readFrame() (status int, body []byte, err error) {
 	if err := r.Reserve(size); err != nil {
 		return 0, nil, err
 	}
-	body, err = snappy.Decode(nil, r.block.Bytes())
+	body, err = s2.Decode(nil, r.block.Bytes())
 	return int(binary.BigEndian.Uint16(header[:])), body, err
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/google/btree"
+	"k8s.io/utils/third_party/forked/golang/btree"
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
@@ -32,8 +32,8 @@ func (f *FSM) Changed(prefix string) <-chan struct{} { return f.values.changed(p
 type kvTable struct {
 	mu      sync.RWMutex
 	byKey   map[string][]byte
-	keys    *btree.BTreeG[string] // Those of byKey. Searching it for each scrape would be too slow.
-	watches []kvWatch             // At most one for each prefix.
+	keys    *btree.BTree[string] // Those of byKey. Searching it for each scrape would be too slow.
+	watches []kvWatch            // At most one for each prefix.
 }
 
 // kvTreeDegree is half the maximum number of children of a B-tree node.
@@ -143,7 +143,7 @@ func (t *kvTable) copy() map[string][]byte {
 
 // reset atomically replaces the contents of the table. It takes ownership of the values in all.
 func (t *kvTable) reset(all map[string][]byte) {
-	byKey, keys := make(map[string][]byte, len(all)), btree.NewOrderedG[string](kvTreeDegree)
+	byKey, keys := make(map[string][]byte, len(all)), btree.NewOrdered[string](kvTreeDegree)
 	for key, value := range all {
 		byKey[key] = slices.Clip(value) // The values may share a buffer, and recordLoneMarkers appends.
 		keys.ReplaceOrInsert(key)

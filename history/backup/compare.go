@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"github.com/dustin/go-humanize/english"
 	promstorage "github.com/prometheus/prometheus/storage"
 

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/internal/progress"

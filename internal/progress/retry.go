@@ -12,7 +12,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 )
 
 // The pauses of Retry add up to about half a minute, which outlasts an election or a restart.
@@ -32,7 +32,7 @@ func Doubling(first, limit time.Duration) *backoff.ExponentialBackOff {
 func RetryLoop(ctx context.Context, pauses backoff.BackOff, f func() error, notify backoff.Notify) error {
 	_, err := backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, f() },
 		backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(0), backoff.WithNotify(notify))
-	return err
+	return backoff.LastError(err)
 }
 
 // Retry calls f until it succeeds, fails with an error that is not transient, or has used up its

@@ -9,7 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"github.com/golang/snappy"
+	"github.com/klauspost/compress/snappy"
 )
 
 // Millisecond timestamps in this range (the years 2004 to 2109) encode as six-byte varints, so they

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/golang/snappy"
+	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
