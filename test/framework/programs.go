@@ -8,7 +8,7 @@ package framework
 const Tags = "disable_grpc_modules,remove_all_sd"
 
 // Releases are the commits of the releases in docs/contributing/releasing.md, oldest first.
-var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d", "2cfaef28"}
+var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d", "2cfaef28", "49b1ecc3"}
 
 // LastRelease is the commit of the latest release. It is the only one that tests build and run; the
 // others are covered by their recorded data.

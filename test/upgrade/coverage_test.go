@@ -29,6 +29,7 @@ var recordings = map[string]string{
 	"42de8e7b": "v0.6",
 	"8f17147d": "v0.7",
 	"2cfaef28": "v0.8",
+	"49b1ecc3": "v0.9",
 }
 
 // openedBy maps a pattern of archives to the test that opens them, and compares all of their

@@ -56,28 +56,11 @@ var testFlags = []string{
 
 // changedDefaults has the current value of each flag whose released default was changed on purpose.
 // Each needs a step in the upgrade notes of the changelog.
-var changedDefaults = map[string]string{
-	"backup.self-contained":            "true",
-	"query.consistency":                "linearizable",
-	"web.enable-remote-write-receiver": "false",
-}
+var changedDefaults = map[string]string{}
 
 // withdrawn lists the released names that were removed on purpose, as TestSurface would report
 // them. Each needs a line in the changelog.
-var withdrawn = []string{
-	"alert DeucalionIslandMemoryLow",
-	"JSON of schema of /cluster: .data.nodes[].island.episodes array",
-	"JSON of schema of /cluster: .data.nodes[].island.episodes[] object",
-	"JSON of schema of /cluster: .data.nodes[].island.episodes[].after string",
-	"JSON of schema of /cluster: .data.nodes[].island.episodes[].since string",
-	"JSON of type of attribute island: episodes",
-	"metric deucalion_remote_storage_relayed_requests_total",
-	"metric deucalion_remote_storage_rewinds_total",
-	"metric deucalion_retention_upload_stall_limit_seconds",
-	"metric deucalion_scrape_coverage_check_failures_total",
-	"metric deucalion_scrape_probes_total",
-	"route GET /admin/tsdb/export: complete",
-}
+var withdrawn = []string{}
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
 // node's current surface.

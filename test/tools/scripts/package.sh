@@ -10,7 +10,7 @@ scripts=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$scripts/../../.." && pwd)
 out=$root/bin/test/package
 platform=linux/$(dpkg --print-architecture)
-last_release=2cfaef28 # LastRelease in test/framework/programs.go
+last_release=49b1ecc3 # LastRelease in test/framework/programs.go
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/package
 
 # The machines cannot reach a mirror, so the tree includes the packages that the guides install.
