@@ -105,10 +105,6 @@ func parseDenyRule(r *http.Request) (deny.Rule, error) {
 
 // planDenyRule returns the changes that add rule to the current rules.
 func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active, confirmed bool) (c kv.Changes, _ error) {
-	if !a.cfg.FSM.EnforcesDenyRules() {
-		return c, apiError{code: http.StatusConflict, typ: "unavailable", error: fmt.Errorf(
-			`nodes of version %s would ignore deny rules; upgrade all nodes, then run "deucalion confirm-upgrade"`, entry.PreviousRelease)}
-	}
 	c = deny.Expired(a.cfg.FSM, rule.Added)
 	targets := []deny.Target{rule.Target}
 	for _, other := range current {

@@ -19,9 +19,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-func (i *instance) setLevel(t *testing.T, level uint32) {
+func (i *instance) setReplicaLabel(t *testing.T) {
 	settings := i.FSM.Settings()
-	settings.MinVersion, settings.ReplicaLabels = level, "replica"
+	settings.MinVersion, settings.ReplicaLabels = entry.Level, "replica"
 	_, err := i.Propose(t.Context(), entry.EncodeSettings(settings))
 	require.NoError(t, err)
 }
@@ -37,9 +37,7 @@ func (i *instance) deny(params ...string) response {
 
 func TestDenyRulesAreChecked(t *testing.T) {
 	i := newInstance(t, nil)
-	i.setLevel(t, entry.LevelPreviousRelease)
-	require.Contains(t, i.deny("selector", "a").text, "confirm-upgrade")
-	i.setLevel(t, entry.Level)
+	i.setReplicaLabel(t)
 	i.write(t, "a", 1)
 	i.write(t, "b", 1)
 	for _, bad := range [][]string{
@@ -88,7 +86,7 @@ func TestDenyRulesAreChecked(t *testing.T) {
 
 func TestDeniedQueries(t *testing.T) {
 	i := newQueryInstance(t)
-	i.setLevel(t, entry.Level)
+	i.setReplicaLabel(t)
 	i.write(t, "slow", 1)
 	rule := i.deny("pattern", "sum.*slow|^slow$", "reason", "ticket 7").json(t)["data"].(map[string]any)
 	require.Equal(t, http.StatusOK, i.deny("dashboard", "k8s").code)

@@ -865,7 +865,6 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data is the rule, which all live nodes enforce. The warnings name the other nodes.'}
                 "400": {description: The rule is invalid or the list is full.}
-                "409": {description: An upgrade from a version without deny rules is not confirmed yet.}
                 "428": {description: 'The rule matches everything, or uses an external or replica label, and allow_all is not true.'}
                 "503": {description: The rule is not known to be committed. It is safe to repeat the call.}
     /admin/deny_rules/remove:

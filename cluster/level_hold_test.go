@@ -4,6 +4,7 @@
 package cluster_test
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,7 +17,9 @@ import (
 
 const (
 	previousLevel = entry.LevelPreviousRelease
-	undoWindow    = 5 * time.Minute
+	// nextLevel is not entry.Level, because this version may not add a level.
+	nextLevel  = previousLevel + 1
+	undoWindow = 5 * time.Minute
 )
 
 // restartAt restarts n as a release that supports the given level.
@@ -48,20 +51,20 @@ func startPreviousRelease(t *sim, change func(*cluster.Config)) []*testNode {
 func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startPreviousRelease(t, func(*cluster.Config) {})
-		nodes[0].restartAt(entry.Level)
-		nodes[1].restartAt(entry.Level)
+		nodes[0].restartAt(nextLevel)
+		nodes[1].restartAt(nextLevel)
 		_, err := nodes[0].Settings.ConfirmUpgrade(t.Context())
 		require.ErrorIs(t, err, cluster.ErrRejected)
-		require.ErrorContains(t, err, "node n2 (version v1) supports level 20 and must be upgraded")
+		require.ErrorContains(t, err, fmt.Sprintf("node n2 (version v1) supports level %d and must be upgraded", previousLevel))
 		require.Nil(t, nodes[0].Levels.Held())
 
-		nodes[2].restartAt(entry.Level)
+		nodes[2].restartAt(nextLevel)
 		upgraded := time.Now()
 		time.Sleep(time.Minute)
 		for _, n := range nodes {
 			require.EqualValues(t, previousLevel, n.metric("deucalion_cluster_format_level"))
 			held := n.Levels.Held()
-			require.EqualValues(t, entry.Level, held.Level)
+			require.EqualValues(t, nextLevel, held.Level)
 			require.Equal(t, entry.PreviousRelease, held.Release)
 			require.WithinDuration(t, upgraded.Add(undoWindow), held.Until, 10*time.Second)
 			require.EqualValues(t, held.Until.Unix(), n.metric("deucalion_cluster_format_level_held_until_timestamp_seconds"))
@@ -71,7 +74,7 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 		followers[0].stop()
 		_, err = followers[1].Settings.ConfirmUpgrade(t.Context())
 		require.ErrorContains(t, err, "node "+followers[0].ID()+" is unreachable")
-		followers[0].restartAt(entry.Level)
+		followers[0].restartAt(nextLevel)
 		time.Sleep(time.Minute)
 		require.EqualValues(t, previousLevel, followers[1].clusterLevel(), "a refused confirmation must not count later")
 
@@ -79,7 +82,7 @@ func TestUpgradeIsHeldUntilConfirmed(t *testing.T) {
 			result, err := followers[1].Settings.ConfirmUpgrade(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, raises, result.Raised)
-			require.EqualValues(t, entry.Level, followers[1].clusterLevel())
+			require.EqualValues(t, nextLevel, followers[1].clusterLevel())
 			require.Nil(t, followers[1].Levels.Held())
 		}
 	})
@@ -96,7 +99,7 @@ func TestUndoWindowEndsNeitherEarlyNorNever(t *testing.T) {
 			}
 		})
 		for _, n := range nodes {
-			n.restartAt(entry.Level)
+			n.restartAt(nextLevel)
 		}
 		upgraded := time.Now()
 		nodes[0].transfer("n0")
@@ -107,7 +110,7 @@ func TestUndoWindowEndsNeitherEarlyNorNever(t *testing.T) {
 		for nodes[0].clusterLevel() == previousLevel {
 			require.Less(t, time.Since(upgraded), undoWindow+2*time.Minute)
 			leader, _ := leaderOf(t, nodes)
-			leader.restartAt(entry.Level)
+			leader.restartAt(nextLevel)
 			time.Sleep(40 * time.Second)
 		}
 		require.GreaterOrEqual(t, time.Since(upgraded), undoWindow)
@@ -118,25 +121,25 @@ func TestDowngradedMemberRestartsUndoWindow(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startPreviousRelease(t, func(*cluster.Config) {})
 		for _, n := range nodes {
-			n.restartAt(entry.Level)
+			n.restartAt(nextLevel)
 		}
 		time.Sleep(undoWindow / 2)
 		leader, followers := leaderOf(t, nodes)
 		followers[0].restartAt(previousLevel)
 		time.Sleep(5 * time.Second)
 		require.Nil(t, leader.Levels.Held())
-		followers[0].restartAt(entry.Level)
+		followers[0].restartAt(nextLevel)
 		time.Sleep(undoWindow - 10*time.Second)
 		require.EqualValues(t, previousLevel, leader.clusterLevel())
-		leader.awaitLevel(entry.Level, time.Minute)
+		leader.awaitLevel(nextLevel, time.Minute)
 	})
 }
 
 func TestNewClusterStartsAtTheLevelOfItsFounders(t *testing.T) {
-	for name, oldest := range map[string]uint32{"this release": entry.Level, "one of the previous release": previousLevel} {
+	for name, oldest := range map[string]uint32{"this release": nextLevel, "one of the previous release": previousLevel} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *sim) {
-				for _, n := range startClusterAt(t, func(i int) uint32 { return []uint32{entry.Level, entry.Level, oldest}[i] }) {
+				for _, n := range startClusterAt(t, func(i int) uint32 { return []uint32{nextLevel, nextLevel, oldest}[i] }) {
 					require.Equal(t, oldest, n.clusterLevel())
 				}
 			})

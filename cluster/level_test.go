@@ -20,7 +20,7 @@ import (
 // neither restart nor join.
 func TestLevels(t *testing.T) {
 	simulate(t, func(t *sim) {
-		nodes := startClusterAt(t, func(i int) uint32 { return []uint32{0, 0, previousLevel}[i] })
+		nodes := startClusterAt(t, func(i int) uint32 { return []uint32{nextLevel, nextLevel, previousLevel}[i] })
 		old := nodes[2]
 		leader, _ := leaderOf(t, nodes)
 		leader.mustWrite(0)
@@ -28,10 +28,10 @@ func TestLevels(t *testing.T) {
 		require.EqualValues(t, previousLevel, leader.clusterLevel())
 		require.NoError(t, old.fsm.Err())
 
-		old.restartAt(entry.Level)
+		old.restartAt(nextLevel)
 		_, err := old.Settings.ConfirmUpgrade(t.Context())
 		require.NoError(t, err)
-		require.EqualValues(t, entry.Level, old.clusterLevel())
+		require.EqualValues(t, nextLevel, old.clusterLevel())
 		require.Equal(t, consistency.Equal, leader.digestOfAll(everything).Result)
 		require.NoError(t, old.Snapshot(t.Context()))
 		old.stop()

@@ -5,6 +5,7 @@ package cluster_test
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -29,7 +30,7 @@ func stopWithOldData(t *sim, change func(*cluster.Config)) []*testNode {
 	nodes := formCluster(t, func(cfg *cluster.Config) {
 		cfg.UpgradeUndoWindow = time.Hour
 		change(cfg)
-	}, func(int) uint32 { return entry.Level })
+	}, func(int) uint32 { return nextLevel })
 	for _, n := range nodes {
 		n.cfg.ListenAddress = n.ListenAddress()
 	}
@@ -150,7 +151,7 @@ func TestNodeDoesNotStartBesideAnOlderRelease(t *testing.T) {
 		nodes[0].start()
 		before := nodes[1].durableFiles()
 		err := nodes[1].open()
-		require.ErrorContains(t, err, "node n0 (log format level 19)")
+		require.ErrorContains(t, err, fmt.Sprintf("node n0 (log format level %d)", previousLevel-1))
 		require.ErrorContains(t, err, "stop all nodes")
 		require.True(t, maps.Equal(before, nodes[1].durableFiles()), "the data directory has changed")
 

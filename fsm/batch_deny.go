@@ -14,9 +14,6 @@ import (
 // DenyRules returns the deny rules that are in force on this node.
 func (f *FSM) DenyRules() *deny.Set { return f.denyRules.Current() }
 
-// EnforcesDenyRules reports whether the log format level ensures that every member enforces them.
-func (f *FSM) EnforcesDenyRules() bool { return !f.legacy().ignoresDenyRules }
-
 // MatchesAllSeries reports whether the series table has series, and all of them match a selector.
 func (f *FSM) MatchesAllSeries(selector labels.Selector) bool {
 	found := false

@@ -61,8 +61,6 @@ type legacyRules struct {
 	// splitsWrites: an append cannot only define series, and each of its samples raises
 	// minValidTime for the next.
 	splitsWrites bool
-	// ignoresDenyRules: a member may run a release that does not enforce deny rules.
-	ignoresDenyRules bool
 }
 
 func rulesAt(level uint32) legacyRules {
@@ -86,7 +84,6 @@ func rulesAt(level uint32) legacyRules {
 		jobsShareSlots:      level < 20,
 		marksRejected:       level < 20,
 		splitsWrites:        level < 21,
-		ignoresDenyRules:    level < 21,
 	}
 }
 

@@ -39,6 +39,11 @@ import (
 // Prometheus, this server stores exemplars without a feature flag.
 const defaultMaxExemplars = fsm.DefaultMaxExemplars
 
+// defaultWindow applies if the configuration has no out_of_order_time_window. Unlike Prometheus, a
+// cluster needs a window, because the requests that wait for a new leader overtake each other. One
+// hour is how far a sample may lag in any case, so it delays no upload.
+const defaultWindow = time.Hour
+
 // noLevel is a placeholder default for runtime.log_level. It shows that the file does not set a
 // level.
 const noLevel promconfig.LogLevel = "unset"

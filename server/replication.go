@@ -28,6 +28,10 @@ var reloadFailedField = attribute.NewField[bool]("reload_failed")
 
 var reloadErrorField = attribute.NewField[string]("reload_error")
 
+// defaultWindowAttr shows defaultWindow in /api/v1/cluster. It is polled because 0.9.0 takes a peer
+// without it for an older release, and would adopt that peer's window of 0.
+var defaultWindowAttr = attribute.NewKey[time.Duration]("default_out_of_order_window_ns")
+
 // replicationOptions returns the options for joining the cluster.
 func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	cfg := &s.cfg
@@ -42,8 +46,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 		s.logger.Warn("--query.max-staleness is less than twice --cluster.election-timeout, so bounded reads can fail while a silent leader is replaced",
 			"max_staleness", c.MaxStaleness, "election_timeout", timeout)
 	}
-	var member *cluster.Node // Set before the node starts, and thus before it asks for the settings.
-	c.Settings = func() entry.Settings { return s.settingsVote(member) }
+	c.Settings = s.localSettings
 	c.Retention = s.localRetention
 	c.OnFatal = s.reportFatal
 	if cfg.Cluster.ScaleMinFree {
@@ -53,7 +56,6 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 		Cluster: c,
 		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n.Log) },
 		BeforeStart: func(n *cluster.Node) {
-			member = n
 			defaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
 			n.Leadership.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
@@ -87,15 +89,6 @@ func (s *Server) localSettings() entry.Settings {
 	settings.ReplicaLabels = strings.Join(s.cfg.Storage.ReplicaLabels, "\n")
 	if settings.Bucket = s.cfg.LongTerm.ConfigFile != ""; settings.Bucket {
 		settings.BucketRetention = c.policy.policy.Extend(s.cfg.LongTerm.Retention)
-	}
-	return settings
-}
-
-// settingsVote returns the settings for which n votes.
-func (s *Server) settingsVote(n *cluster.Node) entry.Settings {
-	settings := s.localSettings()
-	if !s.reloader.config().setsWindow {
-		settings.OutOfOrderWindow = defaultWindowAmong(n.Roster.Reports())
 	}
 	return settings
 }

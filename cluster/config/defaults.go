@@ -9,7 +9,7 @@ package config
 const (
 	// DefaultVersion is the version of a program that was built without -ldflags. It is a copy of
 	// the file VERSION; TestCopiesOfVersion compares them.
-	DefaultVersion = "0.9.0-dev"
+	DefaultVersion = "0.10.0-dev"
 	// DefaultFile is the Prometheus configuration file if none is named. It need not exist.
 	DefaultFile = "prometheus.yml"
 	// SingleNodeAddress is the cluster address of a node that has neither peers nor credentials.

@@ -80,15 +80,16 @@ func (m *Manager) CheckLevel() error {
 	}
 	remedy := "the leader is about to raise it"
 	if m.leaderHoldsLevel() {
-		remedy = "the upgrade to 0.8.0 is not complete; run deucalion confirm-upgrade against a node of 0.8.0"
+		remedy = fmt.Sprintf("the upgrade to %s is not complete; run deucalion confirm-upgrade against a node of %[1]s", entry.PreviousRelease)
 	}
 	return fmt.Errorf("the cluster has log format level %d, and this version needs %d: %s", settings.MinVersion, entry.LevelPreviousRelease, remedy)
 }
 
 // leaderHoldsLevel reports whether the leader runs the previous release, which raises a level only
-// after its own undo window.
+// after its own undo window. The level alone does not tell, because this version may not add one.
 func (m *Manager) leaderHoldsLevel() bool {
 	leader, _ := m.raft.Leader()
 	r, _ := m.peers.Get(leader)
-	return r.Level == entry.LevelPreviousRelease && m.fsm.Settings().ClusterID != ""
+	runsPreviousRelease := r.Level == entry.LevelPreviousRelease && r.Version != m.bootstrapper.version
+	return runsPreviousRelease && m.fsm.Settings().ClusterID != ""
 }

@@ -28,7 +28,7 @@ func CheckPeerReleases(reports map[string]peers.Report) error {
 	if len(old) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this version cannot run beside a release older than 0.8.0, as on %s; "+
+	return fmt.Errorf("this version cannot run beside a release older than %s, as on %s; "+
 		"to upgrade, take a backup, stop all nodes of that release, and then start every node with this version; "+
-		"this node's data is unchanged, so its earlier version can also run again", strings.Join(old, " and "))
+		"this node's data is unchanged, so its earlier version can also run again", entry.PreviousRelease, strings.Join(old, " and "))
 }

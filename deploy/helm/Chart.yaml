@@ -7,5 +7,5 @@ description: A highly available Prometheus server that replicates every sample a
 type: application
 # Without "-0", versions such as v1.31.2-gke.100 would not match.
 kubeVersion: ">=1.30.0-0"
-version: 0.9.0-dev
-appVersion: 0.9.0-dev
+version: 0.10.0-dev
+appVersion: 0.10.0-dev

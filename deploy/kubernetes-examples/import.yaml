@@ -17,7 +17,7 @@ spec:
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: import
-        image: registry.example.com/deucalion:0.9.0-dev
+        image: registry.example.com/deucalion:0.10.0-dev
         command: [deucalion, import, "--url=deucalion-0.deucalion-nodes:9090", /prometheus]
         securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         volumeMounts: [{name: old, mountPath: /prometheus, readOnly: true}, {name: tmp, mountPath: /tmp}]

@@ -5,7 +5,7 @@
 # values. See docs/how-to/kubernetes.md.
 prometheus:
   prometheusSpec:
-    image: {registry: registry.example.com, repository: deucalion, tag: 0.9.0-dev}
+    image: {registry: registry.example.com, repository: deucalion, tag: 0.10.0-dev}
     version: v3.16.0
     replicas: 3
     replicaExternalLabelNameClear: true

@@ -7,7 +7,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: Prometheus
 metadata: {name: k8s, namespace: monitoring}
 spec:
-  image: registry.example.com/deucalion:0.9.0-dev
+  image: registry.example.com/deucalion:0.10.0-dev
   version: v3.16.0 # The Prometheus version for which the Operator generates flags.
   replicas: 3
   replicaExternalLabelName: ""

@@ -17,4 +17,4 @@ resources:
 - networkpolicy.yaml
 images:
 - name: deucalion
-  newTag: 0.9.0-dev
+  newTag: 0.10.0-dev

@@ -12,10 +12,10 @@ const Level = 21
 // LevelPreviousRelease is the level of the last release before this one, and the lowest at which a
 // cluster serves. As long as a cluster is at that level, its nodes must store nothing that the release
 // cannot read, so that it can be downgraded. It equals Level until this version adds a level.
-const LevelPreviousRelease = 20
+const LevelPreviousRelease = 21
 
 // PreviousRelease names the release of LevelPreviousRelease in messages.
-const PreviousRelease = "0.8.0"
+const PreviousRelease = "0.9.0"
 
 // CanServe reports whether a cluster with these settings may serve. Below that level, its nodes only
 // replicate and apply the log, until a leader raises it. So only package fsm knows the older levels.

@@ -38,7 +38,7 @@ type machine struct {
 	disk         *simdisk.Disk
 	starts       int
 	flagOverride *storageFlags // if not nil, replaces the flags of the world at the next start
-	formatLevel  uint32        // if not 0, the node behaves like an older release with this level
+	formatLevel  uint32        // if not 0, the node behaves like a release with this level
 
 	clockSkew    atomic.Int64 // clock skew, in nanoseconds
 	writeLatency atomic.Int64 // extra latency of a write to the Raft log, in nanoseconds

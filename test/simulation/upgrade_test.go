@@ -17,6 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
+// nextLevel is not entry.Level, because this version may not add a level.
+const nextLevel = entry.LevelPreviousRelease + 1
+
 // TestRollingUpgrade upgrades a cluster from the level of the previous release. Each upgraded node
 // gets a policy file at once, and clients keep posting rule groups. The level must not rise while an
 // old node is a member, even if it is down, because that node could not apply the log. The old nodes
@@ -50,7 +53,7 @@ func (w *world) runUpgrade() {
 	for step, i := range order {
 		m := w.machines[i]
 		m.stop()
-		m.formatLevel = 0
+		m.formatLevel = nextLevel
 		m.loadPolicy(policy, usualRetention)
 		if step == 1 { // A majority has the policy.
 			r.mu.Lock()
@@ -61,7 +64,7 @@ func (w *world) runUpgrade() {
 		w.injectUpgradeFaults(w.rng(13, step), editor, last)
 		want := entry.LevelPreviousRelease
 		if m == last {
-			want = entry.Level
+			want = nextLevel
 		}
 		w.must(func(_ context.Context, p *process) error {
 			require.EqualValues(w, want, p.fsm.Settings().MinVersion)

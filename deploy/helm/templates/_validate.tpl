@@ -84,9 +84,9 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
   {{- if and $votersMustLeave (ne $old.spec.template.spec.serviceAccountName (include "deucalion.serviceAccountName" $root)) -}}
     {{- fail "the surplus nodes need their service account to leave the cluster; change replicas first, and the account when those pods are gone" -}}
   {{- end -}}
-  {{- $oldImage := regexMatch `:v?0\.[1-7]\.[^/]*$` (first $old.spec.template.spec.containers).image -}}
+  {{- $oldImage := regexMatch `:v?0\.[1-8]\.[^/]*$` (first $old.spec.template.spec.containers).image -}}
   {{- if and $oldImage (gt $replicas 0) (gt (dig "status" "replicas" 0 $old | int) 1) -}}
-    {{- fail "an upgrade from 0.7.0 or earlier needs a full stop: take a backup, upgrade with replicas=0, wait until all pods are gone, and upgrade again with the previous number of replicas" -}}
+    {{- fail "an upgrade from 0.8.0 or earlier needs a full stop: take a backup, upgrade with replicas=0, wait until all pods are gone, and upgrade again with the previous number of replicas" -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

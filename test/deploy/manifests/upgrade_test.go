@@ -47,12 +47,12 @@ func TestUpgradeFromOldImageNeedsFullStop(t *testing.T) {
 		running       int
 		refused       bool
 	}{
-		"rolling":             {"deucalion:0.7.0-dev", "", 3, true},
+		"rolling":             {"deucalion:0.8.0-dev", "", 3, true},
 		"rolling from v0.4.0": {"r:5000/deucalion:v0.4.0", "", 3, true},
-		"stopping":            {"deucalion:0.7.0", "replicas: 0", 3, false},
-		"stopped":             {"deucalion:0.7.0", "", 0, false},
-		"single pod":          {"deucalion:0.7.0", "replicas: 1", 1, false},
-		"from 0.8.0":          {"deucalion:0.8.0", "", 3, false},
+		"stopping":            {"deucalion:0.8.0", "replicas: 0", 3, false},
+		"stopped":             {"deucalion:0.8.0", "", 0, false},
+		"single pod":          {"deucalion:0.8.0", "replicas: 1", 1, false},
+		"from 0.9.0":          {"deucalion:0.9.0", "", 3, false},
 		"from 0.10.0":         {"deucalion:0.10.0", "", 3, false},
 	} {
 		set := render(t, "m", nil)["StatefulSet m"]
