@@ -33,6 +33,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
@@ -365,7 +366,8 @@ func (c *Cache) fetch(o *Object, first int, run []*pendingPage) {
 	}
 }
 
-func (c *Cache) request(o *Object, off int64, buf []byte) error {
+func (c *Cache) request(o *Object, off int64, buf []byte) (err error) {
+	defer panics.AsError(&err)
 	ctx, cancel := progress.Watch(c.ctx, requestTimeout)
 	defer cancel()
 	start := time.Now()

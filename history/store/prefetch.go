@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
@@ -115,6 +116,7 @@ func (r *reader) fetchBatch(refs []storage.SeriesRef, maxPages int, withChunks b
 
 // planChunks returns the pages of the first n series, whose chunks fill maxPages.
 func (r *reader) planChunks(refs []storage.SeriesRef, maxPages int) (want pageSet, n int, err error) {
+	defer panics.AsError(&err) // A readahead decodes the index on a goroutine of its own.
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
 	x := indexReader{r.Index, r}

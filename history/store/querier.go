@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -100,12 +101,14 @@ func (q *bucketQuerier) each(ctx context.Context, mint, maxt int64, partial bool
 	errs := make([]error, len(q.blocks))
 	work, failed := errgroup.WithContext(context.Background())
 	work.SetLimit(maxConcurrentBlocks)
+	var relay panics.Relay
 	for i, b := range q.blocks {
 		if !b.Overlaps(mint, maxt) {
 			continue
 		}
 		if deletes := q.catalog.Hiding(b); !deletes.CoversBlock(b) {
 			work.Go(func() error {
+				defer relay.Catch()
 				if !partial && failed.Err() != nil {
 					return nil // Wait returns the first error.
 				}
@@ -114,7 +117,9 @@ func (q *bucketQuerier) each(ctx context.Context, mint, maxt int64, partial bool
 			})
 		}
 	}
-	if err = work.Wait(); err == nil || !partial || ctx.Err() != nil {
+	err = work.Wait()
+	relay.Raise()
+	if err == nil || !partial || ctx.Err() != nil {
 		return nil, q.fail(ctx, err)
 	}
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })

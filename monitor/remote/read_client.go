@@ -19,8 +19,7 @@ import (
 )
 
 // recoveringClient turns panics of a remote-read client into errors of that endpoint. Prometheus
-// panics on labels larger than 16 MiB and on corrupt chunks, and it calls the client in goroutines
-// where a panic would crash the process.
+// panics on labels larger than 16 MiB and on corrupt chunks.
 type recoveringClient struct{ remote.ReadClient }
 
 func (c recoveringClient) Read(ctx context.Context, query *prompb.Query, sorted bool) (set storage.SeriesSet, err error) {

@@ -5,6 +5,7 @@ package remote
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -122,41 +123,40 @@ type fanout struct {
 }
 
 func (f fanout) Querier(mint, maxt int64) (storage.Querier, error) {
-	queriers, err := openAll(f, func(s storage.SampleAndChunkQueryable) (storage.Querier, error) { return s.Querier(mint, maxt) })
+	local, err := f.local.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	return seriesutil.Fanout(querier.Overlay, queriers...), nil
-}
-
-func (f fanout) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	queriers, err := openAll(f, func(s storage.SampleAndChunkQueryable) (storage.ChunkQuerier, error) {
-		return s.ChunkQuerier(mint, maxt)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return seriesutil.ChunkFanout(querier.Overlay, queriers...), nil
-}
-
-// openAll returns the local querier, followed by those of the endpoints that serve the range.
-func openAll[Q storage.LabelQuerier](f fanout, open func(storage.SampleAndChunkQueryable) (Q, error)) ([]Q, error) {
-	local, err := open(f.local)
-	if err != nil {
-		return nil, err
-	}
-	all := []Q{local}
+	all := []storage.Querier{local}
 	for _, s := range *f.reader.endpoints.Load() {
-		q, err := open(s)
+		q, err := s.Querier(mint, maxt)
 		if err != nil {
 			for _, opened := range all {
 				err = errors.Join(err, opened.Close())
 			}
 			return nil, err
 		}
-		if any(q) != storage.NoopQuerier() && any(q) != storage.NoopChunkedQuerier() {
+		if q != storage.NoopQuerier() { // Otherwise the endpoint does not serve the range.
 			all = append(all, q)
 		}
 	}
-	return all, nil
+	return seriesutil.Fanout(querier.Overlay, all...), nil
+}
+
+func (f fanout) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+	if !f.reader.HasEndpoints() {
+		return f.local.ChunkQuerier(mint, maxt)
+	}
+	q, err := f.Querier(mint, maxt)
+	if err != nil {
+		return nil, err
+	}
+	return chunkQuerier{q}, nil
+}
+
+// chunkQuerier returns the merged samples as chunks.
+type chunkQuerier struct{ storage.Querier }
+
+func (q chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
+	return querier.ToChunks(ctx, q.Querier.Select(ctx, sorted, hints, ms...))
 }

@@ -11,12 +11,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -120,9 +123,35 @@ func TestReaderMerges(t *testing.T) {
 	}
 }
 
-// Prometheus decodes the labels of a response in its own goroutines, where a panic would crash the
-// process. The test covers a label that causes a panic and one that only exceeds the limit, each
-// with one endpoint and with two.
+// The function info selects again after it has read the series of its argument.
+func TestInfoOverRemoteRead(t *testing.T) {
+	stored := testnode.NewSolo(t)
+	_, err := testnode.Write(t.Context(), stored.FSM, stored, func(b *fsm.Batch) {
+		b.Series(labels.FromStrings("__name__", "orders", "instance", "a", "job", "shop"))
+		b.Add(storage.Sample{T: 10, V: 3})
+		b.Series(labels.FromStrings("__name__", "target_info", "instance", "a", "job", "shop", "version", "7"))
+		b.Add(storage.Sample{T: 10, V: 1})
+	})
+	require.NoError(t, err)
+	defaults := func() config.Config { return config.DefaultConfig }
+	server := httptest.NewServer(remote.NewReadHandler(testnode.Logger(t), nil, stored.FSM.ExactQueryable(), defaults, 1e6, 10, 1<<20))
+	defer server.Close()
+	local := readerFSM(t, 10, 14)
+	r := NewReader(local, local, testnode.Logger(t))
+	require.NoError(t, r.ApplyConfig(loadConfig(t, fmt.Sprintf("remote_read: [{url: '%s', read_recent: true}]\n", server.URL))))
+	engine := promql.NewEngine(promql.EngineOpts{
+		MaxSamples: 100, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{EnableExperimentalFunctions: true}),
+	})
+	q, err := engine.NewInstantQuery(t.Context(), r, nil, "info(orders)", time.UnixMilli(20))
+	require.NoError(t, err)
+	defer q.Close()
+	result := q.Exec(t.Context())
+	require.NoError(t, result.Err)
+	require.Contains(t, result.String(), `version="7"`)
+}
+
+// A response that Prometheus's client panics on fails only its endpoint. The test covers a label that
+// causes a panic and one that only exceeds the limit, each with one endpoint and with two.
 func TestReaderSurvivesOversizedLabels(t *testing.T) {
 	local := readerFSM(t, 10, 14)
 	for name, size := range map[string]int{"panic": 16<<20 + 1, "too long": 1 << 20} {

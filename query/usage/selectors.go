@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/panics"
 )
 
 const (
@@ -149,7 +151,8 @@ func (t *Tracker) resolve(ctx context.Context, repeated bool) error {
 }
 
 // metricNames returns the metrics that have a matching series on this node at mint or later.
-func (t *Tracker) metricNames(ctx context.Context, mint int64, matchers []labels.Matcher) ([]string, error) {
+func (t *Tracker) metricNames(ctx context.Context, mint int64, matchers []labels.Matcher) (_ []string, err error) {
+	defer panics.AsError(&err) // The matchers are a client's, but no handler is above this call.
 	var compiled []*labels.Matcher
 	for _, m := range matchers {
 		c, err := labels.NewMatcher(m.Type, m.Name, m.Value)
@@ -162,10 +165,11 @@ func (t *Tracker) metricNames(ctx context.Context, mint int64, matchers []labels
 	if err != nil {
 		return nil, err
 	}
+	defer func() { err = errors.Join(err, q.Close()) }()
 	values, _, err := q.LabelValues(ctx, model.MetricNameLabel, &storage.LabelHints{}, compiled...)
 	names := make([]string, len(values))
 	for i, v := range values {
 		names[i] = strings.Clone(v) // The values are valid only until the querier is closed.
 	}
-	return names, errors.Join(err, ctx.Err(), q.Close())
+	return names, errors.Join(err, ctx.Err())
 }

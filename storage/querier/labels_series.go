@@ -8,7 +8,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -16,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -27,7 +27,7 @@ const minMatchedSeries = 256
 // their samples. If limit is not 0, it returns only that many.
 func (q *Querier) selectLabels(ctx context.Context, mint, maxt int64, limit int, ms []*labels.Matcher) storage.SeriesSet {
 	out := &labelsOnlySet{left: cmp.Or(limit, math.MaxInt), onError: q.Note}
-	var remote sync.WaitGroup
+	var remote panics.Group
 	var newer *labelScan
 	for _, s := range slices.Backward(q.Sources) {
 		if s.MaxTime < mint || maxt < s.MinTime {

@@ -11,11 +11,11 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -75,7 +75,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	sets := make([]*sourceSet, len(q.Sources))
 	// Check each sample against maxt only if necessary, because the check is not free.
 	end := int64(math.MaxInt64)
-	var remote sync.WaitGroup
+	var remote panics.Group
 	for i, s := range q.Sources {
 		find := func() { sets[i] = s.find(ctx, mint, maxt, mode.newestOnly, ms...) }
 		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.

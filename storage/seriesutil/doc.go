@@ -8,6 +8,7 @@
 //	compact.go               histogram helpers
 //	selectopts.go            options of a Select call
 //	rankmerge*.go            merges in an order of precedence
+//	fanout.go                a merge with best-effort sources
 //	serieslist.go, warn.go   series sets from a slice, and with warnings
 //	metricfamily.go          the series that only make sense together
 //	arena.go, dict.go        memory for series and strings

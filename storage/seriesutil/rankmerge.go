@@ -27,15 +27,6 @@ func MergeQueriers(combine CombineRanked, queriers ...storage.Querier) storage.Q
 	return mappedQuerier{storage.NewMergeQuerier(rankQueriers(queriers), nil, combine.merge), unranked}
 }
 
-// Fanout is like MergeQueriers, but the errors of all queriers except the first become warnings.
-func Fanout(combine CombineRanked, queriers ...storage.Querier) storage.Querier {
-	if len(queriers) == 1 {
-		return queriers[0]
-	}
-	ranked := rankQueriers(queriers)
-	return mappedQuerier{storage.NewMergeQuerier(ranked[:1], ranked[1:], combine.merge), unranked}
-}
-
 // MergeSets is like MergeQueriers for sorted series sets.
 func MergeSets(combine CombineRanked, sets ...storage.SeriesSet) storage.SeriesSet {
 	if len(sets) == 1 {

@@ -4,7 +4,6 @@
 package seriesutil
 
 import (
-	"context"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -12,18 +11,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
-
-// ChunkFanout is like Fanout for chunk queriers.
-func ChunkFanout(combine CombineRanked, queriers ...storage.ChunkQuerier) storage.ChunkQuerier {
-	if len(queriers) == 1 {
-		return queriers[0]
-	}
-	ranked := make([]storage.ChunkQuerier, len(queriers))
-	for rank, q := range queriers {
-		ranked[rank] = rankedChunkQuerier{q, rank}
-	}
-	return storage.NewMergeChunkQuerier(ranked[:1], ranked[1:], combine.mergeChunks)
-}
 
 // MergeChunkSets is like MergeSets for chunk series.
 func MergeChunkSets(combine CombineRanked, sets ...storage.ChunkSeriesSet) storage.ChunkSeriesSet {
@@ -76,13 +63,4 @@ type rankedChunkSeries struct {
 
 func rankChunkSet(set storage.ChunkSeriesSet, rank int) storage.ChunkSeriesSet {
 	return mappedSet[storage.ChunkSeries]{set, func(s storage.ChunkSeries) storage.ChunkSeries { return rankedChunkSeries{s, rank} }}
-}
-
-type rankedChunkQuerier struct {
-	storage.ChunkQuerier
-	rank int
-}
-
-func (q rankedChunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
-	return rankChunkSet(q.ChunkQuerier.Select(ctx, sorted, hints, ms...), q.rank)
 }
