@@ -31,6 +31,9 @@
 // flush has finished. A log of any length can therefore be applied in bounded memory. FlushBehind
 // warns of a stall, so that writers can be throttled before their samples are in the log.
 //
+// A querier keeps its memtables and blocks after they have been replaced. If writes need that memory
+// or disk space, the read that uses the querier is aborted (pinned.go).
+//
 // Close to the series limit, every flush causes a stall. A memtable is also frozen to free the
 // memory of many series that have ended.
 //

@@ -19,13 +19,15 @@ import (
 // reads the series of every block, so it is slower than Clean. It fails if a block that it has to
 // rewrite for its symbols does not fit on the disk.
 //
-// The replaced blocks stay on the disk while they have readers. See UninstalledBlocks.
+// The replaced blocks stay on the disk while they have readers (see UninstalledBlocks). The reads
+// of slow clients are aborted.
 func (s *Store) Erase(ctx context.Context) error {
 	// A shutdown cancels ctx before it interrupts the compaction that an erasure may be waiting for.
 	return s.await(ctx, func() error { return s.erase(ctx) }, func() {})
 }
 
 func (s *Store) erase(ctx context.Context) error {
+	defer s.erasures.Add(1)
 	if err := s.Clean(ctx); err != nil {
 		return err
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
-// maxPinnedStall limits a stall for memory that queries pin. Unlike a flush, a query may never end,
-// or may itself be waiting for the apply goroutine.
+// maxPinnedStall limits a stall for memory that queries pin. The reads of clients are aborted
+// meanwhile (see pinned.go), but rules and snapshots are not, and they may themselves be waiting for
+// the apply goroutine.
 const maxPinnedStall = 2 * time.Second
 
 const (
@@ -78,10 +79,11 @@ func (m *memtableTier) advancePartition() (ended bool) {
 }
 
 // RequestFreeze makes the next MaybeFreeze treat the active memtable as full, and reports whether it
-// did. It does nothing if most of the memory for samples is in other memtables, because those are
-// about to be freed or cannot be. Safe for concurrent use.
+// did. If most of the memory for samples is in other memtables, it only has the reads aborted that
+// keep flushed ones. Safe for concurrent use.
 func (s *Store) RequestFreeze() bool {
 	if s.pressure.bytes.Load() <= s.ledger.total()/2 {
+		s.memoryWanted.Store(new(time.Now()))
 		return false
 	}
 	s.freezeRequested.Store(true)
@@ -113,6 +115,11 @@ func (s *storeState) pinnedTooMuchLocked() bool {
 	return s.pinnedBytesLocked() > s.opts.Memory.Allowance(memory.Samples)
 }
 
+// isHalfFull reports whether the active memtable has reached half of the size at which it is frozen.
+func (s *storeState) isHalfFull() bool {
+	return s.pressure.bytes.Load() >= s.pressure.freezeBytes.Load()/2
+}
+
 // stallForQueriesLocked gives queries and snapshots some time to release flushed memtables.
 func (s *Store) stallForQueriesLocked() error {
 	expired := false // Guarded by s.mu.
@@ -136,11 +143,11 @@ func (s *storeState) wakeStalled() {
 	s.drained.Broadcast()
 }
 
-// FlushBehind reports whether the apply goroutine is stalled for memory, or will be soon at the
+// FlushBehind reports whether the apply goroutine is stalled for a flush, or will be soon at the
 // current rate. Writers that can retry should then hold back, which leaves the rest of the active
 // memtable to those that cannot. Safe for concurrent use.
 func (s *storeState) FlushBehind() bool {
-	halfFull := s.pressure.bytes.Load() >= s.pressure.freezeBytes.Load()/2
+	halfFull := s.isHalfFull()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	switch n := len(s.frozen); {
@@ -151,7 +158,7 @@ func (s *storeState) FlushBehind() bool {
 	case n > 1, n == 1 && halfFull:
 		return n >= maxFrozen || s.ledger.total() > s.opts.Memory.Allowance(memory.Samples)/4*3
 	}
-	return halfFull && s.pinnedTooMuchLocked()
+	return false
 }
 
 // Freeze makes the active memtable immutable and replaces it with an empty one. It does no I/O. An

@@ -9,8 +9,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // Querier returns a querier over all tiers for the closed range [mint, maxt], clamped to the
@@ -38,6 +40,7 @@ func (s *storeState) RetainedQuerier(mint, maxt int64) (storage.Querier, error) 
 }
 
 func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*storeQuerier, error) {
+	erasures := s.erasures.Load()
 	mint, ts, rs, err := s.openTiers(in, mint, maxt)
 	if err != nil {
 		return nil, err
@@ -46,6 +49,7 @@ func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*storeQuer
 	for i, t := range ts {
 		q.add(t, rs[i])
 	}
+	q.pinned = &pinnedTiers{store: s, tiers: ts, erasures: erasures}
 	return q, nil
 }
 
@@ -89,11 +93,46 @@ type storeQuerier struct {
 	querier.Querier
 	tiers   []tier
 	readers []tierReader // readers[i] reads tiers[i].
+	pinned  *pinnedTiers // Nil for a snapshot, and after Close.
+	pin     querylimit.Pin
 }
 
 var _ querier.CardinalityScanner = (*storeQuerier)(nil)
 
+// attach lets the read in ctx, if there is one, be aborted when the tiers are in the way of writes.
+func (q *storeQuerier) attach(ctx context.Context) {
+	if q.pinned != nil {
+		q.pin.Attach(ctx, q.pinned)
+	}
+}
+
+func (q *storeQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	q.attach(ctx)
+	return q.Querier.Select(ctx, sorted, hints, ms...)
+}
+
+func (q *storeQuerier) LabelValues(
+	ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
+	q.attach(ctx)
+	return q.Querier.LabelValues(ctx, name, hints, ms...)
+}
+
+func (q *storeQuerier) LabelNames(
+	ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
+	q.attach(ctx)
+	return q.Querier.LabelNames(ctx, hints, ms...)
+}
+
+func (q *storeQuerier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matcher, visit func(*querier.CardinalitySeries) error) error {
+	q.attach(ctx)
+	return q.Querier.ScanSizes(ctx, mint, ms, visit)
+}
+
 func (q *storeQuerier) Close() error {
+	q.pin.Detach()
+	q.pinned = nil
 	tiers, readers := q.tiers, q.readers
 	q.tiers, q.readers, q.Sources = nil, nil, nil // Make Close idempotent.
 	return closeTiers(tiers, readers)

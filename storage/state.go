@@ -42,6 +42,9 @@ type storeState struct {
 	retentionTime atomic.Pointer[func() time.Duration] // Nil until SetRetentionTime is called.
 
 	freezeRequested atomic.Bool // See RequestFreeze.
+	// memoryWanted is when a write last lacked memory that a freeze would not free, or nil.
+	memoryWanted atomic.Pointer[time.Time]
+	erasures     atomic.Uint64 // Number of finished calls of Erase.
 
 	// activeTable is the table of the active memtable, for readers that must not take mu.
 	activeTable atomic.Pointer[memtable.Table]

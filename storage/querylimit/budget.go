@@ -11,6 +11,8 @@
 //
 // The size of the budget is the burst allowance of memory.Queries. Package query reserves the
 // memory of PromQL queries; other reads are charged for the series that they select.
+//
+// A read yields to writes, and a slow client to other clients (yield.go).
 package querylimit
 
 import (
@@ -71,6 +73,13 @@ type Read struct {
 	seq        uint64 // increases with each call of Begin
 	began      time.Time
 	cancel     context.CancelCauseFunc
+
+	// These are in nanoseconds. See BeginWrite.
+	writeBegan atomic.Int64 // since began, or 0 between writes
+	clientWait atomic.Int64 // total of the finished writes
+
+	pins         []*Pin
+	queuedBehind string // See QueueBehind.
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64

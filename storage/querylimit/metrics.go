@@ -46,7 +46,7 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 		aborted: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_reads_ended_total",
 			Help: "Reads that were rejected or aborted, by reason: too_large (does not fit on this node), " +
-				"busy (timed out waiting for memory), memory (the node was about to run out of memory), " +
+				"busy (timed out waiting for memory, or gave way to other work), memory (the node was about to run out of memory), " +
 				"suspect (quarantined after two nodes crashed while running it), away (object storage is unreachable), " +
 				"lost (an object in object storage is corrupt or missing), canceled (by an administrator).",
 		}, []string{"reason"}),

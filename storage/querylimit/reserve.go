@@ -208,7 +208,7 @@ func (b *Budget) tryReserve(r *Read, x *Claim, behind bool) bool {
 // must be held.
 func (b *Budget) unavailableTo(r *Read) (bytes int64) {
 	for other := range b.reads {
-		if r.rule || other == r || other.waiting {
+		if r.rule || other == r || other.waiting || other.hasSlowClient() {
 			bytes += other.reserved
 		}
 	}

@@ -18,9 +18,10 @@ const (
 )
 
 // watch admits waiting reads when the allowance has grown, and aborts reads that cannot be
-// admitted. It runs until Close is called.
+// admitted or must yield. It runs until Close is called.
 func (b *Budget) watch() {
 	var due <-chan time.Time // Nil while there are no reads, so that an idle node stays asleep.
+	yielded := time.Now()
 	for {
 		began := b.began
 		if due != nil {
@@ -35,6 +36,10 @@ func (b *Budget) watch() {
 			if due = nil; b.hasReads() {
 				b.check()
 				due = time.After(watchInterval)
+			}
+			if time.Since(yielded) >= yieldInterval {
+				b.yield()
+				yielded = time.Now()
 			}
 		}
 	}
@@ -64,6 +69,7 @@ func (b *Budget) check() {
 	case first.reserved+first.Bytes > first.limit(b.capacity()):
 		b.awaitOtherConsumers(first)
 	case first.rule && time.Since(first.began) >= maxRuleWait && b.preempt():
+	case b.preemptSlowClient(first):
 	case !b.canProgress():
 		b.breakDeadlock(first.Read)
 	}
