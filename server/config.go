@@ -21,12 +21,7 @@ import (
 )
 
 // Config configures a Server. Most fields correspond to a flag of the deucalion command, and
-// docs/reference/flags.md lists their defaults. Start with [DefaultConfig] to get all of them.
-//
-// [New] always fills in the defaults of the fields that a node cannot work without: the data
-// directory, the configuration file, the addresses, and the limits of connections, queries and alert
-// notifications. Any other zero has the effect of a flag that is set to 0, and so disables
-// safeguards such as the series limit, the disk space check, island mode and the undo windows.
+// docs/reference/flags.md lists their defaults. [DefaultConfig] has all of them.
 //
 // Some fields are the option structs of other packages. The caller sets their plain values, such
 // as limits and timeouts. The server sets the fields that refer to other components.
@@ -52,10 +47,6 @@ type Config struct {
 	// destination decides.
 	BackupSelfContained *bool
 
-	// DeriveMemoryLimit applies if the process has no GOMEMLIMIT. It derives the limits for series,
-	// scrapes and queries from 45% of the memory of the cgroup or machine. Otherwise there are none.
-	DeriveMemoryLimit bool
-
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates
@@ -65,8 +56,7 @@ type Config struct {
 	// configuration file is applied. These settings affect the whole process, so the server leaves
 	// them to its caller.
 	ApplyRuntime func(config.RuntimeConfig) error
-	// Restart says how to restart the process when an operator asks for it. If it is not set, the
-	// node refuses such requests.
+	// Restart says how to restart the process when an operator asks for it.
 	Restart maintenance.RestartProcess
 }
 
@@ -88,7 +78,7 @@ type FileConfig struct {
 
 // WebConfig configures the HTTP server.
 type WebConfig struct {
-	// ListenAddresses defaults to 0.0.0.0:9090. The first element is advertised to the other nodes.
+	// ListenAddresses must not be empty. The first element is advertised to the other nodes.
 	ListenAddresses []string
 	// ConfigFile is the path of the exporter-toolkit file for TLS and basic authentication, or "".
 	ConfigFile string
@@ -162,8 +152,7 @@ type ClusterConfig struct {
 // QueryConfig configures the PromQL engine.
 type QueryConfig struct {
 	Engine promql.EngineOpts
-	// MaxConcurrency limits the queries that run concurrently. 0 selects the default, here and for
-	// the safeguards that [Config] lists.
+	// MaxConcurrency limits the queries that run concurrently. 0 selects the default.
 	MaxConcurrency int
 	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
 	NoFastPaths bool

@@ -29,8 +29,7 @@ import (
 // their defaults from it.
 //
 // File.Path and Cluster.Node.ListenAddress are empty, because their defaults depend on other
-// fields. If you raise Cluster.Node.MinFree, also clear Cluster.ScaleMinFree. If you choose
-// Web.API.Reads.Level, also clear LevelIsDefault.
+// fields.
 func DefaultConfig() Config {
 	return Config{
 		DataDir: "data/",
@@ -73,8 +72,6 @@ func DefaultConfig() Config {
 			Drain:              true,
 		},
 		RemoteWrite: remote.ShipperOptions{FlushDeadline: time.Minute},
-
-		DeriveMemoryLimit: true,
 	}
 }
 
@@ -107,14 +104,7 @@ func (c Config) withDefaults() Config {
 		c.File.Path, c.File.Optional = config.DefaultFile, true
 	}
 
-	if len(c.Web.ListenAddresses) == 0 {
-		c.Web.ListenAddresses = d.Web.ListenAddresses
-	}
-	if c.Web.API.Status.Flags == nil {
-		c.Web.API.Status.Flags = map[string]string{} // Clients expect a JSON object.
-	}
 	setDefault(&c.Web.MaxConnections, d.Web.MaxConnections)
-	setDefault(&c.Web.API.Reads.Level, d.Web.API.Reads.Level)
 	setDefault(&c.Web.API.Reads.MaxStaleness, d.Web.API.Reads.MaxStaleness)
 
 	setDefault(&c.Query.MaxConcurrency, d.Query.MaxConcurrency)
@@ -122,16 +112,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Query.Engine.Timeout, d.Query.Engine.Timeout)
 	setDefault(&c.Query.Engine.MaxSamples, d.Query.Engine.MaxSamples)
 
-	// Each of these durations can be 0 on purpose. If nothing about alerts is set, that is not the
-	// case, and pending alerts would start over at every change of the leader.
-	r := &c.Rules
-	noDurations := r.OutageTolerance == 0 && r.ForGracePeriod == 0 && r.ResendDelay == 0
-	if noDurations && r.QueueCapacity == 0 {
-		r.OutageTolerance, r.ForGracePeriod, r.ResendDelay = d.Rules.OutageTolerance, d.Rules.ForGracePeriod, d.Rules.ResendDelay
-		r.Drain = d.Rules.Drain
-	}
-	setDefault(&r.QueueCapacity, d.Rules.QueueCapacity)
-	setDefault(&r.MaxBatchSize, d.Rules.MaxBatchSize)
+	setDefault(&c.Rules.QueueCapacity, d.Rules.QueueCapacity)
+	setDefault(&c.Rules.MaxBatchSize, d.Rules.MaxBatchSize)
 	return c
 }
 

@@ -32,10 +32,8 @@ func TestMinimalConfig(t *testing.T) {
 	want := DefaultConfig()
 	require.Equal(t, want.DataDir, got.DataDir)
 	require.Equal(t, FileConfig{Path: "prometheus.yml", Optional: true}, got.File)
-	require.Equal(t, want.Web.ListenAddresses, got.Web.ListenAddresses)
 	require.Equal(t, want.Query.Engine, got.Query.Engine)
-	want.Rules.MaxConcurrentEvals = 0
-	require.Equal(t, want.Rules, got.Rules)
+	require.Equal(t, rules.Options{QueueCapacity: want.Rules.QueueCapacity, MaxBatchSize: want.Rules.MaxBatchSize}, got.Rules)
 }
 
 func TestMeaningfulZerosAreKept(t *testing.T) {
@@ -47,7 +45,6 @@ func TestMeaningfulZerosAreKept(t *testing.T) {
 	require.Zero(t, got.Rules.ForGracePeriod)
 	require.False(t, got.Rules.Drain)
 	require.Zero(t, got.Storage)
-	require.False(t, got.DeriveMemoryLimit)
 	require.Zero(t, got.LongTerm)
 	require.Zero(t, got.Cluster.IslandAfter)
 	require.Zero(t, got.Cluster.DigestInterval)

@@ -3,26 +3,7 @@
 
 // Package server runs one node of a Deucalion cluster: a Prometheus server whose samples are
 // replicated with Raft. The deucalion command is a thin wrapper that adds flags and signal
-// handling.
-//
-//	cfg := server.DefaultConfig()
-//	cfg.DataDir = "/var/lib/myprogram"
-//	srv, err := server.New(cfg)
-//	if err != nil {
-//		return err
-//	}
-//	if err := srv.Start(); err != nil {
-//		return err
-//	}
-//	err = srv.Wait(ctx)
-//	return errors.Join(err, srv.Stop())
-//
-// As with the command, the HTTP API listens on all interfaces without a password unless Config.Web
-// says otherwise. A node without peers and credentials listens for other nodes on loopback only.
-//
-// The server leaves the Go runtime to its caller. The limits for series, scrapes and queries follow
-// from GOMEMLIMIT or debug.SetMemoryLimit. Without either, they are half of the command's, because
-// garbage can then double the heap. See Config.DeriveMemoryLimit.
+// handling, and sets GOMEMLIMIT, from which the limits for series, scrapes and queries follow.
 //
 // Run one Server per process, because the Prometheus libraries keep the tracer provider and some
 // metrics in global variables.

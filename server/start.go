@@ -22,9 +22,6 @@ import (
 // reloader receive a new configuration in the order in which they appear here.
 func (s *Server) start() (err error) {
 	cfg := &s.cfg
-	if cfg.DeriveMemoryLimit {
-		s.shutdown.Defer(deriveMemoryLimit(availableMemory, s.logger))
-	}
 	env := Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	starting, tracker := progress.Track(context.Background())
 	env.Progress = tracker

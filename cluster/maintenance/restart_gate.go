@@ -6,7 +6,6 @@ package maintenance
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -16,12 +15,9 @@ import (
 // RestartPeerPath is the path at which other nodes reach a RestartGate, with the parameter run.
 const RestartPeerPath = "/restart"
 
-var errUnsupported = errors.New("the program that embeds this node cannot restart it")
-
 // RestartProcess says how the process of a node is restarted.
 type RestartProcess struct {
-	// Begin starts a graceful shutdown, after which the node must start again. It must not block. If
-	// it is nil, the node refuses to restart.
+	// Begin starts a graceful shutdown, after which the node must start again. It must not block.
 	Begin func()
 	// InPlace means that the process executes itself again, so it keeps its command line and its
 	// environment. Otherwise it exits, and its supervisor starts it.
@@ -77,9 +73,6 @@ func (g *RestartGate) Request(ctx context.Context, run string) error {
 	defer g.deciding.Unlock()
 	if run != g.run || g.admitted.Load() || g.node.Stopping() {
 		return nil
-	}
-	if g.process.Begin == nil {
-		return errUnsupported
 	}
 	g.announced.Store(true)
 	members := g.node.Poll(ctx)

@@ -133,9 +133,3 @@ func TestRetriedRequestRestartsOnce(t *testing.T) {
 		require.Equal(t, 1, begun)
 	}
 }
-
-func TestEmbeddedNodeRefuses(t *testing.T) {
-	g := threeGates(func() time.Duration { return 0 }, nil)[0]
-	require.ErrorIs(t, g.Request(t.Context(), g.State().Run), errUnsupported)
-	require.False(t, g.State().Announced)
-}

@@ -12,8 +12,8 @@ import (
 	"github.com/deucaliondb/deucalion/server"
 )
 
-// A program that embeds the server gets the same defaults as the command. The test compares whole
-// structs, so it also fails for a new flag whose default is missing from server.DefaultConfig.
+// The test compares whole structs, so it also fails for a new flag whose default is missing from
+// server.DefaultConfig.
 func TestFlagDefaultsMatchDefaultConfig(t *testing.T) {
 	t.Setenv("DEUCALION_BACKUP_INTERVAL", "")
 	o, err := parse(t)
@@ -25,6 +25,5 @@ func TestFlagDefaultsMatchDefaultConfig(t *testing.T) {
 	// The server applies these defaults.
 	want.File.Path, want.File.Optional = config.DefaultFile, true
 	want.Cluster.Node.ListenAddress = config.SingleNodeAddress
-	want.DeriveMemoryLimit = false // The command sets GOMEMLIMIT, unless --auto-gomemlimit is off.
 	require.Equal(t, want, got)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strconv"
 	"testing"
 
@@ -32,7 +33,8 @@ func logWithSeries(t *testing.T, n int) string {
 		require.NoError(t, a.Commit())
 	})
 	runtime.GC() // The guard sees the heap as of the last collection.
-	t.Cleanup(func() { memory.AssumeLimit(0) })
+	limit := memory.Limit()
+	t.Cleanup(func() { debug.SetMemoryLimit(limit) })
 	return dir
 }
 
@@ -45,7 +47,7 @@ func TestOnlyALargeLogIsReplayedEarly(t *testing.T) {
 	dir := logWithSeries(t, 1000)
 	require.True(t, isLargeLog(t.Context(), dir, 4<<20))
 	require.False(t, isLargeLog(t.Context(), dir, 16<<20))
-	memory.AssumeLimit(4 << 30)
+	debug.SetMemoryLimit(4 << 30)
 	require.Nil(t, replayEarly(t, dir))
 	_, err := replayGuarded(t.Context(), dir, false)
 	require.NoError(t, err)
@@ -55,7 +57,7 @@ func TestOnlyALargeLogIsReplayedEarly(t *testing.T) {
 func TestReplayReportsLackOfMemory(t *testing.T) {
 	dir := logWithSeries(t, 1000)
 	mg := &Migrator{opts: Options{Dir: dir}}
-	memory.AssumeLimit(64 << 10)
+	debug.SetMemoryLimit(64 << 10)
 	_, err := replayGuarded(t.Context(), dir, false)
 	require.ErrorIs(t, err, errNoMemory)
 	require.ErrorIs(t, err, imports.ErrRejected)
@@ -67,13 +69,13 @@ func TestReplayReportsLackOfMemory(t *testing.T) {
 	require.Contains(t, mg.memoryRemedy(), "as much memory as Prometheus had")
 	require.NoDirExists(t, filepath.Join(dir, Attribute))
 
-	memory.AssumeLimit(4 << 30)
+	debug.SetMemoryLimit(4 << 30)
 	require.Len(t, replayEarly(t, dir).Blocks, 1)
 }
 
 func TestReplayEndsAfterRepeatedCrashes(t *testing.T) {
 	dir := logWithSeries(t, 10)
-	memory.AssumeLimit(4 << 30)
+	debug.SetMemoryLimit(4 << 30)
 	require.NoError(t, replayRecord{Limit: 4 << 30, Crashes: 1}.save(dir))
 	require.NotNil(t, replayEarly(t, dir), "after a crash, the replay must get all memory")
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -67,8 +68,7 @@ func (s *uniqueSeries) At() storage.Series {
 
 // A backup has no memory reservation, so Write must not need more memory for more series.
 func TestWriteMemory(t *testing.T) {
-	memory.AssumeLimit(256 << 20)
-	defer memory.AssumeLimit(0)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
 	liveHeap := func() int64 {
 		runtime.GC()
 		bytes, _ := memory.Live()
