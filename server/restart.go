@@ -40,7 +40,7 @@ func (n restartableNode) Poll(ctx context.Context) (members []maintenance.Restar
 	for _, s := range n.Reporter.PollMembers(ctx) {
 		m := maintenance.RestartMember{
 			ID: s.ID, Role: s.Role, Voter: s.Voter, Restarting: s.Restarting, Repairing: repairAttr.Get(s).Reported(),
-			Lag: s.Lag, Hears: s.Hears, Recovering: s.Recovering, Disk: s.Disk, Err: s.Err,
+			Lag: s.Lag, Recovering: s.Recovering, Disk: s.Disk, Err: s.Err,
 		}
 		if field := maintenance.RestartField.Get(s); field.Reported() {
 			// An undecodable state must not count as available.

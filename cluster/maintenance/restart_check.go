@@ -51,7 +51,6 @@ type RestartMember struct {
 	Repairing  bool          `json:"repairs"`
 	Applied    uint64        `json:"applied_index"`
 	Lag        uint64        `json:"lag"`
-	Hears      string        `json:"hears"`
 	Recovering string        `json:"recovering"`
 	Disk       string        `json:"disk"`
 	Err        string        `json:"err"`
@@ -64,15 +63,10 @@ func (m RestartMember) Reachable() bool { return m.Role != "unreachable" }
 
 // NotReady returns the reason that a reachable member is not ready or has not caught up, or "".
 func (m RestartMember) NotReady() string {
-	switch {
-	case m.State != nil:
-		return m.State.NotReady
-	case m.Hears == "":
-		return "it follows no leader"
-	case m.Lag > MaxRestartLag:
-		return "it is catching up"
+	if m.State == nil {
+		return "it has not reported its state"
 	}
-	return ""
+	return m.State.NotReady
 }
 
 // Unavailable returns the reason that the cluster cannot count on the member m, or "". The reason

@@ -23,7 +23,6 @@ func TestCheck(t *testing.T) {
 		down      = RestartMember{Voter: true, Role: "unreachable"}
 		unready   = RestartMember{Voter: true, State: &RestartState{NotReady: "catching up"}}
 		lowDisk   = RestartMember{Voter: true, Disk: "critical", State: &RestartState{NotReady: "disk full"}}
-		legacy    = RestartMember{Voter: true, Hears: "n1"}
 		announced = RestartMember{Voter: true, State: &RestartState{Announced: true}}
 		nonvoter  = RestartMember{State: &RestartState{}}
 	)
@@ -54,9 +53,7 @@ func TestCheck(t *testing.T) {
 		"unready for low disks":   {[]RestartMember{lowDisk, lowDisk, unready}, ""},
 		"low disk and one down":   {[]RestartMember{lowDisk, lowDisk, down}, "n3 is unreachable"},
 		"low disk while starting": {[]RestartMember{healthy, healthy, {Voter: true, Disk: "low", State: &RestartState{Starting: true}}}, "n3 is starting"},
-		"older release":           {[]RestartMember{healthy, legacy, legacy}, ""},
-		"older release lags":      {[]RestartMember{healthy, legacy, {Voter: true, Hears: "n1", Lag: 10_000}}, "catching up"},
-		"older release stops":     {[]RestartMember{healthy, legacy, {Voter: true, Hears: "n1", Restarting: true}}, "node n3 is restarting"},
+		"other has no state":      {[]RestartMember{healthy, healthy, {Voter: true}}, "has not reported its state"},
 	} {
 		for i := range c.members {
 			c.members[i].ID = fmt.Sprint("n", i+1)

@@ -49,9 +49,6 @@ func (d divergenceCheck) position() []byte {
 // matches reports whether another node's position is consistent with this node's log. If it is not,
 // commonIndex is an index up to which the logs match.
 func (d divergenceCheck) matches(position []byte) (ok bool, commonIndex uint64) {
-	if len(position) != positionBytes {
-		return true, 0
-	}
 	word := func(i int) uint64 { return binary.BigEndian.Uint64(position[8*i:]) }
 	return d.fsm.Terms().Has(word(0), snapshot.Term{Index: word(1), Term: word(2), Sum: word(3)})
 }

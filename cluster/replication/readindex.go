@@ -72,10 +72,6 @@ func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
 	term, _ := r.recovery.Term(r.raft.Term()) // A node that has lost its term sends 0, which confirms nothing.
 	request := readIndexRequest{position: r.divergence.position(), term: term, follower: r.id}
 	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.encode())
-	// Release 0.8.0 accepts only the position.
-	if errors.Is(err, raftnode.ErrTooLarge) {
-		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.position)
-	}
 	switch {
 	case err != nil:
 		return 0, err
@@ -86,7 +82,7 @@ func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
 		r.raft.Transport().LearnCommit(leaderTerm, index)
 		return index, nil
 	}
-	return decodeUint64(b, nil)
+	return 0, fmt.Errorf("response has %d bytes, expected 16", len(b))
 }
 
 // decodeUint64 decodes the 8-byte response of an RPC, or passes on the RPC's error.
@@ -100,15 +96,17 @@ func decodeUint64(b []byte, err error) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// handleReadIndex serves followerRound. The response is the index, followed by the leader's term
-// unless the follower runs 0.8.0.
+// handleReadIndex serves followerRound. The response is the index, followed by the leader's term.
 func (r *readIndexer) handleReadIndex(ctx context.Context, body []byte) ([]byte, error) {
 	if err := r.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
-	request, term := decodeReadIndexRequest(body), r.raft.Term()
+	request, err := decodeReadIndexRequest(body)
+	if err != nil {
+		return nil, err
+	}
+	term := r.raft.Term()
 	var index uint64
-	var err error
 	if request.completesQuorum(r.id, term, r.raft.Voters()) {
 		index, err = r.countRound(r.commitIndex(term))
 	} else {
@@ -126,10 +124,7 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, body []byte) ([]byte,
 		return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
 	}
 	response := binary.BigEndian.AppendUint64(nil, index)
-	if request.follower != "" {
-		response = binary.BigEndian.AppendUint64(response, term)
-	}
-	return response, nil
+	return binary.BigEndian.AppendUint64(response, term), nil
 }
 
 // leaderRound runs one round on the leader:

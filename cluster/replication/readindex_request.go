@@ -5,6 +5,7 @@ package replication
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -13,7 +14,7 @@ import (
 // maxReadIndexRequest leaves ample room for a node ID.
 const maxReadIndexRequest = 16 << 10
 
-// readIndexRequest is a follower's request for a read index. Release 0.8.0 sends only the position.
+// readIndexRequest is a follower's request for a read index.
 type readIndexRequest struct {
 	position []byte // See divergenceCheck.position.
 	term     uint64 // The follower's term after its reads began, or 0 if it has lost its term.
@@ -25,12 +26,12 @@ func (r readIndexRequest) encode() []byte {
 	return append(b, r.follower...)
 }
 
-func decodeReadIndexRequest(b []byte) readIndexRequest {
+func decodeReadIndexRequest(b []byte) (readIndexRequest, error) {
 	if len(b) < positionBytes+8 {
-		return readIndexRequest{position: b}
+		return readIndexRequest{}, fmt.Errorf("read index request has %d bytes, expected at least %d", len(b), positionBytes+8)
 	}
 	position, rest := b[:positionBytes], b[positionBytes:]
-	return readIndexRequest{position: position, term: binary.BigEndian.Uint64(rest), follower: string(rest[8:])}
+	return readIndexRequest{position: position, term: binary.BigEndian.Uint64(rest), follower: string(rest[8:])}, nil
 }
 
 // completesQuorum reports whether the follower and the leader of term are a quorum of the voters in

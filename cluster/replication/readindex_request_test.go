@@ -25,7 +25,6 @@ func TestRequestCompletesQuorum(t *testing.T) {
 		"clone of a leader": {readIndexRequest{term: 7, follower: "leader"}, three, false},
 		"later term":        {readIndexRequest{term: 8, follower: "a"}, three, false},
 		"lost term":         {readIndexRequest{follower: "a"}, three, false},
-		"previous release":  {readIndexRequest{}, three, false},
 	} {
 		require.Equal(t, c.want, c.request.completesQuorum("leader", 7, c.voters), name)
 	}
@@ -34,7 +33,9 @@ func TestRequestCompletesQuorum(t *testing.T) {
 func TestDecodeReadIndexRequest(t *testing.T) {
 	position := bytes.Repeat([]byte{1}, positionBytes)
 	request := readIndexRequest{position: position, term: 7, follower: "a"}
-	require.Equal(t, request, decodeReadIndexRequest(request.encode()))
-	require.Equal(t, readIndexRequest{position: position}, decodeReadIndexRequest(position))
-	require.Zero(t, decodeReadIndexRequest(nil))
+	got, err := decodeReadIndexRequest(request.encode())
+	require.NoError(t, err)
+	require.Equal(t, request, got)
+	_, err = decodeReadIndexRequest(position)
+	require.ErrorContains(t, err, "expected at least")
 }

@@ -126,7 +126,7 @@ func (c *mockCluster) members() (all []member) {
 		if n.id == c.leader {
 			m.Role = "leader"
 		}
-		m.Version, m.Hears, m.Disk = n.running(), c.leader, n.disk
+		m.Version, m.Disk = n.running(), n.disk
 		state := &maintenance.RestartState{Run: n.run(), Announced: n.stopping(), Stopping: n.stopping()}
 		if !n.ready() {
 			state.NotReady, m.Lag = "catching up", 10_000
