@@ -23,7 +23,6 @@ type Targets struct {
 	pools     map[string]*pool
 	counts    TargetCounts
 	former    bool // Whether the FormerMarker has been added.
-	hasStates bool // False for a node of 0.8.0.
 }
 
 // pool holds the targets of a scrape pool, each as a JSON object without its braces.
@@ -64,7 +63,6 @@ func (t *Targets) Add(response []byte) (more bool, err error) {
 				s.decode(&counts.Errors)
 			case "states":
 				s.decode(&states)
-				t.hasStates = true
 			case "former":
 				s.decode(&t.former)
 			default:
@@ -138,12 +136,11 @@ func MergeTargets(nodes []*Targets, keepDropped func(pool string) uint) *Targets
 			p.dropped = append(p.dropped, share.dropped...)
 		}
 	}
-	allHaveStates := !slices.ContainsFunc(nodes, func(node *Targets) bool { return !node.hasStates })
 	for name, p := range all.pools {
 		p.active = withoutRepeats(p.active)
 		filter := nodes[0].filter
 		if filter.CountsOnly {
-			if allHaveStates && len(p.active) > 0 {
+			if len(p.active) > 0 {
 				all.counts.recount(name, p.active, filter)
 			}
 			p.active = nil

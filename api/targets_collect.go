@@ -104,7 +104,6 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 		}
 		return addResponse(ctx, into, status, body)
 	})
-	stream.withMoves = true
 	task.Yield(ctx)
 	c.api.sendOwnTargets(stream)
 	return stream.err
@@ -116,7 +115,7 @@ func (c *collection) fetchFromPeer(ctx context.Context, id string, into collecto
 	requestCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(peerTimeout, func() { cancel(errSilentNode) })
-	header := http.Header{headerTargetFrames: {"1"}, headerTargetMoves: {"1"}, headerTargetShare: {"1"}}
+	header := http.Header{headerTargetMoves: {"1"}, headerTargetShare: {"1"}}
 	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, "/api/v1"+c.url.Path+"?"+c.url.RawQuery, header, nil)
 	silence.Stop()
 	if err == nil {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -84,33 +83,15 @@ func TestMovingTargetIsListedOnce(t *testing.T) {
 }
 
 func TestMovingTargetIsCountedOnce(t *testing.T) {
-	for _, peerSends := range []string{
-		`{"activeTargetCounts":{},"states":{}}`,
-		`{"activeTargetCounts":{"j":{"down":1}}}`, // 0.8.0 does not say which target it has.
-	} {
-		i := newInstance(t, func(cfg *api.Config) {
-			peers := map[string]http.HandlerFunc{"b": respondWith(map[string]string{"/api/v1/targets": peerSends})}
-			cfg.Cluster, cfg.Scraper = clusterOf(fakePeers{cfg.Cluster.Node.(*node), peers}), &fakeScraper{recent: []*scrape.Target{failedTarget("", time.Now())}}
-		})
-		var got struct {
-			Data struct{ ActiveTargetCounts map[string]map[string]int }
-		}
-		require.NoError(t, json.Unmarshal([]byte(i.get("/api/v1/targets?countsOnly=true").text), &got))
-		require.Equal(t, 1, got.Data.ActiveTargetCounts["j"]["down"], peerSends)
+	i := newInstance(t, func(cfg *api.Config) {
+		peers := map[string]http.HandlerFunc{"b": respondWith(map[string]string{"/api/v1/targets": `{"activeTargetCounts":{},"states":{}}`})}
+		cfg.Cluster, cfg.Scraper = clusterOf(fakePeers{cfg.Cluster.Node.(*node), peers}), &fakeScraper{recent: []*scrape.Target{failedTarget("", time.Now())}}
+	})
+	var got struct {
+		Data struct{ ActiveTargetCounts map[string]map[string]int }
 	}
-}
-
-// 0.8.0 concatenates the lists of all nodes.
-func TestFormerTargetsAreSentOnlyOnRequest(t *testing.T) {
-	i := newInstance(t, func(c *api.Config) { c.Scraper = &fakeScraper{recent: []*scrape.Target{failedTarget("", time.Now())}} })
-	resp, err := i.node.AskPeer(t.Context(), i.node.ID(), http.MethodGet, "/api/v1/targets", nil, nil)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	frames, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	require.Contains(t, string(frames), `"activeTargets":[]`)
-	require.NotContains(t, string(frames), "refused")
-	require.NotContains(t, string(frames), "share of")
+	require.NoError(t, json.Unmarshal([]byte(i.get("/api/v1/targets?countsOnly=true").text), &got))
+	require.Equal(t, 1, got.Data.ActiveTargetCounts["j"]["down"])
 }
 
 func TestPeersSendTheirSharesWithTheList(t *testing.T) {

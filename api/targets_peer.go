@@ -13,16 +13,11 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// headerTargetFrames asks a node for a response of FrameContentType. Only 0.8.0 needs it.
-const headerTargetFrames = "X-Deucalion-Target-Frames"
-
-// headerTargetShare asks a node to end its list with a frame with statusShare. 0.8.0 neither asks
-// nor sends one.
-const headerTargetShare = "X-Deucalion-Target-Share"
-
-// headerTargetMoves asks a node to add the targets that have just left it. 0.8.0 does not ask, because
-// it would list them twice.
-const headerTargetMoves = "X-Deucalion-Target-Moves"
+// 0.9.0 sends its share, and the targets that have just left it, only if a request has these headers.
+const (
+	headerTargetShare = "X-Deucalion-Target-Share"
+	headerTargetMoves = "X-Deucalion-Target-Moves"
+)
 
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
 type targetBatchKey struct{}
@@ -39,11 +34,10 @@ func (a *API) ownTargets() http.Handler {
 		_ = control.SetWriteDeadline(time.Now().Add(listTimeout)) // Fails only without a connection.
 		_ = control.Flush()
 		stream := a.newTargetStream(r.Context(), r.URL, func(frame *FrameWriter) error { return frame.Send(w) })
-		stream.withMoves = r.Header.Get(headerTargetMoves) != ""
 		start := time.Now()
 		a.sendOwnTargets(stream)
 		pool, listsTargets := listedPool(r.URL)
-		if listsTargets && r.Header.Get(headerTargetShare) != "" {
+		if listsTargets {
 			stream.sendShare(a.cfg.Scraper.Share(start, pool))
 		}
 		if stream.err == nil {
@@ -54,12 +48,11 @@ func (a *API) ownTargets() http.Handler {
 
 // targetStream sends the frames of one response. After an error, it sends nothing.
 type targetStream struct {
-	r         *http.Request
-	stock     http.Handler
-	withMoves bool // See headerTargetMoves.
-	frames    FrameWriter
-	send      func(*FrameWriter) error
-	err       error
+	r      *http.Request
+	stock  http.Handler
+	frames FrameWriter
+	send   func(*FrameWriter) error
+	err    error
 }
 
 // newTargetStream drops the headers of the request, so that Prometheus's handlers write plain JSON.
@@ -133,7 +126,7 @@ func (a *API) sendTargetList(s *targetStream) {
 		s.sendData(DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
 	}
 	send(current)
-	if s.withMoves && len(former.active) > 0 {
+	if len(former.active) > 0 {
 		s.sendData(FormerMarker)
 		send(former)
 	}
