@@ -179,7 +179,6 @@ type (
 		Isolated     bool   `json:"isolated,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
 		SourcesHash  string `json:"sources_hash,omitempty"`
-		MakesUp      bool   `json:"makes_up,omitempty"`
 		Spreads      bool   `json:"spreads,omitempty"`
 	}
 

@@ -475,7 +475,6 @@
                                               isolated: {type: boolean, description: Set while the node hears from no majority of the voters.}
                                               jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
                                               sources_hash: {type: string, description: Hash of the labels and URLs of the targets of the node.}
-                                              makes_up: {type: boolean, description: Whether the node runs missed scrapes late.}
                                               spreads: {type: boolean, description: Set if the node is configured to divide the targets among all nodes.}
                                           settings:
                                             type: object

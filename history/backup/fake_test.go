@@ -65,7 +65,6 @@ type fakeCluster struct {
 	maxImports       int // Further imports fail, unless it is 0.
 
 	retention, majorityRetention string
-	flags                        map[string]string
 	bucketFault                  string // The state of all blocks in the bucket, unless they are intact.
 	tempDir                      string
 	report                       imports.Report
@@ -157,10 +156,6 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case "query_exemplars":
 		data = []any{}
-	case "flags":
-		if c.flags != nil {
-			data = c.flags
-		}
 	case "blocks":
 		listed, err := bucket.DecodeBlocks(c.LongTerm.Blocks)
 		assert.NoError(c.t, err)

@@ -220,15 +220,13 @@ func TestLongTermStorageElsewhere(t *testing.T) {
 func TestDefaultRetentionIsNoDecision(t *testing.T) {
 	for _, c := range []struct {
 		source time.Duration
-		flag   string
-		inFile bool
+		chosen bool
 		fails  bool
 	}{
-		{expiry.Forever, "0s", false, true},
-		{0, "0s", false, true},
-		{expiry.Forever, "15d", false, false},
-		{expiry.Forever, "0s", true, false},
-		{imports.DefaultRetention, "0s", false, false},
+		{expiry.Forever, false, true},
+		{0, false, true},
+		{expiry.Forever, true, false},
+		{imports.DefaultRetention, false, false},
 	} {
 		s := newSource(t, samples{"old": {1}})
 		s.Retention = &client.Retention{Longest: c.source}
@@ -236,8 +234,8 @@ func TestDefaultRetentionIsNoDecision(t *testing.T) {
 		recent := time.Now().Add(-24*time.Hour).UnixMilli() / compaction.Partition
 		s.upload(int(recent), samples{"recent": {recent * 120}}, nil)
 		target := newCluster(t, "new", "eu")
-		target.retention, target.flags = "15d", map[string]string{"storage.tsdb.retention.time": c.flag}
-		target.RetentionChosen = c.inFile
+		target.retention = "15d"
+		target.RetentionChosen = c.chosen
 		if c.fails {
 			require.ErrorContains(t, target.restore(s.bucket, Restore{}), "default retention")
 			require.Zero(t, target.imports)

@@ -60,15 +60,5 @@ func ReadLimits(ctx context.Context, base Endpoint, h *History) (imports.Limits,
 	if h.RetentionPending {
 		l.Local = imports.DefaultRetention
 	}
-	if !l.IsDefault() {
-		return l, nil
-	}
-	// A node of release 0.8.0 shows a chosen retention only in its flags.
-	flags, err := Get[map[string]string](ctx, base, "api/v1/status/flags", nil)
-	if err != nil {
-		return l, err
-	}
-	chosen, _ := model.ParseDuration((*flags)[retentionTimeFlag]) // 0 if it is unset.
-	l.Chosen = time.Duration(chosen) == imports.DefaultRetention
 	return l, nil
 }

@@ -33,8 +33,6 @@ type scrapeState struct {
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
 	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
-	// ScrapesLate is always true. Without it, 0.8.0 would not ask the node at takeoverPath.
-	ScrapesLate bool `json:"makes_up,omitempty"`
 }
 
 // declinedPath is the peer endpoint that serves the keys of the targets that a node declines.
@@ -60,7 +58,7 @@ func (s *Scraper) state() scrapeState {
 	jobsHash, _ := s.jobsHash.Load().(string)
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
-		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, ScrapesLate: true,
+		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader,
 		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
 	}
 }

@@ -60,7 +60,10 @@ var changedDefaults = map[string]string{}
 
 // withdrawn lists the released names that were removed on purpose, as TestSurface would report
 // them. Each needs a line in the changelog.
-var withdrawn = []string{}
+var withdrawn = []string{
+	"JSON of GET /cluster: .data.nodes[].scrape_state.makes_up bool",
+	"JSON of schema of /cluster: .data.nodes[].scrape_state.makes_up boolean",
+}
 
 // startSurfaceNode starts a node that uses most features, and returns a function that collects the
 // node's current surface.

@@ -33,8 +33,6 @@ released charts accepted them. A parent chart sets "global", and often "enabled"
 {{- define "deucalion.unknownValues" -}}
 {{- $known := .Files.Get "files/defaults.json" | fromJson -}}
 {{- $_ := set $known.resources "claims" list -}}
-{{- /* "--reuse-values" keeps this default of the chart of 0.8.0. */ -}}
-{{- $_ = set $known.service "selectByInstance" true -}}
 {{- $unknown := list -}}
 {{- range $key, $value := omit .Values "global" "enabled" -}}
   {{- $default := index $known $key -}}

@@ -58,7 +58,7 @@ func (id ID) String() string { return fmt.Sprintf("group %q in namespace %q", id
 // Group is a rule group. Its JSON encoding is part of the log, snapshot and backup formats.
 //
 // Parsing copies a group's labels to each of its rules. Only the YAML and the stored record tell
-// the two kinds apart, because 0.8.0 rejects a request or a backup with an unknown JSON field.
+// the two kinds apart, because a node rejects a request or a backup with an unknown JSON field.
 type Group struct {
 	ID
 	Interval    model.Duration  `json:"interval,omitempty"`

@@ -66,7 +66,6 @@ func TestEffectOfValues(t *testing.T) {
 		{"service: {type: NodePort, port: 80, nodePort: 30080}", "Service m/spec ports", "[{name: http, port: 80, targetPort: http, nodePort: 30080}]"},
 		{"service: {sessionAffinity: ClientIP}", "Service m/spec sessionAffinity", "ClientIP"},
 		{"service: {annotations: {a: b}}", "Service m/metadata annotations", "{a: b}"},
-		{"service: {selectByInstance: false}", "Service m-nodes/spec selector", nodes},
 		{"image: {repository: 'r:5000/d', tag: a}", pod + "containers 0 image", "r:5000/d:a"},
 		{"image: {repository: 'r/d:1.0@sha256', tag: a}", pod + "containers 0 image", "r/d:1.0@sha256:a"},
 		{"ingress: {enabled: true, hosts: ['*.a']}", "Ingress m/spec rules 0 host", "'*.a'"},
