@@ -262,7 +262,7 @@ export interface Cluster {
   cluster_id: string;
   level: number;
   /** Set while the log format level is held so that an upgrade can be undone. */
-  held_upgrade?: { level: number; until: string; release?: string };
+  held_upgrade?: { level: number; until: string; release: string };
   voters: number;
   reachable_voters: number;
   /** The number of additional voters that can fail without losing quorum. */

@@ -39,8 +39,6 @@ func backupCommand(stdout, stderr io.Writer) cli.Job {
 		"On by default, unless --to is that bucket. --no-self-contained turns it off.").SetValue(cli.OptionalBool(&o.selfContained))
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
-	// The role backup may not read the cluster status, so client.ReadHistory checks the release.
-	node.options.CheckRelease = false
 	return cli.Job{App: app, Node: node, Action: "making a backup", Work: abandonIfHung(func(ctx context.Context) error {
 		if o.keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")

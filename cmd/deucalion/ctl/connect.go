@@ -50,8 +50,6 @@ type ConnectOptions struct {
 	Insecure bool
 	// Direct ignores the proxy environment variables and does not follow redirects.
 	Direct bool
-	// CheckRelease makes API calls fail with client.ErrOldRelease if the cluster is too old.
-	CheckRelease bool
 }
 
 // Server is a server and the client that calls it.
@@ -87,9 +85,6 @@ func Connect(o ConnectOptions) (*Server, error) {
 	s := nodes[0]
 	if len(nodes) > 1 {
 		s = newFailover(nodes, o.Warn)
-	}
-	if o.CheckRelease {
-		s.Client.Transport = &releaseCheck{next: s.Client.Transport}
 	}
 	return s, nil
 }

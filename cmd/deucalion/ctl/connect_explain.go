@@ -43,8 +43,6 @@ func (s *Server) Explain(err error) error {
 		remedy  string
 	)
 	switch {
-	case errors.Is(err, client.ErrOldRelease):
-		return client.ErrOldRelease
 	case errors.As(err, new(*failoverError)): // It has a remedy for each node.
 		return errors.New(withoutRequest(err))
 	case errors.As(err, &status):

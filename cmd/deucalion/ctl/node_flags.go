@@ -42,7 +42,7 @@ type nodeFlags struct {
 
 // addNodeFlags adds --url and --http.config.file to a command that calls the API of a node.
 func addNodeFlags(app *kingpin.Application) *nodeFlags {
-	n := &nodeFlags{options: ConnectOptions{CheckRelease: true}}
+	n := &nodeFlags{}
 	n.add(app, "Address of any node of the cluster, as [http[s]://]HOST[:PORT][/PREFIX]. Separate several with commas to fail over between them.", "localhost:9090")
 	return n
 }

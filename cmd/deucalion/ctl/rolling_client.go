@@ -117,9 +117,6 @@ func (c *RollingClient) bestStatus(ctx context.Context) (best status, _ error) {
 		if err == nil && s.Leader != "" {
 			return s, nil
 		}
-		if errors.Is(err, client.ErrOldRelease) {
-			return s, err
-		}
 		if err == nil {
 			best = s
 		}

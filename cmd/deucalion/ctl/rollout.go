@@ -40,8 +40,8 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 		cancel()
 		var response *client.StatusError
 		isRefused := errors.As(err, &response) && response.Code < http.StatusInternalServerError
-		if isRefused || errors.Is(err, client.ErrOldRelease) {
-			return nil, err // Credentials, the URL or the release are wrong.
+		if isRefused {
+			return nil, err // The credentials or the URL are wrong.
 		}
 		if err == nil {
 			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))

@@ -50,7 +50,6 @@ func TestAwaitAgreement(t *testing.T) {
 		"node starts":       {nil, &client.StatusError{Code: http.StatusServiceUnavailable}, time.Minute, "", 30 * time.Second},
 		"node stays down":   {nil, errors.New("connection refused"), time.Second, "connection refused", time.Second},
 		"wrong password":    {nil, fmt.Errorf("denied: %w", &client.StatusError{Code: http.StatusUnauthorized}), time.Minute, "denied", 0},
-		"older release":     {nil, client.ErrOldRelease, time.Minute, "needs a full stop", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

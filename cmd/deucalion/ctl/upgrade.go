@@ -4,7 +4,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -60,6 +59,6 @@ func printVersions(w io.Writer, a *api.ClusterStatus) {
 	}
 	if held := a.HeldUpgrade; held != nil {
 		fmt.Fprintf(w, "the level is held, so the cluster can go back to %s until %s; deucalion confirm-upgrade raises it to %d now\n",
-			cmp.Or(held.Release, "the previous release"), held.Until.UTC().Format(time.RFC3339), held.Level)
+			held.Release, held.Until.UTC().Format(time.RFC3339), held.Level)
 	}
 }

@@ -143,7 +143,7 @@ function HeldUpgrade({ cluster: { level, held_upgrade: held } }: { cluster: Clus
   return (
     <p>
       <Badge tone="info">upgrade not confirmed</Badge> The log format level is held at {level}, so the cluster can go back to{' '}
-      {held.release ?? 'the previous release'} until <Time at={held.until} />. To raise it to {held.level} now, and turn on the features that need it, run{' '}
+      {held.release} until <Time at={held.until} />. To raise it to {held.level} now, and turn on the features that need it, run{' '}
       <span class="mono">deucalion confirm-upgrade</span>.
     </p>
   );
