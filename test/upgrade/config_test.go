@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,9 +51,7 @@ func testRecordedConfig(t *testing.T, release string) {
 	require.NoError(t, os.Rename(filepath.Join(all, n.Name), n.Dir))
 	require.FileExists(t, filepath.Join(n.Dir, "pushed-config/current/token"))
 	start(t, n)
-	if !strings.Contains(release, "no-secrets") { // It has today's level.
-		requireHeldLevel(t, n)
-	}
+	requireHeldLevel(t, n)
 	awaitJobs(t, n, "second")
 	require.JSONEq(t, string(history), runCommand(t, "config", "history", "--url="+n.Addr, "--output=json"))
 	runCommand(t, "config", "rollback", "--url="+n.Addr)

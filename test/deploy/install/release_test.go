@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/test/framework"
 )
 
@@ -52,13 +53,13 @@ func testUpgradeWithoutInit(t *testing.T, image string) {
 		return script + "deucalion restart"
 	}
 
-	// This is the step from the upgrade notes for a cluster that has senders.
-	s.run(t, `for node in $NODES; do
-		ssh -n "$node" sudo sed -i "'s/--web.enable-lifecycle/& --web.enable-remote-write-receiver/'" /etc/default/deucalion
-	done`)
 	s.restartUnnoticed(t, "upgrade", install("deucalion-new.deb"))
 	s.requireVersion(t, version)
-	s.workstation.await(t, s.profile+commands[1], "confirm-upgrade")
+	if entry.Level > entry.LevelPreviousRelease {
+		s.workstation.await(t, s.profile+commands[1], "confirm-upgrade")
+	} else {
+		s.run(t, commands[1])
+	}
 	written := s.timestamps(t, s.nodes[0], "upgrade")
 
 	s.restartUnnoticed(t, "downgrade", install("deucalion-old.deb"))
@@ -109,6 +110,8 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 func (s *site) installWithoutInit(t *testing.T) {
 	t.Helper()
 	guide := releasedFile(t, "42de8e7b", "docs/how-to/"+installGuide)
+	// That version had the receiver on by default.
+	guide = strings.Replace(guide, "--web.enable-lifecycle", "--web.enable-lifecycle --web.enable-remote-write-receiver", 1)
 	s.profile, s.credentials = blocksIn(t, guide, "Name the machines")[0], "."
 	s.workstation.upload(t, os.Getenv("DEUCALION_RELEASED_PACKAGE"), "deucalion-cluster/deucalion.deb")
 	s.run(t, "cat >haproxy.cfg <<'END'\n"+releasedFile(t, "42de8e7b", "deploy/compose/haproxy.cfg")+"END")

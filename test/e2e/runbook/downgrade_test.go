@@ -50,11 +50,16 @@ func TestRevertUpgrade(t *testing.T) {
 	s.bin = previous
 	harness.AwaitLevel(t, entry.Level, nodes[0].Server)
 	s.requireSamples(nodes...)
-	install(previous, nodes[0])
-	require.NoError(t, nodes[0].Start())
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
-	require.ErrorIs(t, nodes[0].WaitReady(ctx), local.ErrExited)
+	if entry.Level > entry.LevelPreviousRelease {
+		install(previous, nodes[0])
+		require.NoError(t, nodes[0].Start())
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		require.ErrorIs(t, nodes[0].WaitReady(ctx), local.ErrExited)
+	} else { // This version adds no level, so the confirmation changes nothing.
+		rollOut(previous, nodes[0])
+		s.requireSamples(nodes...)
+	}
 
 	s.destroy(nodes...)
 	s.want = backedUp
