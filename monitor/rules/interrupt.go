@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -83,7 +84,10 @@ func (t *term) runQuery(ctx context.Context, source storage.Queryable, text stri
 	var err error
 	done := make(chan struct{})
 	query := rules.EngineQueryFunc(t.ruler.opts.Engine, source)
-	t.ruler.queries.Go(func() { result, err = query(seriesutil.WithFlags(ctx, seriesutil.WarningsIgnored), text, at) }, done)
+	t.ruler.queries.Go(func() {
+		defer panics.AsError(&err) // Prometheus's engine recovers only in its evaluator, and not in Select.
+		result, err = query(seriesutil.WithFlags(ctx, seriesutil.WarningsIgnored), text, at)
+	}, done)
 	select {
 	case <-done:
 	case <-ctx.Done():

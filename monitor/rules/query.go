@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 
+	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -20,8 +21,9 @@ import (
 type queryCache map[string]promql.Vector
 
 // query implements rules.QueryFunc. The first query with a rule's context is the rule's expression.
-// Later ones come from its templates.
-func (t *term) query(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
+// Later ones come from its templates. A panic only fails the rule, and Prometheus logs its stack.
+func (t *term) query(ctx context.Context, text string, at time.Time) (_ promql.Vector, err error) {
+	defer panics.AsError(&err)
 	e := ctx.Value(evaluationKey{}).(*evaluation)
 	cache, started := e.queryCaches.LoadOrStore(ctx, queryCache{})
 	if started {
