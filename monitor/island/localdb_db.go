@@ -81,6 +81,7 @@ type DB struct {
 	parts       atomic.Pointer[parts] // Replaced only while upkeep is held.
 	mergedFrom  atomic.Int64
 	isUnread    atomic.Bool                 // Whether the disk has samples that are not among the parts.
+	isClosing   atomic.Bool                 // Whether the store waits for its last queriers.
 	writeFailed atomic.Bool                 // Whether a write to the log has failed since the last Maintain.
 	refused     atomic.Int64                // The fewest new series that a refused write has wanted.
 	returning   atomic.Pointer[seriesUsage] // See expectReturn.

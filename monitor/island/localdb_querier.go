@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // heldChunks is the value of querier.Source.Held. It covers a window for most series.
@@ -42,7 +44,30 @@ func (p *parts) bounds() (mint, maxt int64) {
 func (db *DB) Querier(mint, maxt int64) (storage.Querier, error) {
 	db.opening.RLock()
 	defer db.opening.RUnlock()
-	return db.parts.Load().querier(mint, maxt)
+	p := db.parts.Load()
+	q, err := p.querier(mint, maxt)
+	if err != nil {
+		return nil, err
+	}
+	return querylimit.Pinning(q, pinnedParts{db, p}), nil
+}
+
+// pinnedParts is the blocks and tables that a querier may keep.
+type pinnedParts struct {
+	db     *DB
+	opened *parts
+}
+
+// BlocksWrites implements querylimit.Pinned. No scrape waits for the memory of a table.
+func (pinnedParts) BlocksWrites() (generation uint32, blocks bool) { return 0, false }
+
+// BlocksCleanup implements querylimit.Pinned. The upkeep waits for the queriers of a removed block,
+// and the node cannot enter island mode while it waits for those of a merged store.
+func (p pinnedParts) BlocksCleanup() bool {
+	current := p.db.parts.Load()
+	keepsBlock := slices.ContainsFunc(p.opened.blocks, func(b *block) bool { return !slices.Contains(current.blocks, b) })
+	keepsTable := slices.ContainsFunc(p.opened.tables, func(t *table) bool { return !slices.Contains(current.tables, t) })
+	return keepsBlock || keepsTable || p.db.isClosing.Load()
 }
 
 type dbQuerier struct {

@@ -147,6 +147,7 @@ func (s *store) drain() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
+	s.db.isClosing.Store(true)
 	s.users.Wait()
 }
 

@@ -1,0 +1,68 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/storage/querylimit"
+)
+
+func TestSlowClientDoesNotKeepAMergedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := querylimit.New(querylimit.Options{Logger: slog.New(slog.DiscardHandler)})
+		defer budget.Close()
+		i := activeIsland(t, 8<<20)
+		s := i.store.Load()
+		write(t, s, "a", 1)
+		ctx, read := budget.Begin(t.Context(), querylimit.KindExport, "")
+		defer read.End()
+		q, err := i.Source().Querier(0, math.MaxInt64)
+		require.NoError(t, err)
+		q.Select(ctx, true, nil, AllSeries)
+		read.BeginWrite()
+		context.AfterFunc(ctx, func() { assert.NoError(t, q.Close()) })
+		time.Sleep(time.Hour)
+		require.NoError(t, read.Err())
+
+		go s.drain()
+		time.Sleep(time.Second)
+		require.Error(t, read.Err())
+	})
+}
+
+func TestSlowClientDoesNotStopTheUpkeep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := querylimit.New(querylimit.Options{Logger: slog.New(slog.DiscardHandler)})
+		defer budget.Close()
+		d := newTestDB(t, 2*testMinFree)
+		for range 3 {
+			d.scrape(time.Now().UnixMilli())
+			d.crash() // The restart writes a block.
+			require.NoError(t, d.Maintain(t.Context()))
+			time.Sleep(Window)
+		}
+		limited, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		ctx, read := budget.Begin(limited, querylimit.KindExport, "")
+		defer read.End()
+		q, err := d.Querier(0, math.MaxInt64)
+		require.NoError(t, err)
+		q.Select(ctx, true, nil, AllSeries)
+		read.BeginWrite()
+		context.AfterFunc(ctx, func() { assert.NoError(t, q.Close()) })
+
+		d.SetMergedFrom(0)
+		require.NoError(t, d.Maintain(t.Context()))
+		require.ErrorContains(t, read.Err(), "obsolete files")
+	})
+}
