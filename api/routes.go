@@ -71,6 +71,9 @@ func (a *API) routes() (http.Handler, error) {
 		if slices.Contains(statusRoutes, name) {
 			h = withPooledGzip(h)
 		}
+		if slices.Contains(labelRoutes, name) && name != "/series" {
+			h = a.withLookback(h)
+		}
 		if slices.Contains(readRoutes, name) {
 			h = a.read("/api/v1"+name, metricUsage{a}.recordLookups(name, h))
 		}
