@@ -31,22 +31,11 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 		}
 		ctx, recorded := a.recordRequest(ctx, r, kind, query, read)
 		defer recorded.End()
-		guard := newStallGuard(ctx, w)
-		if kind == exportRoute { // It must report a cancellation, or its client would resume.
-			guard = newStallGuard(r.Context(), w)
-		}
+		guard := newReadGuard(ctx, w, kind)
 		defer guard.close()
 		response := newCancelWriter(guard, recorded)
 		defer response.finish()
-		if kind == "/api/v1/read" { // Its clients may pause a stream, which holds little memory.
-			response.ResponseWriter = w
-			stop := context.AfterFunc(ctx, func() {
-				if recorded.Canceled() && response.started.Load() {
-					guard.disconnect()
-				}
-			})
-			defer stop()
-		}
+		defer a.abortOnPanic(r, response)
 		var task *querylimit.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
 			ctx, task = a.schedule(ctx, read)
@@ -54,6 +43,22 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 		}
 		next(&admissionStatusWriter{response, read, task}, r.WithContext(ctx))
 	}
+}
+
+// abortOnPanic breaks the connection after a panic in the middle of a response, which would
+// otherwise end properly and could look complete. It must be deferred directly.
+func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
+	if !response.started.Load() {
+		return
+	}
+	p := recover()
+	if p == nil {
+		return
+	}
+	if p != http.ErrAbortHandler {
+		a.logPanic(r, p)
+	}
+	panic(http.ErrAbortHandler)
 }
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no

@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-const exportRoute = "/api/v1/export"
+const exportRoute = querylimit.KindExport
 
 // exportRequest selects the samples to export. Those up to the given position are left out, so that a
 // client can resume on any node.
@@ -88,6 +88,9 @@ func (a *API) writeExport(ctx context.Context, e exportRequest, out *exportWrite
 	set := seriesutil.MergeSets(querier.Overlay, sets...)
 	var it chunkenc.Iterator
 	for set.Next() {
+		if ctx.Err() != nil { // A resumed export may skip many series without a write.
+			return context.Cause(ctx)
+		}
 		series, from := set.At(), e.mint
 		order := labels.Compare(series.Labels(), e.after)
 		switch {

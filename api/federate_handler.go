@@ -101,6 +101,7 @@ func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err = errors.Join(err, out.flush()); err != nil {
 		h.failed.Inc()
 		h.cfg.Logger.Error("Federation failed", "err", err)
+		panic(http.ErrAbortHandler) // The scraper would take the missing series for ended.
 	}
 }
 

@@ -43,12 +43,17 @@ func (a *API) recoverPanics(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler { // The handler is aborting the response on purpose.
 				panic(p)
 			}
-			a.logger.Error("Panic while serving a request",
-				"client", r.RemoteAddr, "url", r.URL.String(), "err", p, "stack", string(debug.Stack()))
+			a.logPanic(r, p)
 			http.Error(w, "internal error", http.StatusInternalServerError)
 		}()
 		next.ServeHTTP(w, r)
 	})
+}
+
+// logPanic must be called by the deferred function that has recovered p.
+func (a *API) logPanic(r *http.Request, p any) {
+	a.logger.Error("Panic while serving a request",
+		"client", r.RemoteAddr, "url", r.URL.String(), "err", p, "stack", string(debug.Stack()))
 }
 
 // withPath records the request path for the query log, before any prefix is stripped.

@@ -28,6 +28,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
+const remoteReadRoute = "/api/v1/read"
+
 // RemoteReadLimits holds the values of Prometheus's storage.remote.read-* flags. For Samples and
 // Concurrency, 0 means no limit.
 type RemoteReadLimits struct {
@@ -80,7 +82,7 @@ func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
 		respondPlainError(w, badData(err))
 		return
 	}
-	h.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
+	h.withAdmission(remoteReadRoute, func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
 		if err := h.respond(w, r, request); err != nil {
 			classified, _ := errors.AsType[apiError](err)
 			http.Error(w, err.Error(), cmp.Or(classified.code, http.StatusInternalServerError))
@@ -91,7 +93,9 @@ func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
 // respond returns an error only if it has not begun the response.
 func (h *remoteRead) respond(w http.ResponseWriter, r *http.Request, request *prompb.ReadRequest) error {
 	began := time.Now()
+	dequeue := querylimit.FromContext(r.Context()).QueueBehind(remoteReadRoute)
 	err := querystats.TakeSlot(r.Context(), h.slots)
+	dequeue()
 	h.slotWait.Observe(time.Since(began).Seconds())
 	if err != nil {
 		return err
@@ -111,7 +115,7 @@ func (h *remoteRead) respond(w http.ResponseWriter, r *http.Request, request *pr
 
 func (h *remoteRead) respondWithChunks(w http.ResponseWriter, r *http.Request, queries []*prompb.Query) error {
 	w.Header().Set("Content-Type", "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")
-	out := &frameBuffer{buffer: bufio.NewWriterSize(w, 32<<10)}
+	out := &frameBuffer{ctx: r.Context(), buffer: bufio.NewWriterSize(w, 32<<10)}
 	frames := remote.NewChunkedWriter(out, out)
 	for i, q := range queries {
 		err := h.streamChunks(r, frames, i, q)
@@ -159,11 +163,15 @@ func readHints(h *prompb.ReadHints) *storage.SelectHints {
 
 // frameBuffer joins frames, because a system call for each costs more than reading its chunks.
 type frameBuffer struct {
+	ctx     context.Context
 	buffer  *bufio.Writer
 	started bool
 }
 
 func (b *frameBuffer) Write(p []byte) (int, error) {
+	if b.ctx.Err() != nil { // Local storage does not check ctx between series.
+		return 0, context.Cause(b.ctx)
+	}
 	b.started = true
 	return b.buffer.Write(p)
 }

@@ -34,6 +34,7 @@ func TestStallGuard(t *testing.T) {
 		"stalled client": {2 * stallTimeout, time.Hour, stallTimeout, os.ErrDeadlineExceeded},
 		"aborted read":   {stallTimeout / 2, time.Second, time.Second, os.ErrDeadlineExceeded},
 		"error response": {time.Second, 0, 4 * time.Second, nil},
+		"late abort":     {stallTimeout * 2 / 3, 0, stallTimeout, os.ErrDeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			server, client := net.Pipe()
