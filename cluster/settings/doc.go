@@ -12,6 +12,9 @@
 // decides on the hashes, and on which nodes inherit a hash or a value. The other files gather the
 // votes and write the outcome, which includes the log format level after an upgrade.
 //
+// After an outage, the out-of-order window in effect is wider than the elected one for a while
+// (outage_window.go). Votes and differences concern only the elected window.
+//
 // Invariants:
 //
 //   - A value takes effect only through the log, so all nodes change it at the same index.
@@ -19,6 +22,7 @@
 //     cluster without a majority takes its first leader's values.
 //   - A new or wiped node inherits the values in effect, and has no vote on those in which it
 //     differs while a voter that has them remains.
+//   - No samples enter the log after an outage until the window has been widened.
 //   - This package never changes a cluster ID that is set, and never lowers the log format level.
 //   - Each kind of proposal is made on the goroutine of one leader task, so that one based on an
 //     older configuration cannot overtake a newer one. A reload triggers those tasks.

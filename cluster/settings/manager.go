@@ -76,6 +76,7 @@ type Manager struct {
 
 	volume      *dataVolume
 	poller      *poller
+	window      *outageWindow
 	replicator  *replicator
 	config      *configRollout
 	inheritance *inheritanceRecorder
@@ -95,9 +96,10 @@ func New(c Config) *Manager {
 		configured: c.Settings, retention: m.volume.resolvePercentage(c.Retention),
 		volume: m.volume.largest, directoryID: c.DirectoryID, inheritance: cache,
 	}
+	m.window = newOutageWindow(c)
 	m.replicator = &replicator{
 		identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
-		poller: m.poller, requests: c.Requests, leadership: c.Leadership, logger: c.Logger,
+		poller: m.poller, window: m.window, requests: c.Requests, leadership: c.Leadership, logger: c.Logger,
 		hold: &levelHold{fsm: c.FSM, levels: c.Levels, clock: c.Clock, put: put, logger: c.Logger},
 	}
 	m.config = &configRollout{
@@ -114,6 +116,7 @@ func New(c Config) *Manager {
 	}
 	// A reload runs this task first, because the others count the votes that it determines.
 	c.Leadership.AddReviewTask("inheritance", m.inheritance.reconcile)
+	c.Requests.CheckEntries(m.window.checkEntry)
 	c.Conditions.AddHealthCheck(health.BucketAccess, m.poller.checkBucketConfigured)
 
 	transport.HandleJSON(calls, callConfig, m.config.handleReport)
@@ -145,6 +148,7 @@ func (m *Manager) publishAttributes(c Config) {
 func (m *Manager) Start() {
 	m.leadership.AddReviewTask(settingsTask, m.replicator.reconcile)
 	m.leadership.AddReviewTask("configuration", m.config.commit)
+	m.leadership.WhileLeading(m.window.widenOnDemand)
 	m.life.Go(m.config.followState)
 	m.life.Go(m.config.followPeers)
 	m.life.Go(m.watchVolumeSize)

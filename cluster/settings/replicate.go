@@ -82,6 +82,7 @@ type replicator struct {
 	network  *raftnode.Network
 	peers    *peers.Table
 	poller   *poller
+	window   *outageWindow
 	hold     *levelHold
 	requests *replication.Path
 	logger   *slog.Logger
@@ -165,18 +166,21 @@ func (s *replicator) replicate(ctx context.Context, level uint32) error {
 		s.inDoubt = false
 	}
 	have := s.fsm.Settings()
-	want, err := s.desired(have, s.poller.cachedReports(), level)
-	if err != nil || want == have {
-		return err
+	// Samples wait for the wider window, so it must not depend on the reports of the voters.
+	want, pollErr := s.desired(have, s.poller.cachedReports(), level)
+	want = s.window.adjust(want)
+	if want == have {
+		return pollErr
 	}
+	s.window.logChange(have, want)
 	s.logger.Info("Proposing new cluster-wide settings", "settings", fmt.Sprintf("%+v", want))
-	_, err = s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(want))
+	_, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(want))
 	s.inDoubt = err != nil && want.MinVersion > have.MinVersion
-	return err
+	return cmp.Or(err, pollErr)
 }
 
 // desired returns the settings that should replace have, given fresh reports of the other nodes. It
-// returns raftnode.ErrNotLeader if no quorum has responded, so that callers retry.
+// returns have and raftnode.ErrNotLeader if no quorum has responded, so that callers retry.
 func (s *replicator) desired(have entry.Settings, fresh map[string]peers.Report, level uint32) (entry.Settings, error) {
 	want := have
 	want.MinVersion = max(have.MinVersion, level)

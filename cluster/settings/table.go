@@ -125,7 +125,8 @@ var table = []setting{
 		fields: func(v Values) object { return object{"out_of_order_window_ns": v.OutOfOrderWindow} },
 		format: func(v Values) string { return model.Duration(v.OutOfOrderWindow).String() },
 		decide: func(p Poll, s *entry.Settings) {
-			s.OutOfOrderWindow = elect(p, s.OutOfOrderWindow, isNew(s), func(v Values) time.Duration { return v.OutOfOrderWindow })
+			s.OutOfOrderWindow = elect(p, s.ConfiguredWindow(), isNew(s), func(v Values) time.Duration { return v.OutOfOrderWindow })
+			s.WindowWidenedFrom = 0
 		},
 	},
 	{

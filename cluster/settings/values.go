@@ -43,7 +43,9 @@ func (v Values) undoWindow() time.Duration { return cmp.Or(expiry.UndoWindowOf(v
 // withSettings returns v with the values that s has.
 func (v Values) withSettings(s entry.Settings) Values {
 	v.Bucket, v.BucketRetention = s.Bucket, s.BucketRetention
-	v.OutOfOrderWindow, v.MaxExemplars, v.ReplicaLabels = s.OutOfOrderWindow, s.MaxExemplars, SplitNames(s.ReplicaLabels)
+	v.OutOfOrderWindow = s.ConfiguredWindow()
+	v.MaxExemplars = s.MaxExemplars
+	v.ReplicaLabels = SplitNames(s.ReplicaLabels)
 	return v
 }
 

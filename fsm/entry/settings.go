@@ -4,6 +4,7 @@
 package entry
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -19,6 +20,9 @@ type Settings struct {
 	// series, like Prometheus's storage.tsdb.out_of_order_time_window. Zero rejects all
 	// out-of-order samples. The resolution is 1ms.
 	OutOfOrderWindow time.Duration `json:"out_of_order_window_ns"`
+	// WindowWidenedFrom is the configured window while OutOfOrderWindow is wider because of an outage,
+	// and 0 otherwise. Apply ignores it, and so do digests.
+	WindowWidenedFrom time.Duration `json:"window_widened_from_ns,omitzero"`
 	// MaxExemplars limits the total number of stored exemplars. Zero disables exemplar storage.
 	MaxExemplars int64 `json:"max_exemplars"`
 	// ClusterID is chosen at random by the first leader and never changes.
@@ -39,6 +43,11 @@ type Settings struct {
 	// BucketRetention is the age at which a majority of all voters would expire blocks in object
 	// storage. 0 keeps them permanently.
 	BucketRetention time.Duration `json:"bucket_retention_ns,omitzero"`
+}
+
+// ConfiguredWindow returns the out-of-order window without the allowance for an outage.
+func (s Settings) ConfiguredWindow() time.Duration {
+	return cmp.Or(s.WindowWidenedFrom, s.OutOfOrderWindow)
 }
 
 // ReplicaLabelNames returns the names of the replica labels, which proposers remove from incoming
