@@ -200,9 +200,9 @@ func TestLogReaderReturnsMetadata(t *testing.T) {
 
 func TestRejectionsAreKeptUntilSent(t *testing.T) {
 	f, _ := newSingleNode(t)
-	index := uint64(minOutcomes)
+	index := uint64(MinOutcomes)
 	apply := func(e []byte) uint64 {
-		index += minOutcomes
+		index += MinOutcomes
 		require.Empty(t, f.Apply(index, 1, e).Err)
 		return index
 	}

@@ -28,9 +28,9 @@ func (f *FSM) SamplesApplied() uint64 {
 }
 
 const (
-	// minOutcomes is the number of recent entries whose outcomes are kept in any case, because a new
+	// MinOutcomes is the number of recent entries whose outcomes are kept in any case, because a new
 	// remote-write endpoint starts to read before its position is recorded.
-	minOutcomes = 1 << 14
+	MinOutcomes = 1 << 14
 	// releaseEvery is the number of entries between two releases of outcomes.
 	releaseEvery = 1 << 8
 )
@@ -38,10 +38,10 @@ const (
 // releaseOutcomes frees the records of rejected and released samples that remote write no longer
 // needs. index is that of the entry that was just applied.
 func (f *FSM) releaseOutcomes(index uint64) {
-	if index%releaseEvery != 0 || index <= minOutcomes {
+	if index%releaseEvery != 0 || index <= MinOutcomes {
 		return
 	}
-	upTo := index - minOutcomes
+	upTo := index - MinOutcomes
 	if sent, ok := f.positions.lowest(); ok {
 		upTo = min(upTo, sent)
 	}

@@ -99,6 +99,8 @@ func (m *monitoring) startRemoteWrite(o remote.ShipperOptions) error {
 	if err != nil {
 		return err
 	}
-	m.reloader.add(subscriber{name: "remote_storage", monitors: true, prepare: checked(remote.CheckWriteConfig, sender.ApplyConfig)})
+	m.reloader.add(subscriber{name: "remote_storage", monitors: true, prepare: func(c, _ *configuration) (applyFunc, error) {
+		return sender.PrepareConfig(c.file)
+	}})
 	return nil
 }

@@ -113,7 +113,12 @@ var (
 	RuleAlerts = newMap("rules/alerts/", ownerEncoded)
 
 	// IslandRecord holds the leader's latest heartbeat and the recent periods without a quorum.
+	// cluster/settings reads it too.
 	IslandRecord = newJSONKey("island/record")
+
+	// IslandReturns never exist. A node deletes the key with its ID before it leaves island mode, which
+	// marks the place in the log where remote write must send the node's samples.
+	IslandReturns = newMap("island/return/", marker)
 )
 
 // Keys owned by query/usage.

@@ -59,6 +59,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	BindJSONMap[map[string]int](ConfigVersions).Set(&c, "id", object)
 	ConfigBundles.Set(&c, "id", raw)
 	ConfigBarrier.Delete(&c)
+	IslandReturns.Delete(&c, "id")
 	UsageSince.Set(&c, 3000)
 	MetricUses.Set(&c, "up", 4000)
 
@@ -94,6 +95,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"history/uploading/id":            []byte("-7"),
 		"import/last":                     {0xac, 0x02},
 		"island/record":                   asJSON,
+		"island/return/id":                nil,
 		"scraper/members":                 asJSON,
 		"machines/tags":                   asJSON,
 		"machines/shared-addresses":       asJSON,

@@ -23,7 +23,8 @@
 // samples that the cluster lacks, one window at a time (the "island merge", merge.go). An
 // appender.Filter selects those samples. If the rest of the cluster kept its quorum while the node
 // was cut off, there is no gap, and only successful scrapes are merged. A heartbeat in the
-// replicated state distinguishes the two cases (outages.go).
+// replicated state distinguishes the two cases (outages.go). In both, remote write waits for the
+// merge (offer.go, return.go).
 //
 // # Corner cases
 //
@@ -70,5 +71,7 @@
 //     and rules and readers of raw samples an error. The same applies, except to rules, if several
 //     islands have different samples of a series. Queries for label names and values always get a
 //     warning until the merge ends.
+//   - Remote write does not wait for a node that was cut off if the node restarts instead of leaving
+//     island mode, or if it had been back for less than minStableTime.
 //   - A node that has not returned causes a warning only after an outage of at least maxFailover.
 package island

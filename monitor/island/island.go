@@ -86,6 +86,7 @@ type Island struct {
 	unopened      atomic.Bool // See nodeStatus.Unopened.
 	mergeProgress mergeProgress
 	recordCache   recordCache
+	lastReturn    time.Time // When the node last returned to a cluster that commits. Only used by watch.
 
 	// untilIsland is canceled and replaced by enter, for the scrapes that wait for the log.
 	untilIsland atomic.Pointer[progressPeriod]

@@ -183,7 +183,10 @@ func (i *Island) watch() {
 			i.enter(&t)
 		case wanted:
 			i.updateNotice(e)
+		case e != nil && t.stalled: // Another node covers for this one.
+			i.leave()
 		case e != nil:
+			i.markReturn(e)
 			i.leave()
 		}
 	}

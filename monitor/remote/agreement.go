@@ -165,15 +165,16 @@ func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
 		return
 	}
 	want := s.agreement.View().Agreed[rollout.WriteRelabeling]
-	// Read the index first. A position that is recorded later then cannot be far behind it.
-	applied, _ := s.opts.FSM.Applied()
 	out := entry.Shipped{Positions: map[string]uint64{}}
 	for _, e := range endpoints {
 		if want[e.id] != e.relabeling || leaders.any(func(o endpointInfo) bool { return o.ID == e.id && o.Relabeling == e.relabeling }) {
 			continue
 		}
-		if _, known := s.resumeIndex(e); !known {
-			out.Positions[e.key] = applied
+		// This comes first. A position that is recorded later then cannot be far behind it.
+		first := s.firstPosition(e, endpoints)
+		_, known := s.resumeIndex(e)
+		if !known {
+			out.Positions[e.key] = first
 		}
 	}
 	s.proposePositions(ctx, out)

@@ -30,6 +30,7 @@ type endpoint struct {
 	relabeling string // Hash of write_relabel_configs.
 	config     *config.RemoteWriteConfig
 	external   labels.Labels
+	loadedAt   time.Time                     // When this process first loaded a section with this key.
 	client     atomic.Pointer[remote.Client] // A reload may replace it to change secrets.
 }
 

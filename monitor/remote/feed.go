@@ -190,10 +190,13 @@ func (f *feed) countUnsent(status queueStatus) {
 	q, name := f.queue, f.endpoint.name
 	// The client counts a repeat before the queue counts its failure, so dropped is never too high.
 	repeats := float64(q.client.repeats.Load())
-	dropped := max(status.failed+status.discarded-repeats, q.countedDropped)
+	unconfirmed := float64(q.client.unconfirmed.Load())
+	dropped := max(status.failed+status.discarded-repeats-unconfirmed, q.countedDropped)
+	f.shipper.metrics.unconfirmed.WithLabelValues(name).Add(unconfirmed - q.countedUnconfirmed)
 	f.shipper.metrics.rejected.WithLabelValues(name).Add(repeats - q.countedRepeats)
 	f.shipper.metrics.dropped.WithLabelValues(name).Add(dropped - q.countedDropped)
 	q.countedDropped, q.countedRepeats = dropped, repeats
+	q.countedUnconfirmed = unconfirmed
 }
 
 // fillQueue feeds the queue until ctx is done.
@@ -270,6 +273,7 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 		return
 	}
 	f.passOutages(ctx, next)
+	f.passReturn(ctx, next, data)
 	switch {
 	case ctx.Err() != nil:
 		return

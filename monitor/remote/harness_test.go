@@ -223,8 +223,9 @@ func loneCluster(log *testnode.Solo) Cluster {
 // noIslands is a cluster that has never had an outage.
 type noIslands struct{}
 
-func (noIslands) Outages() []appender.Range                        { return nil }
-func (noIslands) AwaitMerges(context.Context, appender.Range) bool { return false }
+func (noIslands) Outages() []appender.Range                           { return nil }
+func (noIslands) AwaitMerges(context.Context, appender.Range) bool    { return false }
+func (noIslands) AwaitReturn(context.Context, string, time.Time) bool { return false }
 
 func newSolo(t *testing.T, c *config.Config, options ...func(*ShipperOptions)) *solo {
 	t.Helper()

@@ -21,16 +21,17 @@ import (
 
 // shipMetrics holds the metrics of a Shipper.
 type shipMetrics struct {
-	position *prometheus.GaugeVec
-	behind   *prometheus.GaugeVec
-	delay    *prometheus.GaugeVec
-	failing  *prometheus.GaugeVec
-	skipped  *prometheus.CounterVec
-	lost     *prometheus.CounterVec
-	rejected *prometheus.CounterVec
-	dropped  *prometheus.CounterVec
-	failures *prometheus.CounterVec
-	unsent   prometheus.Counter
+	position    *prometheus.GaugeVec
+	behind      *prometheus.GaugeVec
+	delay       *prometheus.GaugeVec
+	failing     *prometheus.GaugeVec
+	skipped     *prometheus.CounterVec
+	lost        *prometheus.CounterVec
+	rejected    *prometheus.CounterVec
+	dropped     *prometheus.CounterVec
+	unconfirmed *prometheus.CounterVec
+	failures    *prometheus.CounterVec
+	unsent      prometheus.Counter
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
 	queues *libmetrics.Collector
@@ -71,6 +72,8 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Samples that were never sent to the remote-write endpoint because their series had been evicted from the series table.", "remote_name"),
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
 			"Samples that were sent again after a failover, a reload or a retry, and that the remote-write endpoint rejected as duplicate or out of order.", "remote_name"),
+		unconfirmed: counter("deucalion_remote_storage_repeats_unconfirmed_total",
+			"Samples that were sent again, and that an endpoint without remote write 2.0 rejected together with a repeat. The endpoint usually has them, but may lack some.", "remote_name"),
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
 			"Samples that the remote-write endpoint rejected, or that could not be sent to it. Excludes relabeling, repeats, and the samples of skipped log entries.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
@@ -134,7 +137,7 @@ func (s queueStatus) withBacklog(delay time.Duration, newestStored int64) queueS
 }
 
 func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {
-	return []*prometheus.CounterVec{m.skipped, m.lost, m.rejected, m.dropped}
+	return []*prometheus.CounterVec{m.skipped, m.lost, m.rejected, m.unconfirmed, m.dropped}
 }
 
 // feedStarted exports the counters of an endpoint with the value zero, so that rate() sees their

@@ -22,10 +22,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// An offer is a block that this node has merged after island mode, and keeps for the endpoints. After
-// an outage, the leader reads it, and sends it before the live samples (outage.go). Once the position
-// of an endpoint has passed the merge, as it does at once if this node was only cut off, the node
-// sends the rest itself (offer_send.go).
+// An offer is a block that this node has merged after island mode, and keeps for the endpoints. The
+// leader reads it, and sends it before the live samples (outage.go, outage_return.go). Once the
+// position of an endpoint has passed the merge, as it does if the merge is slow, the node sends the
+// rest itself (offer_send.go).
 //
 // An offer survives a restart. It ends early if a tombstone cleanup follows a delete of its time, or
 // for one of the other reasons below.

@@ -27,6 +27,7 @@ const offerPatience = time.Minute
 type Islands interface {
 	Outages() []appender.Range
 	AwaitMerges(ctx context.Context, outage appender.Range) (wasOutage bool)
+	AwaitReturn(ctx context.Context, node string, markedAt time.Time) (responds bool)
 }
 
 // knownOutages is what a feed knows about the outages of the cluster.
@@ -86,21 +87,27 @@ func (f *feed) passOutages(ctx context.Context, index uint64) {
 	if !wasOutage {
 		return
 	}
-	// The log between two outages goes between their samples.
-	f.refreshOutages()
-	until := int64(math.MaxInt64)
-	for _, o := range f.outages.ahead {
-		if o.From >= outage.To {
-			until = min(until, o.From)
-		}
-	}
 	c := f.shipper.opts.Cluster
-	f.sendOffers(ctx, &outageSender{feed: f, until: until, nodes: append(slices.Sorted(maps.Keys(c.Roster.Reports())), c.Roster.ID())})
+	nodes := append(slices.Sorted(maps.Keys(c.Roster.Reports())), c.Roster.ID())
+	f.sendOffers(ctx, &outageSender{feed: f, until: f.nextOutage(outage.To), nodes: nodes}, offerPatience)
 }
 
-// sendOffers runs s until it has succeeded, and goes on without the nodes that keep failing. Those send
-// their offers themselves, and count the samples that the endpoint rejects.
-func (f *feed) sendOffers(ctx context.Context, s *outageSender) {
+// nextOutage returns the start of the first outage from t on that the feed has yet to pass, or
+// math.MaxInt64. The log between two outages goes between their samples.
+func (f *feed) nextOutage(t int64) int64 {
+	f.refreshOutages()
+	start := int64(math.MaxInt64)
+	for _, o := range f.outages.ahead {
+		if o.From >= t {
+			start = min(start, o.From)
+		}
+	}
+	return start
+}
+
+// sendOffers runs s until it has succeeded, and goes on without the nodes that fail for longer than
+// patience. Those send their offers themselves, and count the samples that the endpoint rejects.
+func (f *feed) sendOffers(ctx context.Context, s *outageSender, patience time.Duration) {
 	var failingSince time.Time
 	for {
 		ranges := s.ranges
@@ -111,7 +118,7 @@ func (f *feed) sendOffers(ctx context.Context, s *outageSender) {
 		if failingSince.IsZero() || s.ranges > ranges {
 			failingSince = time.Now()
 		}
-		if time.Since(failingSince) < offerPatience {
+		if time.Since(failingSince) < patience {
 			f.retryLater(ctx, "read", err)
 			continue
 		}

@@ -38,12 +38,13 @@ type afterOutage struct {
 	others map[string]peers.Report
 }
 
-func (*afterOutage) ID() string                                       { return "self" }
-func (*afterOutage) Voters() []string                                 { return []string{"self"} }
-func (a *afterOutage) Reports() map[string]peers.Report               { return a.others }
-func (a *afterOutage) Outages() []appender.Range                      { return []appender.Range{a.outage} }
-func (*afterOutage) AwaitMerges(context.Context, appender.Range) bool { return true }
-func (a *afterOutage) HandlePeers(path string, h http.Handler)        { a.Handle(path, h) }
+func (*afterOutage) ID() string                                          { return "self" }
+func (*afterOutage) Voters() []string                                    { return []string{"self"} }
+func (a *afterOutage) Reports() map[string]peers.Report                  { return a.others }
+func (a *afterOutage) Outages() []appender.Range                         { return []appender.Range{a.outage} }
+func (*afterOutage) AwaitMerges(context.Context, appender.Range) bool    { return true }
+func (*afterOutage) AwaitReturn(context.Context, string, time.Time) bool { return true }
+func (a *afterOutage) HandlePeers(path string, h http.Handler)           { a.Handle(path, h) }
 
 func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
 	if id != a.ID() {

@@ -84,6 +84,7 @@ type endpointInfo struct {
 	Position   string        `json:"position"` // Hash of endpoint.key.
 	Timeout    time.Duration `json:"timeout_ns"`
 	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
+	LoadedAt   time.Time     `json:"loaded_at,omitzero"`   // See endpoint.loadedAt.
 
 	// Kept marks an endpoint that is no longer in the node's file. It is no vote, and is listed only
 	// for the sake of the fields below.
@@ -138,6 +139,7 @@ func (s *Shipper) describe(e *endpoint) endpointInfo {
 	probe, failed := s.access.get(e.id)
 	return endpointInfo{
 		ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
+		LoadedAt: e.loadedAt,
 		// A degraded node needs further probes to notice its recovery.
 		InDoubt: failed || probe.result != "" && s.otherVoters().betterThan(e.id, probe),
 		Probe:   probe.result, ProbeStatus: probe.status, LogStart: s.logStart(),

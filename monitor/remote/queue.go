@@ -38,7 +38,7 @@ type queue struct {
 	registry *prometheus.Registry // Holds only this queue's metrics.
 	epoch    int
 	// These are the samples that the feed has added to its metrics.
-	countedDropped, countedRepeats float64
+	countedDropped, countedRepeats, countedUnconfirmed float64
 }
 
 // keepingRegisterer keeps the metrics of a closed queue, because its last requests can fail too.

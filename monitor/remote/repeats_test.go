@@ -143,6 +143,30 @@ func TestRepeatsCostNoNewSamples(t *testing.T) {
 	}
 }
 
+// The repeats take longer to split than the budget allows.
+func TestLargeOverlapIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const series = 300
+		s, to := newStockSolo(t, onlyV1, "")
+		for at := range int64(2) {
+			for i := range series {
+				s.add(fmt.Sprint("m", i), 1000+at, 1)
+			}
+		}
+		s.failOver(func() {
+			receiver := to.Handler
+			to.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(time.Second)
+				receiver.ServeHTTP(w, r)
+			})
+		})
+		time.Sleep(3 * splitBudget)
+		require.EqualValues(t, 2*series, to.samples())
+		require.Zero(t, s.metric(droppedMetric))
+		require.EqualValues(t, 2*series, s.metric("deucalion_remote_storage_repeats_unconfirmed_total"))
+	})
+}
+
 // A client's retry puts a sample into the log twice, long after any failover.
 func TestRetriedHistogramIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

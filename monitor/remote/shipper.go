@@ -11,7 +11,7 @@
 // whose log lacks a part of the backlog (log_gap.go).
 //
 // The samples of an island merge bypass the log, so the node that has merged them keeps them for the
-// endpoints (offer.go). The leader sends those of an outage before the rest of the log (outage.go).
+// endpoints (offer.go). The leader sends them before the rest of the log (outage*.go).
 //
 // A Reader on every node merges remote-read results into queries.
 package remote
@@ -109,10 +109,27 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 
 // ApplyConfig applies the remote_write sections of c. It may be called on any node. Queues whose
 // section is unchanged keep running. On error, nothing changes.
-func (s *Shipper) ApplyConfig(c *config.Config) error {
+func (s *Shipper) ApplyConfig(c *config.Config) error { return s.applyConfig(c, time.Now()) }
+
+// PrepareConfig checks c, and returns a function like ApplyConfig. New endpoints get the samples from
+// this call on, which includes those of the jobs that are applied first.
+func (s *Shipper) PrepareConfig(c *config.Config) (apply func(*config.Config) error, _ error) {
+	loadedAt := time.Now()
+	return func(c *config.Config) error { return s.applyConfig(c, loadedAt) }, CheckWriteConfig(c)
+}
+
+func (s *Shipper) applyConfig(c *config.Config, loadedAt time.Time) error {
 	endpoints, err := newEndpoints(c)
 	if err != nil {
 		return err
+	}
+	current := s.currentEndpoints()
+	for _, e := range endpoints {
+		e.loadedAt = loadedAt
+		i := slices.IndexFunc(current, func(old *endpoint) bool { return old.key == e.key })
+		if i >= 0 {
+			e.loadedAt = current[i].loadedAt
+		}
 	}
 	if s.opts.Transport != nil {
 		for _, e := range endpoints {

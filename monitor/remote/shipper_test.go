@@ -137,8 +137,8 @@ func TestCompactedEntriesAreSkipped(t *testing.T) {
 	require.Positive(t, s.metric("deucalion_remote_storage_skipped_entries_total"))
 }
 
-// A new endpoint starts at the current index, a changed endpoint keeps its position, and a removed
-// endpoint receives nothing more.
+// A new endpoint starts at the reload, a changed endpoint keeps its position, and a removed endpoint
+// receives nothing more.
 func TestRemoteWriteReload(t *testing.T) {
 	a, b := newSink(t), newSink(t)
 	s := newSolo(t, a.conf(t, "name: a"))

@@ -5,6 +5,9 @@ package remote
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +22,10 @@ const (
 	splitBudget = time.Minute
 	splitPeriod = 10 * time.Minute
 )
+
+// errUnsplit marks the rejection of samples that were left when the budget ran out. The endpoint has
+// at least one of them, and usually all.
+var errUnsplit = errors.New("stopped looking for new samples among the repeats; enable remote write 2.0 at the endpoint")
 
 // splitter finds the new samples among the repeats, for an endpoint that rolls back whole requests
 // and accepts only Remote-Write 1.0. The zero value is ready to use. Safe for concurrent use.
@@ -47,15 +54,7 @@ func (s *splitter) split(ctx context.Context, client *remote.Client, series []pr
 	}
 	// The first half goes first, which keeps the samples of each series in order.
 	for _, half := range [][]prompb.TimeSeries{series[:len(series)/2], series[len(series)/2:]} {
-		if !s.spend(0) {
-			return total, lostRequest(rejection)
-		}
-		start := time.Now()
-		stats, err := storeV1(ctx, client, half)
-		s.spend(time.Since(start))
-		if mayBeRolledBack(stats, err) {
-			stats, err = s.split(ctx, client, half, err)
-		}
+		stats, err := s.store(ctx, client, half, rejection)
 		if isRecoverable(err) {
 			return remote.WriteResponseStats{}, err // The queue retries the whole request.
 		}
@@ -63,9 +62,26 @@ func (s *splitter) split(ctx context.Context, client *remote.Client, series []pr
 		if err != nil && (result == nil || refusesOnlyRepeats(result)) { // The worse reason counts.
 			result = err
 		}
+		if errors.Is(err, errUnsplit) {
+			break
+		}
 	}
 	total.Confirmed = true
 	return total, result
+}
+
+// store sends a part of a request that has failed with rejection, if the budget allows.
+func (s *splitter) store(ctx context.Context, client *remote.Client, part []prompb.TimeSeries, rejection error) (remote.WriteResponseStats, error) {
+	if !s.spend(0) {
+		return remote.WriteResponseStats{}, fmt.Errorf("%s; %w", strings.TrimSpace(rejection.Error()), errUnsplit)
+	}
+	start := time.Now()
+	stats, err := storeV1(ctx, client, part)
+	s.spend(time.Since(start))
+	if mayBeRolledBack(stats, err) {
+		return s.split(ctx, client, part, err)
+	}
+	return stats, err
 }
 
 // storeV1 sends series as a 1.0 request. After a success, it returns their counts.

@@ -91,8 +91,8 @@ func (t *shipTerm) reconcile(ctx context.Context, endpoints []*endpoint) {
 		}
 		f := &feed{shipper: t.Shipper, log: t.opts.Cluster.Log, endpoint: r}
 		index, known := t.resumeIndex(r)
-		if !known { // A new endpoint receives only the samples written from now on.
-			index, _ = t.opts.FSM.Applied()
+		if !known {
+			index = t.firstPosition(r, endpoints)
 		}
 		if old != nil {
 			t.retire(old)

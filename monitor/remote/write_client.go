@@ -34,6 +34,8 @@ type queueClient struct {
 	overlaps atomic.Bool  // Set while the queue holds samples that an earlier queue may have sent.
 	hasLate  atomic.Bool  // Set once the queue has held a sample that is out of order but no repeat.
 	repeats  atomic.Int64 // The refused samples that the endpoint already had.
+	// unconfirmed counts the refused samples that the endpoint may have had. See errUnsplit.
+	unconfirmed atomic.Int64
 
 	mu     sync.Mutex      // Protects the fields below.
 	latest prompatch.Shard // The shard that has begun the latest batch.
@@ -64,7 +66,11 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	mayBeLate := c.hasLate.Load() && outOfOrder.MatchString(bodyOf(err))
 	if refusesOnlyRepeats(err) && !mayBeLate {
 		samples, _ := c.endpoint.contentOf(req)
-		c.repeats.Add(int64(max(samples-stats.Samples-stats.Histograms, 0)))
+		count := &c.repeats
+		if errors.Is(err, errUnsplit) {
+			count = &c.unconfirmed
+		}
+		count.Add(int64(max(samples-stats.Samples-stats.Histograms, 0)))
 	}
 	return stats, err
 }

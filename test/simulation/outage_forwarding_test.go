@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/common/promslog"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
@@ -34,6 +35,7 @@ import (
 const (
 	relayInterval = 5 * time.Second
 	relayOutage   = 90 * time.Second
+	returnWait    = 20 * time.Second
 	relayConfig   = `
 global: {scrape_interval: 5s, scrape_timeout: 2s, external_labels: {cluster: sim}, scrape_native_histograms: true}
 scrape_configs: [{job_name: pods, static_configs: [{targets: ['%[1]s:8000', '%[1]s:8001', '%[1]s:8002']}]}]
@@ -228,23 +230,94 @@ func TestEndpointGetsTheOutage(t *testing.T) {
 	}
 }
 
-func TestCutOffNodeDelaysNoLiveSamples(t *testing.T) {
+// The live samples wait only when the node returns, and only once for a flapping link.
+func TestCutOffNodeDelaysLiveSamplesOnce(t *testing.T) {
 	runRelay(t, 3, func(r *relayRun) {
 		for _, pick := range []func(*injection) *machine{
 			func(s *injection) *machine { return s.followers[0] },
 			func(s *injection) *machine { return s.leader },
 		} {
-			r.net.Cut(false, r.flowsAround(pick(r.roles()))...)
-			time.Sleep(15 * time.Second)
-			for second := range 90 {
-				if second == 45 {
-					r.repair()
-				}
-				require.Less(r, r.lag(), relayInterval+2*time.Second)
-				time.Sleep(time.Second)
+			cut := pick(r.roles())
+			for _, wait := range []time.Duration{returnWait, 0, 0} {
+				r.net.Cut(false, r.flowsAround(cut)...)
+				time.Sleep(15 * time.Second)
+				r.requireLag(45*time.Second, 0)
+				r.repair()
+				r.requireLag(30*time.Second, wait)
+				r.requireLag(15*time.Second, 0)
 			}
+			time.Sleep(3 * time.Minute)
 		}
 	})
+}
+
+// requireLag checks for a while that the live samples wait for at most wait.
+func (r *relayRun) requireLag(during, wait time.Duration) {
+	for start := time.Now(); time.Since(start) < during; time.Sleep(time.Second) {
+		require.Less(r, r.lag(), relayInterval+2*time.Second+wait)
+	}
+}
+
+func TestReturnWithStuckMergeDelaysLiveSamplesBriefly(t *testing.T) {
+	runRelay(t, 3, func(r *relayRun) {
+		r.net.Cut(false, r.flowsAround(r.third)...)
+		time.Sleep(relayOutage)
+		r.net.Cut(false)
+		for r.third.running.Load().metric("deucalion_island") == 1 {
+			time.Sleep(time.Millisecond)
+		}
+		r.third.kill(false)
+		r.requireLag(30*time.Second, returnWait)
+		r.requireLag(30*time.Second, 0)
+		r.repair()
+	})
+}
+
+func TestEndpointGetsCutOffMachine(t *testing.T) {
+	for name, afterCut := range map[string]func(r *relayRun){
+		"at once": func(*relayRun) {},
+		"in the backlog of another leader": func(r *relayRun) {
+			r.down.Store(true)
+			r.repair()
+			time.Sleep(time.Minute)
+			r.killFor(10*time.Second, r.roles().leader)
+			r.down.Store(false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runRelay(t, 3, func(r *relayRun) {
+				defer r.serve("exporter", "127.0.0.1", 9100, servePods).Close()
+				r.scrapeLocalhost()
+				r.net.Cut(false, r.flowsAround(r.third)...)
+				from := time.Now()
+				time.Sleep(relayOutage)
+				to := time.Now()
+				afterCut(r)
+				r.repair()
+				r.awaitHealthy()
+				time.Sleep(time.Minute)
+				isOther := func(x string) bool {
+					return !strings.Contains(x, `"orders"`) || !strings.Contains(x, `instance="`+r.third.id)
+				}
+				stored := slices.DeleteFunc(r.relayedSamples(r.third.running.Load().fsm, from, to), isOther)
+				require.GreaterOrEqual(r, len(stored), int(relayOutage/relayInterval))
+				require.Empty(r, slices.DeleteFunc(r.unrelayed(from), isOther))
+			})
+		})
+	}
+}
+
+// scrapeLocalhost replaces the first target with one on each machine.
+func (r *relayRun) scrapeLocalhost() {
+	r.editConfig = func(_ *machine, c *config.Config) {
+		local, err := config.Load(strings.ReplaceAll(r.config, targetIP+":8000", "127.0.0.1:9100"), promslog.NewNopLogger())
+		require.NoError(r, err)
+		c.ScrapeConfigs = local.ScrapeConfigs
+	}
+	for _, m := range r.machines {
+		require.NoError(r, m.running.Load().loadConfig())
+	}
+	time.Sleep(30 * time.Second)
 }
 
 // The samples that the island merges afterward are too late for the endpoint, and count as dropped.
