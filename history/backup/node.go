@@ -58,7 +58,7 @@ func (n *node) readConfig(ctx context.Context) (*config.Stored, error) {
 	if err != nil || h.Config == nil {
 		return nil, err
 	}
-	public, err := h.Config.WithoutSecrets() // During a rolling upgrade, a node may send them.
+	public, err := h.Config.WithoutSecrets() // No backup may have them, whatever the node sends.
 	return &public, err
 }
 

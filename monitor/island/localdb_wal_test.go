@@ -60,7 +60,7 @@ func requireAllKinds(t *testing.T, in storage.Queryable, hasStarts bool, times .
 	require.Len(t, samplesOfAllKinds(1), series)
 }
 
-// The previous release opens the directory as a tsdb.DB, also after a crash.
+// The directory keeps the format of a tsdb.DB, also after a crash.
 func TestSamplesSurviveInTheFormatOfTSDB(t *testing.T) {
 	for _, hasStarts := range []bool{false, true} {
 		d := newTestDB(t, 2*testMinFree)

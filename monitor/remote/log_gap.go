@@ -50,7 +50,7 @@ func (s *Shipper) holdersOf(e *endpoint, start uint64) (h gapHolders) {
 		case id == c.Roster.ID(), infos != nil && i < 0:
 		case !responds && c.Roster.Alive(id):
 			h.unreachable = true
-		case infos == nil, infos[i].LogStart == 0, r.Err != "":
+		case infos == nil, r.Err != "":
 			h.mayReturn = true
 		// A voter whose log ends before start is about to replace it with a snapshot.
 		case infos[i].LogStart < start && start <= r.LastIndex+1:

@@ -69,7 +69,6 @@ func TestGapIsLeftToOtherVoters(t *testing.T) {
 		"a voter lacks the endpoint": {a: from(10)[:1], state: health.Healthy},
 		"a voter is down":            {waits: dropGrace, state: health.Healthy},
 		"a voter is out of reach":    {alive: true, waits: forever, state: health.Healthy},
-		"previous release":           {a: from(0), waits: dropGrace, state: health.Healthy},
 		"the endpoint is too slow":   {a: from(80), overtaken: true},
 		"the wait loses more":        {a: from(10), outgrowsOwnLog: true, waits: dropGrace, state: health.Degraded},
 	} {

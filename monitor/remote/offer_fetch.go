@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,8 +18,6 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -70,12 +67,7 @@ func (o *remoteOffer) query() url.Values {
 
 // fetchOffers returns the offers of a node that the endpoint with the given ID still needs.
 func (s *Shipper) fetchOffers(ctx context.Context, node, id string) ([]*remoteOffer, error) {
-	// A node that is starting has no handler yet either, but it reports no endpoints until it has one.
-	hasStarted := attribute.Lookup(endpointsAttribute, s.opts.Cluster.Roster.Reports(), node).Value != nil
 	body, err := s.askNode(ctx, node, http.MethodGet, offersPath, url.Values{"endpoint": {id}}, nil)
-	if errors.Is(err, transport.ErrNoHandler) && hasStarted {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}

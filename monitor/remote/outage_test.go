@@ -5,7 +5,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -35,12 +34,11 @@ type afterOutage struct {
 	// failsPage reports whether the request for samples with the given number fails.
 	failsPage func(n int64) bool
 	// others are nodes that do not serve offers.
-	others map[string]peers.Report
 }
 
 func (*afterOutage) ID() string                                          { return "self" }
 func (*afterOutage) Voters() []string                                    { return []string{"self"} }
-func (a *afterOutage) Reports() map[string]peers.Report                  { return a.others }
+func (*afterOutage) Reports() map[string]peers.Report                    { return nil }
 func (a *afterOutage) Outages() []appender.Range                         { return []appender.Range{a.outage} }
 func (*afterOutage) AwaitMerges(context.Context, appender.Range) bool    { return true }
 func (*afterOutage) AwaitReturn(context.Context, string, time.Time) bool { return true }
@@ -60,8 +58,8 @@ func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ htt
 }
 
 // newSoloAfterOutage returns a Shipper that is not the leader yet.
-func newSoloAfterOutage(t *testing.T, others map[string]peers.Report) (*solo, *stock, *afterOutage) {
-	a := &afterOutage{ServeMux: http.NewServeMux(), others: others}
+func newSoloAfterOutage(t *testing.T) (*solo, *stock, *afterOutage) {
+	a := &afterOutage{ServeMux: http.NewServeMux()}
 	s, to := newStockSolo(t, bothProtocols, "", func(o *ShipperOptions) { o.Cluster.RPC, o.Cluster.Roster = a, a })
 	s.resign()
 	synctest.Wait()
@@ -80,7 +78,7 @@ func TestOutageIsSentInOrder(t *testing.T) {
 	for name, failedPages := range map[string][]int64{"no fault": nil, "failed pages": {3, 40}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, to, a := newSoloAfterOutage(t, nil)
+				s, to, a := newSoloAfterOutage(t)
 				a.failsPage = func(n int64) bool { return slices.Contains(failedPages, n) }
 				s.add("a", 238*minute+1, 1)
 				s.add("a", 239*minute, 1) // Stands for the import of this sample.
@@ -109,23 +107,9 @@ func TestOutageIsSentInOrder(t *testing.T) {
 	}
 }
 
-// A node of the previous release has no handler for offers.
-func TestNodeWithoutOffersDelaysNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		old := peers.Report{Told: map[string]json.RawMessage{endpointsAttribute.Name(): []byte("[]")}}
-		s, to, a := newSoloAfterOutage(t, map[string]peers.Report{"old": old})
-		a.failsPage = func(int64) bool { return false }
-		s.add("a", 10*minute, 1)
-		s.offer(everyMinute(10, "a"))
-		s.lead()
-		time.Sleep(offerPatience / 2)
-		require.EqualValues(t, 12, to.samples())
-	})
-}
-
 func TestUnreadableOutageDelaysLiveSamplesBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, to, a := newSoloAfterOutage(t, nil)
+		s, to, a := newSoloAfterOutage(t)
 		a.failsPage = func(int64) bool { return true }
 		s.add("a", 10*minute, 1)
 		s.offer(everyMinute(10, "a"))

@@ -93,7 +93,7 @@ type endpointInfo struct {
 	Probe   probeResult `json:"probe,omitempty"`
 	// ProbeStatus is probeOutcome.status.
 	ProbeStatus int `json:"probe_status,omitempty"`
-	// LogStart is the result of Shipper.logStart, or 0 if the node does not report it.
+	// LogStart is the result of Shipper.logStart.
 	LogStart uint64 `json:"log_start,omitempty"`
 }
 
