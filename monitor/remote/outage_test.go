@@ -33,7 +33,6 @@ type afterOutage struct {
 	pages  atomic.Int64
 	// failsPage reports whether the request for samples with the given number fails.
 	failsPage func(n int64) bool
-	// others are nodes that do not serve offers.
 }
 
 func (*afterOutage) ID() string                                          { return "self" }
