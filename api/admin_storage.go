@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
@@ -52,7 +53,8 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 			selectorTexts = append(selectorTexts, (&parser.VectorSelector{LabelMatchers: ms}).String())
 		}
 		a.logger.Info("Deleted samples",
-			"of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index)
+			"of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index,
+			"by", web.CallerFrom(ctx).Name())
 	}
 	return res, err
 }
