@@ -51,6 +51,15 @@ func (a queryLists) peerRoutes(mux *http.ServeMux) {
 	})
 }
 
+// restrict keeps the queries, names and addresses of users from each other. Roles leave them to
+// admin. Without roles, the admin API is the only sign that every client is trusted that far.
+func (a queryLists) restrict(next http.HandlerFunc) http.HandlerFunc {
+	if a.cfg.Access.Policy != nil {
+		return next
+	}
+	return admin(a).whenEnabled(next)
+}
+
 // active serves /status/active_queries.
 func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
 	lists, warnings, err := gatherQueries[querystats.ActiveList](a, r, "/status/active_queries")

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -136,6 +137,24 @@ func TestCancelRunningAndWaitingQueries(t *testing.T) {
 			require.Equal(t, c.want, fmt.Sprint(<-results), c.kind)
 		}
 		i.awaitActive(t, "[]")
+	}
+}
+
+func TestQueryListsNeedRolesOrAdminAPI(t *testing.T) {
+	policy, err := web.ParsePolicy([]byte("anonymous: [admin]"))
+	require.NoError(t, err)
+	for want, access := range map[int]api.AccessOptions{
+		http.StatusInternalServerError: {},
+		http.StatusOK:                  {Policy: func() *web.Policy { return policy }},
+	} {
+		i := newInstance(t, func(c *api.Config) {
+			c.Admin.Enable = false
+			c.Access = access
+		})
+		for _, list := range []string{"active_queries", "top_queries"} {
+			a := i.get("/api/v1/status/" + list)
+			require.Equal(t, want, a.code, a.text)
+		}
 	}
 }
 

@@ -71,6 +71,10 @@ test('a query on another node can be found, canceled and ranked', async () => {
   await page.route('**/active_queries', (route) => route.fulfill({ status: 403, json: { status: 'error', error: 'permission denied' } }));
   await page.reload();
   await page.getByText('This page needs the role admin').waitFor();
+
+  await page.route('**/active_queries', (route) => route.fulfill({ status: 500, json: { status: 'error', error: 'admin APIs disabled' } }));
+  await page.reload();
+  await page.getByText('This page needs --web.enable-admin-api or roles').waitFor();
   await close(page);
 });
 

@@ -23,7 +23,7 @@ import (
 )
 
 func queriesListCommand(stdout, stderr io.Writer) cli.Job {
-	app := kingpin.New("deucalion queries list", "List the running and waiting queries of all nodes.")
+	app := kingpin.New("deucalion queries list", "List the running and waiting queries of all nodes. The server must have roles or --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the active queries", Work: func(ctx context.Context) error {
@@ -50,7 +50,7 @@ func queriesListCommand(stdout, stderr io.Writer) cli.Job {
 }
 
 func queriesTopCommand(stdout, stderr io.Writer) cli.Job {
-	app := kingpin.New("deucalion queries top", "Rank the queries and rules that have recently finished on any node.")
+	app := kingpin.New("deucalion queries top", "Rank the queries and rules that have recently finished on any node. The server must have roles or --web.enable-admin-api.")
 	by := app.Flag("by", "Ranking: cpu (total CPU time), memory (peak) or count.").Default("cpu").Enum("cpu", "memory", "count")
 	since := app.Flag("since", "Period to cover, at most 1h.").Default("10m").Duration()
 	limit := app.Flag("limit", "Number of queries, at most 100.").Default("20").Int()

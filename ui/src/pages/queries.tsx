@@ -45,6 +45,8 @@ const rankings = [
 ];
 const periods = ['1m', '10m', '1h'].map((value) => ({ value, text: `Last ${value}` }));
 
+const isAdminDisabled = (error: unknown) => message(error).includes('admin APIs disabled');
+
 export default function QueriesPage() {
   const active = useData<Active[]>('/status/active_queries', {}, 2000);
   return (
@@ -55,6 +57,10 @@ export default function QueriesPage() {
       </div>
       {isDenied(active.error) ? (
         <Notice tone="warn" title="This page needs the role admin, because it shows other users' queries.">
+          {message(active.error)}
+        </Notice>
+      ) : isAdminDisabled(active.error) ? (
+        <Notice tone="warn" title="This page needs --web.enable-admin-api or roles, because it shows other users' queries.">
           {message(active.error)}
         </Notice>
       ) : (
