@@ -31,8 +31,8 @@ type AccessOptions struct {
 	PublicHealthChecks bool
 }
 
-// authorize enforces passwords and roles, and logs admin calls. It must be the first handler to see
-// a request, so that nothing reads the body of a denied one. Requests that are then forwarded to
+// authorize enforces passwords and roles, and logs admin calls. It must precede the handlers of
+// all routes, so that nothing reads the body of a denied one. Requests that are then forwarded to
 // other nodes use the cluster port, and are not authorized again.
 func (a *API) authorize(next http.Handler) http.Handler {
 	prefix := a.cfg.Site.prefix()
@@ -124,10 +124,8 @@ const forbiddenPage = `<!DOCTYPE html>
 // forbid sends err in the format that the client expects.
 func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
-	case isGRPC(r): // A response without a body carries the gRPC status in its header.
-		w.Header().Set("Content-Type", "application/grpc")
-		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.PermissionDenied)))
-		w.Header().Set("Grpc-Message", url.PathEscape(err.Error()))
+	case isGRPC(r):
+		writeGRPCStatus(w, codes.PermissionDenied, err)
 	case r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Accept"), "text/html"):
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.WriteHeader(http.StatusForbidden)
@@ -136,6 +134,13 @@ func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		respondError(w, apiError{error: err, code: http.StatusForbidden})
 	}
+}
+
+// writeGRPCStatus ends a gRPC call. A response without a body carries the status in its header.
+func writeGRPCStatus(w http.ResponseWriter, code codes.Code, err error) {
+	w.Header().Set("Content-Type", "application/grpc")
+	w.Header().Set("Grpc-Status", strconv.Itoa(int(code)))
+	w.Header().Set("Grpc-Message", url.PathEscape(err.Error()))
 }
 
 // logAdminCall logs a call before it runs, so that the line exists even if the call takes hours or

@@ -154,7 +154,8 @@ func (a *API) handler() (http.Handler, error) {
 	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
-	return a.recoverPanics(a.closeWhileUnready(a.authorize(a.withTracing(a.rejectCrossOrigin(routes))))), nil
+	routes = a.authorize(a.withTracing(a.rejectCrossOrigin(routes)))
+	return a.recoverPanics(a.closeWhileUnready(a.enforceRequirements(routes))), nil
 }
 
 // SiteOptions configures the URLs of the server and which web origins may access it.

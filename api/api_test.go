@@ -37,6 +37,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -68,6 +69,7 @@ func clusterOf(n fakeComponents) api.Cluster {
 	return api.Cluster{
 		Node: n, Roster: n, Requests: n, Reporter: n, Membership: n, RPC: n, Agreement: n.Agreement(), Newest: n.Newest,
 		TransferLeadership: n.TransferLeadership, HeldUpgrade: n.HeldUpgrade, ConfirmUpgrade: n.ConfirmUpgrade,
+		Requirements: func() requirement.Verdict { return requirement.Verdict{} },
 	}
 }
 

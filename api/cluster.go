@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
@@ -121,6 +122,10 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		},
 		Nodes:  make([]nodeStatus, 0, len(members)),
 		Access: a.callerAccess(r),
+	}
+	if a.cluster.Requirements().Unverified&requirement.Protections != 0 { // These reveal stored data.
+		resp.Series.Top = []seriestable.MetricSeries{}
+		resp.Senders = []Sender{}
 	}
 	if err := a.cluster.Node.Removed(); err != nil {
 		resp.Removed = err.Error()

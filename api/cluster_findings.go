@@ -176,8 +176,10 @@ func (d *diagnosis) checkFaults(n nodeStatus) {
 		case health.Clock:
 			d.add(criticalIf(wrongClock), n.ID, c.Warning(n.ID)+clockRemedy)
 		case health.CorruptData: // Reported above.
+		case health.OtherCluster, health.MissingFeature:
+			d.add(health.Critical, n.ID, c.Warning(n.ID))
 		default:
-			d.add(criticalIf(c.Reason == health.OtherCluster), n.ID, c.Warning(n.ID))
+			d.add(health.Warning, n.ID, c.Warning(n.ID))
 		}
 	}
 	if n.Disk != "" && !reported[health.DiskSpace] {

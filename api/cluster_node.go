@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
@@ -92,6 +93,7 @@ type nodeStatus struct {
 	ReloadFailed        *reported[bool]                         `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]        `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                         `json:"repairs,omitempty"`
+	Requirements        *reported[requirement.Report]           `json:"requirements,omitempty"`
 	Restart             *reported[maintenance.RestartState]     `json:"restart,omitempty"`
 	RolesHash           *reported[string]                       `json:"roles_hash,omitempty"`
 	RulerStarted        *reported[time.Time]                    `json:"ruler_started,omitempty"`
@@ -243,6 +245,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)
+	decodeAttribute(d, "requirements", &node.Requirements)
 	decodeAttribute(d, "restart", &node.Restart)
 	decodeAttribute(d, "roles_hash", &node.RolesHash)
 	decodeAttribute(d, "ruler_started", &node.RulerStarted)

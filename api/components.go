@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -29,18 +30,19 @@ type Cluster struct {
 	RPC        transport.PeerHTTP
 	Agreement  *rollout.Registry
 
+	Requirements       func() requirement.Verdict
 	Newest             func() (sure, never time.Time)
 	TransferLeadership func(ctx context.Context, id string) error
 	HeldUpgrade        func() *raftnode.HeldUpgrade
 	ConfirmUpgrade     func(ctx context.Context) (settings.Confirmation, error)
 }
 
-// ClusterOf returns the components of n.
-func ClusterOf(n *cluster.Node) Cluster {
+// ClusterOf returns the components of n. requirements is the Check of its requirement.Guard.
+func ClusterOf(n *cluster.Node, requirements func() requirement.Verdict) Cluster {
 	return Cluster{
 		Node: n, Roster: n.Roster, Requests: n.Requests, Reporter: n.Reporter, Membership: n.Membership, RPC: n.RPC,
 		Agreement: n.Settings.Agreement(), Newest: n.Clock.Newest, TransferLeadership: n.Failover.TransferLeadership,
-		HeldUpgrade: n.Levels.Held, ConfirmUpgrade: n.Settings.ConfirmUpgrade,
+		HeldUpgrade: n.Levels.Held, ConfirmUpgrade: n.Settings.ConfirmUpgrade, Requirements: requirements,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 )
 
 // headerCluster has the cluster ID, so that commands do not fail over to a node of another cluster.
@@ -101,13 +102,23 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 		return false
 	}
 	pass := a.cfg.Status.PassProbe
-	return a.isLastPod() && !errors.Is(err, cluster.ErrStopped) || pass != nil && pass(r.Context(), island)
+	servesAlone := a.isLastPod() && !errors.Is(err, cluster.ErrStopped) && !a.lacksProtection()
+	return servesAlone || pass != nil && pass(r.Context(), island)
+}
+
+func (a *API) lacksProtection() bool {
+	return a.cluster.Requirements().Lacking&requirement.Protections != 0
 }
 
 // readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
 // stops the next node as soon as this one is ready.
 func readiness(c Cluster) error {
-	if err := c.Node.Ready(); err != nil {
+	err := c.Node.Ready()
+	lack := c.Requirements().Err()
+	switch {
+	case lack != nil && !errors.Is(err, cluster.ErrStopped): // Only an operator can end this cause.
+		return fmt.Errorf("%w: %w", cluster.ErrNotReady, lack)
+	case err != nil:
 		return err
 	}
 	return c.Node.Recovering()
@@ -132,6 +143,9 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	a.cfg.Status.ObserveCheck(r, err == nil)
 	if err != nil && a.lacksQuorum() && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed) {
 		lines = append(lines, localReadsNotice)
+	}
+	if a.lacksProtection() {
+		lines = nil // Load balancers would fall back to this node.
 	}
 	var details string
 	for _, line := range lines {

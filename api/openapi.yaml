@@ -258,6 +258,14 @@
                                             description: Flags that each node applies on its own, by name. They should be the same on all nodes.
                                             additionalProperties: {type: string}
                                           receivers: {type: array, items: {type: string}, description: "The remote-write message types that the node accepts, and otlp. They should be the same on all nodes."}
+                                          requirements:
+                                            type: object
+                                            description: The receivers and protections of the node, such as remote_write, otlp, passwords, tls and roles.
+                                            properties:
+                                              "on": {type: array, items: {type: string}, description: The features that the node has.}
+                                              "off": {type: array, items: {type: string}, description: The features that the node has turned off on purpose.}
+                                              required: {type: array, items: {type: string}, description: The features that a node must have in one of the two lists to serve.}
+                                              uninformed: {type: boolean, description: Set from a start without data until the node has caught up.}
                                           reload_error: {type: string, description: 'Why the most recent reload failed, in at most 1000 bytes and without secrets.'}
                                           reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:
@@ -267,7 +275,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write, broken_link, corrupt_snapshot, corrupt_data, lacks_backlog and other_cluster. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, no_configuration, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify, cannot_remote_write, broken_link, corrupt_snapshot, corrupt_data, lacks_backlog, other_cluster and missing_feature. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
@@ -745,6 +753,7 @@
             description: Needs no quorum and no query slot. Lists up to 1,000 queries per node, running and older ones first.
             operationId: activeQueries
             responses:
+                "500": {description: The node has neither roles nor --web.enable-admin-api.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200":
                     description: warnings names each node whose queries are missing.
@@ -794,6 +803,7 @@
                 - {name: topN, in: query, required: false, schema: {type: integer, default: 20}, description: Length of each ranking. Higher values than 100 count as 100.}
                 - {name: maxLifetime, in: query, required: false, schema: {type: string, default: 10m}, description: 'Period to cover, as a duration or in seconds. Higher values than 1h count as 1h.'}
             responses:
+                "500": {description: The node has neither roles nor --web.enable-admin-api.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "400": {description: A parameter is invalid.}
                 "200":

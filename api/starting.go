@@ -38,6 +38,11 @@ func (s *Starting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if code == http.StatusOK && !inPrefix && !listed {
 		code = http.StatusNotFound
 	}
+	// The node may have lost its users or its client CA, and a sender does not retry after a denial.
+	if code != http.StatusOK && rule.Roles == web.Write {
+		notReady(w, nil, "Service Unavailable")
+		return
+	}
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Basic")
 	}

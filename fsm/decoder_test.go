@@ -26,7 +26,7 @@ func TestReleasedLevelsKeepTheirRules(t *testing.T) {
 	firstWithout := map[string]uint32{
 		"dropsLoneExemplars": 5, "markersCreateSeries": 6, "keepsEmptiedSeries": 6, "scrapesLackSlots": 6, "lacksHistory": 6,
 		"lacksTermHashes": 6, "lacksOwnership": 9, "electsPerSeries": 11, "laxElections": 12, "dropsLoneMarkers": 13,
-		"lacksScrapedSeries": 13, "rulesByTimestamps": 16, "deleteKeepsLabels": 17, "lacksExemplarWindow": 18, "mayLackPushedSeries": 19,
+		"lacksScrapedSeries": 13, "rulesByTimestamps": 16, "deleteKeepsLabels": 17, "lacksExemplarWindow": 18,
 		"cutoffDropsSeries": 20, "jobsShareSlots": 20, "marksRejected": 20, "splitsWrites": 21,
 	}
 	for level := range uint32(entry.Level + 1) {

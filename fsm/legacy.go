@@ -50,8 +50,6 @@ type legacyRules struct {
 	deleteKeepsLabels bool
 	// lacksExemplarWindow: the out-of-order window does not apply to exemplars.
 	lacksExemplarWindow bool
-	// mayLackPushedSeries: the snapshot may be from a release that does not record pushed series.
-	mayLackPushedSeries bool
 	// cutoffDropsSeries: the retention cutoff drops idle series, even if remote write needs them.
 	cutoffDropsSeries bool
 	// jobsShareSlots: the scrapes of all jobs compete for the slots of a target.
@@ -79,7 +77,6 @@ func rulesAt(level uint32) legacyRules {
 		rulesByTimestamps:   level < 16,
 		deleteKeepsLabels:   level < 17,
 		lacksExemplarWindow: level < 18,
-		mayLackPushedSeries: level < 19,
 		cutoffDropsSeries:   level < 20,
 		jobsShareSlots:      level < 20,
 		marksRejected:       level < 20,

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
@@ -94,10 +95,10 @@ type WebConfig struct {
 	MaxConnections int
 	// MaxNotificationSubscribers limits the clients of /api/v1/notifications/live.
 	MaxNotificationSubscribers int
-	// ReceiverChosen declares that API.Write.EnableRemoteWrite is false on purpose. Otherwise Start
-	// fails on the data of a release whose receiver was on by default, if clients have written to it.
-	ReceiverChosen bool
-	API            api.Config
+	// Chosen holds the receivers and the roles if their setting is explicit. One that is off is then
+	// off on purpose, so the node serves although the cluster has it.
+	Chosen requirement.Set
+	API    api.Config
 }
 
 // StorageConfig configures the local storage.

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -110,14 +111,19 @@ func (p *probes) passSlowStart(ctx context.Context) bool {
 	return time.Since(p.began) >= slowStart && p.StartAwaited(ctx)
 }
 
-// override returns the function for api.StatusOptions.PassProbe. It covers three cases:
+// override returns the function for api.StatusOptions.PassProbe. It covers four cases:
 //   - A catch-up can take longer than any startup probe allows.
 //   - A node in island mode cannot become ready while the other nodes are down. A failing startup
 //     probe would restart it repeatedly, which only causes gaps in the data.
 //   - A node without quorum may need a rolling update to proceed, while the update waits for this
 //     node to become ready.
-func (p *probes) override(c *cluster.Node) func(ctx context.Context, island bool) bool {
+//   - A node that lacks a required feature must keep running too. If an update is turning that feature
+//     on, the node must not count as unavailable, or the update may never reach it.
+func (p *probes) override(c *cluster.Node, guard *requirement.Guard) func(ctx context.Context, island bool) bool {
 	return func(ctx context.Context, island bool) bool {
+		if guard.Check().Lacking != 0 {
+			return p.StartAwaited(ctx) || p.AwaitsOwnUpdate(ctx)
+		}
 		isStartupProbe := island && p.StartAwaited(ctx) || !island && !c.HasCaughtUp() && p.passSlowStart(ctx)
 		return isStartupProbe || !c.Roster.HasQuorum() && p.UpdateAwaited(ctx)
 	}

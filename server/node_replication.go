@@ -31,12 +31,9 @@ type ReplicationOptions struct {
 	// Cluster configures Raft and the peer transport. Dir, Logger and Registerer are taken from the
 	// Env. Retention is required.
 	Cluster cluster.Config
-	// Check, if not nil, is called once the log is open, and before anything is replayed or written to
-	// it. An error ends the start.
-	Check func(*cluster.Node) error
 	// BeforeStart, if not nil, is called before the node joins the cluster. Callbacks and status
-	// fields must be registered by then.
-	BeforeStart func(*cluster.Node)
+	// fields must be registered by then. An error ends the start.
+	BeforeStart func(*cluster.Node) error
 	// DigestInterval is the time between consistency checks. 0 disables them.
 	DigestInterval time.Duration
 	// MaxSeries is the number of series that this node can hold, or capacity.Auto. 0 means no
@@ -87,13 +84,10 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		}
 		return nil
 	})
-	if o.Check != nil {
-		if err := o.Check(c); err != nil {
+	if o.BeforeStart != nil {
+		if err := o.BeforeStart(c); err != nil {
 			return nil, err
 		}
-	}
-	if o.BeforeStart != nil {
-		o.BeforeStart(c)
 	}
 
 	// These register RPC handlers, leader tasks and node attributes, so they precede c.Start.

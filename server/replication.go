@@ -54,11 +54,13 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	}
 	return ReplicationOptions{
 		Cluster: c,
-		Check:   func(n *cluster.Node) error { return s.checkReceiver(state, n.Log) },
-		BeforeStart: func(n *cluster.Node) {
+		BeforeStart: func(n *cluster.Node) error {
 			defaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
 			n.Leadership.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
+			if err := s.registerGuard(n, state); err != nil {
+				return err
+			}
 			s.openRestartGate(n)
 			localFlagsField.Publish(n.Reporter, func() map[string]string { return localFlags(cfg) })
 			configHashField.Publish(n.Reporter, func() string { return s.reloader.config().hash })
@@ -70,6 +72,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 				status := s.reloader.status.Load()
 				return status.reason, !status.ok
 			})
+			return nil
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,

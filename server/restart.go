@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 )
 
 var repairAttr = attribute.NewKey[bool]("repairs")
@@ -17,7 +18,7 @@ var repairAttr = attribute.NewKey[bool]("repairs")
 // openRestartGate lets other nodes request a restart of c. It must be called before c starts,
 // so that every report of the node has maintenance.RestartField.
 func (s *Server) openRestartGate(c *cluster.Node) {
-	s.restartGate = maintenance.NewRestartGate(restartableNode{c, s.pushed}, s.cfg.Restart, s.logger)
+	s.restartGate = maintenance.NewRestartGate(s.restartable(c), s.cfg.Restart, s.logger)
 	maintenance.RestartField.Publish(c.Reporter, s.restartGate.State)
 	c.RPC.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
 }
@@ -26,9 +27,17 @@ func (s *Server) openRestartGate(c *cluster.Node) {
 type restartableNode struct {
 	*cluster.Node
 	pushed *pushedConfig
+	guard  *requirement.Guard
+}
+
+func (s *Server) restartable(c *cluster.Node) restartableNode {
+	return restartableNode{c, s.pushed, s.guard}
 }
 
 func (n restartableNode) NotReady() string {
+	if err := n.guard.Check().Err(); err != nil {
+		return err.Error()
+	}
 	reason := notReadyReason(n.Node)
 	if missing, unready := n.pushed.missing(); unready && reason == "" {
 		return missing

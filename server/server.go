@@ -35,6 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/redact"
@@ -56,6 +57,7 @@ type Server struct {
 	activity    *Activity
 	web         *webServer
 	probes      *probes // nil unless the nodes are discovered through Kubernetes
+	guard       *requirement.Guard
 	restartGate *maintenance.RestartGate
 	replication *Replication
 	quarantine  *quarantine.Quarantine

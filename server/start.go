@@ -135,7 +135,7 @@ func (s *Server) start() (err error) {
 	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	s.restartGate.Started()
 	env.Shutdown.Go(func(ctx context.Context) {
-		logReadiness(ctx, restartableNode{s.replication.Cluster, s.pushed}, s.logger)
+		logReadiness(ctx, s.restartable(s.replication.Cluster), s.logger)
 	})
 	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
 	env.Shutdown.DeferFunc(func() {

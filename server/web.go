@@ -37,18 +37,15 @@ func listen(env Env, cfg WebConfig) (*webServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !inKubernetes() {
-		security := webSecurity{roles: cfg.RolesFile != ""}
-		security.secured, security.unconfigured = srv.Security()
-		if err := security.keep(env.Dir, env.Logger); err != nil {
-			return nil, err
-		}
-	}
 	externalURL, err := computeExternalURL(cfg.ExternalURL, srv.Addr(), srv.TLS())
 	if err != nil {
 		return nil, fmt.Errorf("parse external URL %q: %w", cfg.ExternalURL, err)
 	}
-	return &webServer{Server: srv, externalURL: externalURL}, nil
+	w := &webServer{Server: srv, externalURL: externalURL}
+	if cfg.ConfigFile != "" {
+		env.Shutdown.Go(w.followFile)
+	}
+	return w, nil
 }
 
 // newHandler returns the handler for the HTTP API and the web UI, which expose all components. pods
@@ -60,7 +57,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 		return nil, fmt.Errorf("could not compile CORS regex string %q: %w", cfg.Web.CORSOrigin, err)
 	}
 	c := cfg.Web.API
-	c.FSM, c.Cluster = repl.FSM, api.ClusterOf(repl.Cluster)
+	c.FSM, c.Cluster = repl.FSM, api.ClusterOf(repl.Cluster, s.guard.Check)
 	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
 	c.PrometheusConfig = func() config.Config { return *s.reloader.config().file }
 	c.Features = s.features
@@ -102,7 +99,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Status.LastPod = watchLastPod(env, pods, repl,
 		askQuorum(repl.Cluster.RPC, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
 	if pods != nil {
-		c.Status.PassProbe = s.probes.override(repl.Cluster)
+		c.Status.PassProbe = s.probes.override(repl.Cluster, s.guard)
 	}
 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine

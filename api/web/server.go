@@ -101,16 +101,6 @@ func (s *Server) certificatePeriods() transport.CertPeriods {
 	return periods
 }
 
-// Security reports whether the web configuration has users or TLS, and whether it is missing or
-// blank.
-func (s *Server) Security() (secured, unconfigured bool) {
-	if s.webConfig == nil {
-		return false, true
-	}
-	c := s.webConfig.last.Load()
-	return s.tls || len(c.Users) > 0, c.blank
-}
-
 // Serve serves h in the background until Stop is called. If a listener fails, the error is sent to
 // failed, which must be buffered. h must reject requests according to their Caller.
 func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- error) {

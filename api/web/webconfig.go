@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/exporter-toolkit/web"
 	"go.yaml.in/yaml/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
@@ -36,9 +37,8 @@ type webConfigFile struct {
 // webConfig is one version of the file. It is immutable.
 type webConfig struct {
 	web.Config
-	text []byte
-	// blank is set if the file has at most comments. Unlike "{}", that can be the result of a failed copy.
-	blank bool
+	text  []byte
+	offer requirement.Offer
 }
 
 var errBlank = errors.New(`the file is empty, but had users or TLS before; restore it, or write "{}" to turn both off`)
@@ -96,11 +96,13 @@ func (f *webConfigFile) read() (*webConfig, error) {
 		return nil, textfile.ExplainYAML(text, err)
 	}
 	var document any
-	c.blank = yaml.Unmarshal(text, &document) == nil && document == nil
+	// Unlike "{}", a file that has at most comments can be the result of a failed copy.
+	isBlank := yaml.Unmarshal(text, &document) == nil && document == nil
 	wasSecure := last != nil && (len(last.Users) > 0 || last.TLSConfig.IsEnabled())
-	if c.blank && wasSecure {
+	if isBlank && wasSecure {
 		return nil, errBlank
 	}
+	c.offer = offerOf(c, document)
 	// Only Validate knows the allowed headers. It is not run for other changes, because one
 	// malformed password hash would then lock out all users.
 	if last != nil && !maps.Equal(last.HTTPConfig.Header, c.HTTPConfig.Header) {

@@ -54,6 +54,10 @@ const (
 // operator knows which cluster's data to keep.
 const OtherCluster Reason = "other_cluster"
 
+// MissingFeature means that a node refuses requests, because it lacks a receiver or a protection that
+// the cluster requires. It is only reported, because a leader needs neither.
+const MissingFeature Reason = "missing_feature"
+
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first. A new reason goes
 	// last. Nodes of the previous release ignore it, so they could otherwise undo a transfer that it
@@ -63,7 +67,7 @@ var (
 		BucketAccess, RemoteWriteDiffers, CannotRemoteWrite, BrokenLink, CorruptSnapshot, CorruptData, LacksBacklog,
 	}
 	// Reasons lists all reasons.
-	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, OtherCluster})
+	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify, OtherCluster, MissingFeature})
 )
 
 // State is the outcome of a Check.

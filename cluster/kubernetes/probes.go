@@ -87,6 +87,15 @@ func (p *Probes) UpdateAwaited(ctx context.Context) bool {
 	return false
 }
 
+// AwaitsOwnUpdate reports whether a rolling update has yet to reach this pod, and all pods that it
+// has reached are ready.
+func (p *Probes) AwaitsOwnUpdate(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	set, pods, err := p.set.pods(ctx)
+	return err == nil && awaitsOwnUpdate(set, p.set.pod, pods)
+}
+
 // dial returns nil if a TCP connection to the address succeeds.
 func dial(ctx context.Context, ip, port string) error {
 	c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(ip, port))

@@ -41,6 +41,21 @@ func repairAwaited(set, self string, pods []corev1.Pod, now time.Time) bool {
 	return next != nil && !othersMayHaveQuorum && broken(next, now)
 }
 
+// awaitsOwnUpdate implements Probes.AwaitsOwnUpdate. An update begins with the highest pod, so a pod
+// that it has broken has the same revision as that one.
+func awaitsOwnUpdate(set, self string, pods []corev1.Pod) bool {
+	highest := slices.MaxFunc(pods, func(a, b corev1.Pod) int {
+		i, _ := ordinal(set, a.Name)
+		j, _ := ordinal(set, b.Name)
+		return i - j
+	})
+	newest := highest.Labels[appsv1.StatefulSetRevisionLabel]
+	return !slices.ContainsFunc(pods, func(p corev1.Pod) bool {
+		isUpdated := p.Labels[appsv1.StatefulSetRevisionLabel] == newest
+		return isUpdated && (p.Name == self || !ready(&p))
+	})
+}
+
 // broken reports whether a pod does no work, so that replacing it loses nothing more.
 func broken(p *corev1.Pod, now time.Time) bool {
 	if ready(p) {

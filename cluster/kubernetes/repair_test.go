@@ -15,7 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// podInState returns a pod of the StatefulSet "a". Only "self" and "new" have the new revision.
+// podInState returns a pod of the StatefulSet "a". Only "self", "new" and "updated" have the new
+// revision.
 func podInState(i int, state string, now time.Time) (p corev1.Pod) {
 	p.Name = fmt.Sprint("a-", i)
 	state, ephemeral := strings.CutSuffix(state, "/emptyDir")
@@ -28,6 +29,9 @@ func podInState(i int, state string, now time.Time) (p corev1.Pod) {
 	switch state {
 	case "self", "new":
 		p.Labels = map[string]string{appsv1.StatefulSetRevisionLabel: "new"}
+	case "updated":
+		p.Labels = map[string]string{appsv1.StatefulSetRevisionLabel: "new"}
+		fallthrough
 	case "ready":
 		p.Status.Conditions[0].Status = corev1.ConditionTrue
 	case "stuck":
@@ -38,6 +42,25 @@ func podInState(i int, state string, now time.Time) (p corev1.Pod) {
 		p.Status = corev1.PodStatus{Phase: corev1.PodPending}
 	}
 	return p
+}
+
+func TestAwaitsOwnUpdate(t *testing.T) {
+	for _, tc := range []struct {
+		states, self string
+		want         bool
+	}{
+		{"stuck updated updated", "a-0", true},
+		{"stuck stuck updated updated updated", "a-0", true},
+		{"stuck new updated", "a-0", false},
+		{"stuck ready ready", "a-0", false},
+		{"ready ready new", "a-2", false},
+	} {
+		var pods []corev1.Pod
+		for i, state := range strings.Fields(tc.states) {
+			pods = append(pods, podInState(i, state, time.Now()))
+		}
+		assert.Equal(t, tc.want, awaitsOwnUpdate("a", tc.self, pods), tc.states)
+	}
 }
 
 func TestRepairAwaited(t *testing.T) {

@@ -9,22 +9,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ContainsAfter reports whether the local log has an entry after index whose payload satisfies match.
-// It includes the entries that are not applied, so Raft must not be running.
-func (r *Reader) ContainsAfter(index uint64, match func(payload []byte) bool) (bool, error) {
+// ScanAfter passes the payload of each entry after index to visit, in order, and returns the last
+// index of the local log. It includes the entries that are not applied, so Raft must not be running.
+func (r *Reader) ScanAfter(index uint64, visit func(payload []byte)) (last uint64, _ error) {
 	last, err := r.Log.LastIndex()
 	if err != nil {
-		return false, err
+		return 0, err
 	}
-	first := max(index+1, r.FirstLogIndex())
-	for i := last; i >= first; i-- {
+	for i := max(index+1, r.FirstLogIndex()); i <= last; i++ {
 		var l raft.Log
 		if err := r.Log.GetLog(i, &l); err != nil {
-			return false, fmt.Errorf("log entry %d: %w", i, err)
+			return 0, fmt.Errorf("log entry %d: %w", i, err)
 		}
-		if l.Type == raft.LogCommand && match(l.Data) {
-			return true, nil
+		if l.Type == raft.LogCommand {
+			visit(l.Data)
 		}
 	}
-	return false, nil
+	return last, nil
 }

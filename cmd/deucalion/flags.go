@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/server"
@@ -62,6 +63,10 @@ type options struct {
 
 	// These record whether a flag was given on the command line.
 	configFileSet, minFreeSet, clusterListenSet, bootstrapExpectSet, consistencySet, rolesFileSet bool
+	remoteWriteSet, otlpSet                                                                       bool
+
+	// roles is false after --no-web.roles.
+	roles bool
 }
 
 // parseFlags parses and validates the server flags. After --help or --version, it returns the exit
@@ -151,7 +156,7 @@ func (o *options) webFlags(app *kingpin.Application) {
 	app.Flag("web.enable-rules-api", "Enable API endpoints to list and change the rule groups that are stored in the cluster. Stored groups are evaluated even without this flag.").
 		Default("false").BoolVar(&o.server.Web.API.RuleGroups.Enable)
 	app.Flag("web.enable-remote-write-receiver", "Enable API endpoint accepting remote write requests.").
-		Default("false").IsSetByUser(&o.server.Web.ReceiverChosen).BoolVar(&o.server.Web.API.Write.EnableRemoteWrite)
+		Default("false").IsSetByUser(&o.remoteWriteSet).BoolVar(&o.server.Web.API.Write.EnableRemoteWrite)
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(serverDefaults.Web.API.Write.Accept.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})
@@ -265,6 +270,8 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 		Default("").StringVar(&o.server.Web.ConfigFile)
 	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup, rules and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
 		PlaceHolder("<file-path>").IsSetByUser(&o.rolesFileSet).StringVar(&o.server.Web.RolesFile)
+	app.Flag("web.roles", "Refuse requests if the cluster has run with roles and --web.roles.file is missing. Set --no-web.roles to turn roles off on purpose.").
+		Default("true").BoolVar(&o.roles)
 	app.Flag("web.public-health-checks", "Serve /-/healthy, /-/ready and /ready without a password, for load balancers and Kubernetes probes.").
 		Default("false").BoolVar(&o.server.Web.API.Access.PublicHealthChecks)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
@@ -276,7 +283,7 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 	app.Flag("web.enable-lifecycle", "Enable shutdown and reload via HTTP request.").
 		Default("false").BoolVar(&o.server.Web.API.Lifecycle.Enable)
 	app.Flag("web.enable-otlp-receiver", "Enable API endpoint accepting OTLP write requests.").
-		Default("false").BoolVar(&o.server.Web.API.Write.EnableOTLP)
+		Default("false").IsSetByUser(&o.otlpSet).BoolVar(&o.server.Web.API.Write.EnableOTLP)
 	app.Flag("web.console.templates", "Path to the console template directory, available at /consoles.").
 		Default(serverDefaults.Web.API.Pages.ConsoleTemplates).StringVar(&o.server.Web.API.Pages.ConsoleTemplates)
 	app.Flag("web.console.libraries", "Path to the console library directory.").
@@ -287,10 +294,25 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 		Default(fmt.Sprint(serverDefaults.Web.API.Search.MaxLimit)).IntVar(&o.server.Web.API.Search.MaxLimit)
 }
 
+// chosenFeatures returns the features that the flags turn on or off explicitly.
+func (o *options) chosenFeatures() (chosen requirement.Set) {
+	if o.remoteWriteSet {
+		chosen |= requirement.RemoteWrite
+	}
+	if o.otlpSet {
+		chosen |= requirement.OTLP
+	}
+	if !o.roles {
+		chosen |= requirement.Roles
+	}
+	return chosen
+}
+
 // check applies the defaults that depend on other flags, and rejects values that parse but are
 // invalid.
 func (o *options) check() error {
 	o.server.Web.API.Reads.LevelIsDefault = !o.consistencySet
+	o.server.Web.Chosen = o.chosenFeatures()
 	if !o.bootstrapExpectSet {
 		o.server.Cluster.Node.BootstrapExpect = 0 // Package cluster distinguishes its default from an explicit 1.
 		if o.server.Cluster.Kubernetes {
@@ -311,6 +333,8 @@ func (o *options) check() error {
 		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
 	case o.rolesFileSet && o.server.Web.RolesFile == "": // Usually a variable that is not set.
 		return errors.New("--web.roles.file must not be empty; to run without roles, leave the flag out")
+	case o.rolesFileSet && !o.roles:
+		return errors.New("--no-web.roles contradicts --web.roles.file; leave one of them out")
 	case o.server.File.Path == "" && o.configSource == "file": // The server would use its default.
 		return errors.New("--config.file must not be empty; to use the default, leave the flag out")
 	case o.server.Query.MaxConcurrency < 1:

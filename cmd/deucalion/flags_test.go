@@ -35,6 +35,7 @@ func TestBadFlags(t *testing.T) {
 		{"--query.max-concurrency=0"},
 		{"--web.max-connections=0"},
 		{"--web.roles.file="},
+		{"--web.roles.file=roles.yml", "--no-web.roles"},
 		{"--config.file="},
 		{"--storage.remote.read-concurrent-limit=-1"},
 		{"--cluster.bootstrap-expect=0"},

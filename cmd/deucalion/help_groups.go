@@ -27,7 +27,7 @@ func flagGroups() []flagGroup {
 		{Title: "General", prefixes: "help version enable-feature log. auto-go"},
 		{Title: "Configuration", prefixes: "config."},
 		{Title: "Cluster", prefixes: "node. cluster. raft."},
-		{Title: "Security", prefixes: "cluster.key- cluster.tls- cluster.insecure web.config. web.roles. web.public-health-checks web.cors. " +
+		{Title: "Security", prefixes: "cluster.key- cluster.tls- cluster.insecure web.config. web.roles web.public-health-checks web.cors. " +
 			"web.enable-admin-api web.enable-lifecycle"},
 		{Title: "Web server", prefixes: "web."},
 		{Title: "Storage and retention", prefixes: "storage."},

@@ -5,8 +5,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -93,19 +91,6 @@ func TestSingleNodeAdmitsNoOtherNode(t *testing.T) {
 	require.Equal(t, cli.ExitOK, code)
 	require.Equal(t, 1, strings.Count(stdout, m.addresses[0]))
 	require.NotContains(t, stdout, "follower")
-}
-
-func TestNodeDoesNotStartWithoutItsPasswords(t *testing.T) {
-	t.Parallel()
-	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "web.yml")
-	const users = "basic_auth_users: {admin: $2y$04$T7sAysH6IVqhbayrHWqS0OcPevEP/kMCkKNtIPwrCsnHbOZGWc9bi}"
-	require.NoError(t, os.WriteFile(file, []byte(users), 0o600))
-	p := launch(t, dir, "--web.config.file="+file, "--web.public-health-checks")
-	p.ready(t)
-	p.terminate(t)
-	launch(t, dir).requireRefusal(t, "last ran with TLS or passwords")
-	require.NoError(t, os.Truncate(file, 0))
-	launch(t, dir, "--web.config.file="+file).requireRefusal(t, "names an empty file")
 }
 
 func TestTrialRunsDoNotBecomeSeparateClusters(t *testing.T) {

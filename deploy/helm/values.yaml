@@ -40,8 +40,8 @@ retention: ""
 # set `config`, it must define `external_labels`.
 objstore: ""
 
-# Whether the nodes accept remote write. If empty, they do not, but an upgrade stops at its first pod
-# if senders still rely on the earlier default. A flag in `extraArgs` takes precedence.
+# Whether the nodes accept remote write. If empty, they do not. To turn it off after it was on,
+# set `false`, or the update stops at its first pod. A flag in `extraArgs` takes precedence.
 enableRemoteWriteReceiver: ""
 
 # Additional flags for every node. The probes, jobs and routes follow a path prefix in

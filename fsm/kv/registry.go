@@ -144,6 +144,10 @@ var UpgradeHold = newJSONKey("upgrade/hold")
 // owned by cluster.
 var RemovedNodes = newMap("removed/", uvarint)
 
+// RequiredFeatures lists the receivers and protections without which a node does not serve. It is
+// owned by cluster/requirement.
+var RequiredFeatures = newMap("required/", marker)
+
 // ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by
 // monitor/scrape.
 var ScrapeMembers = newJSONKey("scraper/members")

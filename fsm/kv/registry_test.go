@@ -43,6 +43,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	BackupTurns.Set(&c, "id", 5000)
 	BackupsScheduledSince.Set(&c, "id", 6000)
 	RemovedNodes.Set(&c, "id", 300)
+	RequiredFeatures.Set(&c, "id", Marker{})
 	LastImport.Set(&c, 300)
 	LastPurge.Set(&c, 300)
 	ErasedDeletes.Set(&c, 300)
@@ -100,6 +101,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"machines/tags":                   asJSON,
 		"machines/shared-addresses":       asJSON,
 		"removed/id":                      {0xac, 0x02},
+		"required/id":                     {1},
 		"retention/policy":                raw,
 		"retention/grace":                 raw,
 		"retention/state":                 raw,

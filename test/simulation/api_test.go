@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/requirement"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -66,7 +67,7 @@ func (p *process) newAPI() http.Handler {
 	p.budget = querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	parse := parser.NewParser(parser.Options{})
 	c := api.Config{
-		FSM: p.fsm, Cluster: api.ClusterOf(p.cluster), Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
+		FSM: p.fsm, Cluster: api.ClusterOf(p.cluster, lacksNothing), Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
 		Recent: p.island.Complete(p.fsm),
 		Budget: p.budget, Parser: parse, Engine: newEngine(parse), LookbackDelta: lookbackDelta,
 		Scraping: &scrape.Manager{}, Ruler: p.rules,
@@ -105,6 +106,8 @@ func (p *process) newAPI() http.Handler {
 	require.NoError(p.m.w, err)
 	return h
 }
+
+func lacksNothing() requirement.Verdict { return requirement.Verdict{} }
 
 // stubServer sets the callbacks that the simulation does not exercise. It never pushes a
 // configuration.

@@ -42,8 +42,8 @@
 // testdata/4d36677/lagging holds three nodes with unequal logs. testdata/4d36677/histograms holds
 // three nodes in the middle of a scrape of an HA pair. testdata/4d36677/history has an unfinished
 // delete in a bucket, and testdata/4d36677/expired-migration a migration whose samples have
-// expired. testdata/v0.6/receiver-* hold nodes with and without senders. In testdata/v0.7/jobs, two
-// jobs scrape the same targets. Their recorders are in record_old_test.go.
+// expired. In testdata/v0.7/jobs, two jobs scrape the same targets. Their recorders are in
+// record_old_test.go.
 //
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //

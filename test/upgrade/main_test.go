@@ -152,6 +152,8 @@ const (
 	endOfTime = base + 100*365*24*hour
 )
 
+const receiverOn = "--web.enable-remote-write-receiver"
+
 const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
 
 // longRetention keeps recorded samples, although the cluster also has samples of today.

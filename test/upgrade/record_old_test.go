@@ -219,21 +219,6 @@ func endScrapes(t *testing.T, nodes ...*local.Server) {
 	})
 }
 
-// TestMakeReceiver records receiverReleases with 0.6.0.
-func TestMakeReceiver(t *testing.T) {
-	for ending, end := range endings {
-		for _, use := range []string{"used", "unused"} {
-			n := startWithoutReceiverFlag(t, "")
-			if use == "used" {
-				require.Equal(t, http.StatusNoContent, pushSample(t, n))
-			}
-			data := settled(t, n)
-			require.NoError(t, end(n))
-			packNode(t, receiverReleases+use+"-"+ending, n, upgrade.Results{Data: data})
-		}
-	}
-}
-
 // settled returns the samples that n has up to now, once no scrape or rule can add to them.
 func settled(t *testing.T, n *local.Server) client.Data {
 	now := time.Now().UnixMilli()

@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -57,17 +56,17 @@ func TestRecordedSchedule(t *testing.T) {
 	require.NoError(t, json.Unmarshal(recorded, &want))
 	all := t.TempDir()
 	unpack(t, scheduleRelease, all)
-	n := prepareNodeWithFlags(t, scheduleFlags(t))
+	flags := scheduleFlags(t)
+	n := prepareNodeWithFlags(t, flags)
 	require.NoError(t, os.Remove(n.Dir))
 	require.NoError(t, os.Rename(filepath.Join(all, n.Name), n.Dir))
 
-	ctx, cancel := context.WithTimeout(t.Context(), deadline)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "--config.file="+os.DevNull, "--storage.tsdb.path="+n.Dir,
-		"--web.listen-address=127.0.0.1:0", "--cluster.listen-address=127.0.0.1:0").CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(out), "this node last ran with roles")
+	n.RemoveFlag("--web.roles.file")
+	require.NoError(t, n.Start())
+	awaitLack(t, n, "roles")
+	require.NoError(t, n.Stop())
 
+	n.AddFlags(flags[1])
 	start(t, n)
 	requireHeldLevel(t, n)
 	require.Equal(t, want, backupTimes(t, n))

@@ -47,7 +47,9 @@ func peersCommand(stdout, stderr io.Writer) cli.Job {
 		var result *api.ClusterStatus
 		var err error
 		if *wait {
-			result, err = awaitAgreement(ctx, *timeout, get)
+			result, err = awaitAgreement(ctx, *timeout, func(ctx context.Context) (*api.ClusterStatus, error) {
+				return agreementStatus(ctx, node.Endpoint)
+			})
 		} else {
 			result, err = confirmedStatus(ctx, get)
 		}

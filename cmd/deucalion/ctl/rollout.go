@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/history/client"
 )
@@ -44,7 +45,7 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 			return nil, err // The credentials or the URL are wrong.
 		}
 		if err == nil {
-			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))
+			err = cmp.Or(misconfiguredNode(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))
 		}
 		if err == nil {
 			return status, nil
@@ -60,12 +61,35 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 	}
 }
 
-// otherCluster returns an error if a node has a peer that belongs to another cluster. The members of
-// each cluster can agree among themselves.
-func otherCluster(status *api.ClusterStatus) error {
+// agreementStatus returns the status of the cluster, along with an error if the responding node is
+// not a part of it.
+func agreementStatus(ctx context.Context, node client.Endpoint) (*api.ClusterStatus, error) {
+	resp, err := client.ReadResponse[api.ClusterStatus](client.Do(ctx, node, http.MethodGet, "api/v1/cluster", nil, nil))
+	if err != nil {
+		return nil, err
+	}
+	return resp.Data, notListed(resp.Data, resp.Header.Get("X-Deucalion-Node"))
+}
+
+// notListed returns an error if the status lacks the node that has sent it. A new node reports the
+// members of its snapshot, which may agree among themselves, until it receives the entry that adds it.
+func notListed(status *api.ClusterStatus, responder string) error {
+	isListed := slices.ContainsFunc(status.Nodes, func(n peers.Status) bool { return n.ID == responder })
+	switch {
+	case status.Removed != "":
+		return fmt.Errorf("node %s is no longer a member, so name another one in --url: %s", responder, status.Removed)
+	case !isListed && responder != "": // A proxy may drop the header.
+		return fmt.Errorf("node %s is not in its own list of members; it is still joining, which may need a longer --timeout, or it was removed", responder)
+	}
+	return nil
+}
+
+// misconfiguredNode returns an error if a node lacks a required feature, or has a peer that belongs
+// to another cluster. The configuration can agree in both cases.
+func misconfiguredNode(status *api.ClusterStatus) error {
 	for _, n := range status.Nodes {
 		for _, c := range health.DegradedField.Get(n).Or(nil) {
-			if c.Reason == health.OtherCluster {
+			if c.Reason == health.OtherCluster || c.Reason == health.MissingFeature {
 				return errors.New(c.Warning(n.ID))
 			}
 		}

@@ -71,6 +71,13 @@ func TestAwaitAgreement(t *testing.T) {
 	}
 }
 
+func TestAgreementIncludesTheRespondingNode(t *testing.T) {
+	ofSnapshot := &api.ClusterStatus{Nodes: []peers.Status{{ID: "n1", Voter: true}}}
+	require.NoError(t, notListed(ofSnapshot, "n1"))
+	require.ErrorContains(t, notListed(ofSnapshot, "n4"), "node n4 is not in its own list of members")
+	require.ErrorContains(t, notListed(&api.ClusterStatus{Removed: "stop it"}, "n4"), "no longer a member")
+}
+
 func TestPeersReportsMixedVersions(t *testing.T) {
 	differs := func(section string) rollout.Node {
 		return rollout.Node{State: rollout.Differs, Differences: []rollout.Difference{{Name: section}}}

@@ -227,8 +227,8 @@ func TestKubernetesFlagInExtraArgs(t *testing.T) {
 	}
 }
 
-// TestReceiverValue checks that only a choice becomes a flag, because either flag lets an upgraded
-// node start without checking for senders.
+// TestReceiverValue checks that only a choice becomes a flag, because either flag lets a node
+// serve whether or not the cluster has the receiver.
 func TestReceiverValue(t *testing.T) {
 	const on, off = "--web.enable-remote-write-receiver", "--no-web.enable-remote-write-receiver"
 	for _, c := range []struct {
