@@ -43,7 +43,7 @@ type Prepared struct {
 // The new block has a fresh ULID and no tombstones. Its files are synced, but the directory dst is
 // not. PrepareImport must not be called from the apply goroutine.
 //
-// Set trusted for a block that was written by a server on this machine. Its samples are not
+// Set trusted for a block that was written by a server on this machine. Only its histograms are
 // decoded, and its files are hard-linked if they need no changes.
 func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
 	m, err := blocks.ReadMeta(src)
@@ -54,8 +54,12 @@ func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	}
 	if trusted {
-		if p, err := s.linkTrusted(ctx, src, dst, maxTime); err == nil {
+		p, err := s.linkTrusted(ctx, src, dst, maxTime)
+		if err == nil {
 			return p, nil
+		}
+		if errors.Is(err, ErrInvalidHistogram) {
+			return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 		}
 	}
 	// Rewrite the block so that we build the index ourselves and do not depend on what another
@@ -160,7 +164,7 @@ func finalizeMeta(dir string, f blocks.Files, mint, maxt int64) (blocks.Files, e
 	return f.RefreshMeta(dir)
 }
 
-// blockChecker validates every sample of a block, or only every chunk if trusted is set.
+// blockChecker validates every sample of a block, or only its chunks and histograms if trusted is set.
 type blockChecker struct {
 	ctx               context.Context
 	maxTime           int64 // Highest allowed timestamp.
@@ -207,6 +211,9 @@ func (c *blockChecker) checkSamples(x blockSeries) error {
 				return fmt.Errorf("chunk from %d to %d is in the future or overlaps the previous chunk, which ends at %d",
 					m.MinTime, m.MaxTime, last)
 			}
+			if err := eachInvalidHistogram(chk, func(_ int64, cause error) error { return cause }); err != nil {
+				return err
+			}
 			last = m.MaxTime
 			c.nSamples += uint64(chk.NumSamples())
 			c.mint, c.maxt = min(c.mint, m.MinTime), max(c.maxt, m.MaxTime)
@@ -224,10 +231,13 @@ func (c *blockChecker) checkSamples(x blockSeries) error {
 			}
 			last, first = t, false
 			switch {
-			case !SampleAt(it, vt).Valid():
-				return fmt.Errorf("sample at %d: invalid timestamp or histogram", t)
+			case !ValidTime(t):
+				return fmt.Errorf("sample at %d: invalid timestamp", t)
 			case t > c.maxTime:
 				return fmt.Errorf("sample at %d: timestamp in the future", t)
+			}
+			if err := checkHistogram(SampleAt(it, vt)); err != nil {
+				return err
 			}
 			c.nSamples++
 		}
