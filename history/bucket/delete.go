@@ -43,6 +43,11 @@ func clean(ctx context.Context, b objstore.Bucket, id string, except ...File) er
 	if err != nil {
 		return err
 	}
+	return deleteListed(ctx, b, id, names, except)
+}
+
+// deleteListed is clean for the given objects of the block.
+func deleteListed(ctx context.Context, b objstore.Bucket, id string, names []string, except []File) error {
 	rank := map[string]int{path.Join(id, metaFile): -1, path.Join(id, deletionMark): 1}
 	depth := func(name string) int { return strings.Count(path.Clean(name), "/") }
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Or(rank[a]-rank[b], depth(b)-depth(a)) })

@@ -93,12 +93,20 @@ func Upload(ctx context.Context, b objstore.Bucket, dir string, m Meta, at int64
 	if err := Unmark(ctx, b, id); err != nil {
 		return &m, err
 	}
+	earlier, err := objects(ctx, b, id.String())
+	if err != nil {
+		return &m, err
+	}
+	if err := Put(ctx, b, dir, &m); err != nil {
+		return &m, err
+	}
 	// The block's own files are overwritten rather than deleted, because a delayed delete request
-	// could hit the objects of a concurrent upload.
-	if err := clean(ctx, b, id.String(), m.Thanos.Files...); err != nil {
+	// could hit the objects of a concurrent upload. Other objects go last, so that a failed repair
+	// removes nothing.
+	if err := deleteListed(ctx, b, id.String(), earlier, m.Thanos.Files); err != nil {
 		return &m, fmt.Errorf("remove leftovers of an earlier upload: %w", err)
 	}
-	return &m, Put(ctx, b, dir, &m)
+	return &m, nil
 }
 
 // Describe fills in the Thanos section for the block in dir, with the size and checksum of each
@@ -159,8 +167,12 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 		}
 	}
 	stored, err := read(ctx, b, id)
-	if err != nil && !errors.Is(err, ErrBadMeta) || stored != nil && stored.MinTime == m.MinTime && stored.MaxTime == m.MaxTime && slices.Equal(stored.Thanos.Files, m.Thanos.Files) {
+	isCorrupt := errors.Is(err, ErrBadMeta) || errors.Is(err, ErrCorrupt)
+	if err != nil && !isCorrupt {
 		return err
+	}
+	if stored != nil && stored.describesSameData(m) {
+		return nil
 	}
 	text, err := m.encode()
 	if err != nil {
@@ -174,6 +186,13 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 		return err
 	}
 	return verifyFile(ctx, b, m.ULID, want)
+}
+
+// describesSameData reports whether two versions of a meta.json make readers see the same samples.
+func (m *Meta) describesSameData(other *Meta) bool {
+	sameRange := m.MinTime == other.MinTime && m.MaxTime == other.MaxTime
+	sameFormat := m.Version == other.Version && m.Thanos.Downsample.Resolution == other.Thanos.Downsample.Resolution
+	return sameRange && sameFormat && slices.Equal(m.Thanos.Files, other.Thanos.Files)
 }
 
 // encode returns the text of meta.json. That of an imported block is not indented, because a small
