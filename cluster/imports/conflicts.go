@@ -24,6 +24,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
+// ErrOtherHistory is returned together with ErrRejected for a verified batch whose samples contradict
+// the stored ones. Commands recognize it by its text.
+var ErrOtherHistory = errors.New("the cluster has another history of the same series")
+
 // SetPreceding sets the existing samples that queries prefer to imported ones, if there are more than
 // the local ones. It must be called before the first import.
 func (m *Importer) SetPreceding(q promstorage.Queryable) { m.preceding = q }
@@ -50,13 +54,7 @@ func (j *preparation) resolveConflicts(ctx context.Context, p storage.Prepared) 
 // earlier values as a block into the new directory dir.
 func (j *preparation) writeResolved(ctx context.Context, p storage.Prepared, dir string) (written bool, err error) {
 	var open openBlocks
-	defer func() {
-		r := recover()
-		if r != nil { // TSDB panics on some corrupt files.
-			err = fmt.Errorf("%w: panic while reading the block: %v", ErrRejected, r)
-		}
-		err = errors.Join(err, open.close())
-	}()
+	defer open.closeAndRecover(&err)
 	mint, maxt := p.MinTime, p.MaxTime-1
 	if j.opts.RefuseGaps == nil || j.uploadOld == nil {
 		// No snapshot has older samples, and an import may be meant to replace unreadable ones.
@@ -117,6 +115,31 @@ func (j *preparation) countConflicts(ctx context.Context, existing, added blockd
 	return set.Err()
 }
 
+// checkSameServer refuses a block of a verified batch if another server has recorded the stored samples
+// of its series. Such samples rarely conflict, because each server scrapes at its own timestamps, and a
+// restore does not deduplicate them.
+func (j *preparation) checkSameServer(ctx context.Context, p storage.Prepared) (err error) {
+	if j.opts.RefuseGaps == nil || !j.isVerified() {
+		return nil
+	}
+	var open openBlocks
+	defer open.closeAndRecover(&err)
+	// Other programs' blocks in the bucket do not count, because the source may have served them too.
+	existing, err := j.existing(&open, j.stored, p.MinTime, p.MaxTime-1)
+	if err != nil {
+		return err
+	}
+	added, err := open.block(p.Dir(j.path(j.entry.ID)), math.MinInt64, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	c, err := blockdedup.Compare(ctx, existing(ctx, everySeries), added(ctx, everySeries))
+	if err != nil || c.Proof == "" {
+		return err
+	}
+	return fmt.Errorf("%w: %w: two servers recorded %.200s", ErrRejected, ErrOtherHistory, c.Proof)
+}
+
 // sameValue ignores the payload of a NaN, which a text format does not preserve.
 func sameValue(a, b storage.Sample) bool {
 	bothNaN := math.IsNaN(a.V) && math.IsNaN(b.V) && a.IsStale() == b.IsStale()
@@ -130,6 +153,9 @@ func (j *preparation) reportConflicts() error {
 		return nil
 	}
 	problem := fmt.Sprintf("%d samples conflict with another value that is stored or in an earlier block, such as %s", r.Conflicts, j.firstConflict)
+	if j.isVerified() {
+		return fmt.Errorf("%w: %w: %s", ErrRejected, ErrOtherHistory, problem)
+	}
 	const replace = "to replace stored values, remove them with deucalion delete-series and import again"
 	// The rules of two HA replicas record their own values at the same timestamps.
 	isSecondReplica := j.reason != ""

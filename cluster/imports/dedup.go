@@ -150,12 +150,7 @@ type fillStats struct {
 // fill gaps as a block into the new directory dir.
 func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.Prepared, dir string) (s fillStats, err error) {
 	var open openBlocks
-	defer func() {
-		if r := recover(); r != nil { // TSDB panics on some corrupt files.
-			err = fmt.Errorf("%w: panic while reading the block: %v", ErrRejected, r)
-		}
-		err = errors.Join(err, open.close())
-	}()
+	defer open.closeAndRecover(&err)
 	mint, maxt := whole.MinTime, whole.MaxTime-1
 	added, err := open.block(whole.Dir(j.path(j.entry.ID)), math.MinInt64, math.MaxInt64)
 	if err != nil {
@@ -250,9 +245,14 @@ func (o *openBlocks) block(dir string, mint, maxt int64) (blockdedup.Selector, e
 	return blockdedup.SelectorOf(q), nil
 }
 
-func (o openBlocks) close() (err error) {
-	for _, c := range o {
-		err = errors.Join(err, c.Close())
+// closeAndRecover closes the queriers, and adds their errors to err. It must be deferred directly,
+// because it also converts a panic, which TSDB raises on some corrupt files.
+func (o *openBlocks) closeAndRecover(err *error) {
+	r := recover()
+	if r != nil {
+		*err = fmt.Errorf("%w: panic while reading the block: %v", ErrRejected, r)
 	}
-	return err
+	for _, c := range *o {
+		*err = errors.Join(*err, c.Close())
+	}
 }

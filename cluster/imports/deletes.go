@@ -21,6 +21,15 @@ var errOvertaken = errors.New("samples may have been deleted during their import
 // MissedDeletes returns the deletes that users have made after a log index. complete is false if the
 // cluster no longer knows all of them.
 func MissedDeletes(f *fsm.FSM, after uint64) (missed []storage.Deletion, complete bool, _ error) {
+	changes, complete, err := UserDeletes(f, after)
+	for _, x := range changes {
+		missed = append(missed, x.Deletion)
+	}
+	return missed, complete, err
+}
+
+// UserDeletes is like MissedDeletes, but also returns the log index of each delete.
+func UserDeletes(f *fsm.FSM, after uint64) (deletes []fsm.Change, complete bool, _ error) {
 	list, complete := f.DeletesAfter(after)
 	for _, logged := range list {
 		decoded, err := entry.Decode(entry.KindDelete, logged.Payload, nil)
@@ -31,10 +40,11 @@ func MissedDeletes(f *fsm.FSM, after uint64) (missed []storage.Deletion, complet
 		// The state machine records deletes without an ID for samples that the retention has dropped.
 		// A longer retention is meant to let those in again.
 		if d.ID != "" {
-			missed = append(missed, storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors})
+			deletion := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors}
+			deletes = append(deletes, fsm.Change{Index: logged.Index, Deletion: deletion})
 		}
 	}
-	return missed, complete, nil
+	return deletes, complete, nil
 }
 
 // checkDeletes returns an error if the state machine has applied a delete after DeletesApplied

@@ -41,7 +41,7 @@ func (m *Importer) Limits(choice Choice) Limits {
 
 // checkLimits refuses the gaps that the metadata of the blocks shows.
 func (j *preparation) checkLimits(staged []stagedBlock) error {
-	if j.opts.RefuseGaps == nil {
+	if j.opts.RefuseGaps == nil || j.isVerified() {
 		return nil
 	}
 	var all []Meta
@@ -67,7 +67,8 @@ func (j *preparation) checkLimits(staged []stagedBlock) error {
 // they are left to the default retention.
 func (j *preparation) checkOtherSeries(ctx context.Context, name string, p storage.Prepared) error {
 	oldest := OldestUsual(time.Now())
-	if j.opts.RefuseGaps == nil || !j.limits.IsDefault() || j.limits.OtherSeries == 0 || p.MinTime >= oldest {
+	refusesGaps := j.opts.RefuseGaps != nil && !j.isVerified()
+	if !refusesGaps || !j.limits.IsDefault() || j.limits.OtherSeries == 0 || p.MinTime >= oldest {
 		return nil
 	}
 	policy := j.fsm.RetentionState().Hiding()

@@ -99,6 +99,8 @@ type Report struct {
 	// Deduplicated is the number of samples that were left out because the cluster already has
 	// another HA replica's samples of that time. See Dedup.
 	Deduplicated uint64 `json:"deduplicated,omitempty"`
+	// Invalid is the number of histograms that were left out because a write would reject them.
+	Invalid uint64 `json:"invalid,omitempty"`
 	// Warnings describe data that was not imported.
 	Warnings []string `json:"warnings,omitempty"`
 }

@@ -135,7 +135,7 @@ func (m *Importer) newPreparation(x *entry.Import, from source, o Options, befor
 		j.reason = "like the earlier blocks of the import"
 	}
 	switch {
-	case batch.Verified:
+	case batch.Verified && o.RefuseGaps == nil:
 	case !from.trusted:
 		j.compareWith = m.preceding
 	case o.Dedup != DedupNever && m.uploadOld != nil:
@@ -145,6 +145,9 @@ func (m *Importer) newPreparation(x *entry.Import, from source, o Options, befor
 	}
 	return j
 }
+
+// isVerified reports whether the import is a batch with Batch.Verified.
+func (j *preparation) isVerified() bool { return j.opts.Batch != nil && j.opts.Batch.Verified }
 
 func (j *preparation) skip(format string, args ...any) {
 	reason := fmt.Sprintf(format, args...)
@@ -159,7 +162,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 		return nil
 	}
 	parent, r := j.path(j.entry.ID), j.report
-	whole, err := j.prepare(ctx, b.dir, parent, j.maxTime, j.from.trusted)
+	whole, err := j.prepareValid(ctx, b, parent)
 	if errors.Is(err, storage.ErrNoSamples) {
 		j.skip("block %s is skipped: all of its samples are deleted", b.ULID)
 		return nil
@@ -191,6 +194,9 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	if err := j.checkOtherSeries(ctx, b.ULID, whole); err != nil {
 		return err
 	}
+	if err := j.checkSameServer(ctx, whole); err != nil {
+		return err
+	}
 	p, err := j.deduplicate(ctx, b, whole)
 	if err == nil && p.Samples > 0 {
 		p, err = j.resolveConflicts(ctx, p)
@@ -215,6 +221,38 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 			"id", j.entry.ID, "block", b.ULID, "labels", ls)
 	}
 	return nil
+}
+
+// prepareValid prepares a staged block in the directory dst. Unless gaps are refused, it leaves out
+// the histograms that a write would reject, so that they do not keep the other samples out.
+func (j *preparation) prepareValid(ctx context.Context, b stagedBlock, dst string) (storage.Prepared, error) {
+	p, err := j.prepare(ctx, b.dir, dst, j.maxTime, j.from.trusted)
+	if !errors.Is(err, storage.ErrInvalidHistogram) {
+		return p, err
+	}
+	if j.opts.RefuseGaps != nil {
+		return p, fmt.Errorf("%w; remove those samples from the block, %s", err, orAcceptGaps)
+	}
+	dropped, err := dropInvalidHistograms(ctx, b.dir)
+	if err != nil {
+		return p, err
+	}
+	j.report.Invalid += dropped.Count
+	j.report.Warnings = append(j.report.Warnings, fmt.Sprintf("block %s: %s", b.ULID, dropped))
+	j.logger.Warn("Leaving out the invalid histograms of an imported block",
+		"id", j.entry.ID, "block", b.ULID, "samples", dropped.Count, "first", dropped.First)
+	return j.prepare(ctx, b.dir, dst, j.maxTime, j.from.trusted)
+}
+
+// dropInvalidHistograms converts panics to errors, like prepare.
+func dropInvalidHistograms(ctx context.Context, dir string) (_ storage.InvalidHistograms, err error) {
+	defer func() {
+		r := recover()
+		if r != nil {
+			err = fmt.Errorf("%w: %v", storage.ErrImport, r)
+		}
+	}()
+	return storage.DropInvalidHistograms(ctx, dir)
 }
 
 // place queues a prepared block for upload if it has old samples, and adds it to the entry if the

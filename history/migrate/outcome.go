@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // outcome summarizes whether the cluster has all samples of the directory.
@@ -42,6 +43,8 @@ func (mg *Migrator) reportFailure(err error) {
 		remedy = "make the files readable for the user of this node and restart it"
 	case errors.Is(err, ErrCorruptWAL):
 		remedy = "the readable samples were imported, and Prometheus would drop the rest too; if an intact copy of the directory exists, pass it to deucalion import"
+	case errors.Is(err, storage.ErrInvalidHistogram):
+		remedy = "a write would reject these histograms too, and the other samples were imported; move the old files out of the data directory"
 	case errors.Is(err, errDeletesUnknown):
 		remedy = "to import the samples anyway, run deucalion import on " + mg.opts.Dir + " and repeat your deletes; then delete the old files"
 	case errors.Is(err, errMissing), errors.Is(err, errUnverified):

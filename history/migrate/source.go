@@ -164,7 +164,8 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			}
 			return 0, err
 		}
-		if got := report.Samples + report.Expired; got != g.samples {
+		got := report.Samples + report.Expired + report.Invalid
+		if got != g.samples {
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, g.samples)
 		}
 		mg.logger.Info("Imported Prometheus samples",
@@ -180,6 +181,7 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			"from", s.name, "samples", g.deleted, "remedy", "if you want these samples, run deucalion import on "+dir)
 	}
 	r.Deduplicated += report.Deduplicated
+	r.Invalid += report.Invalid
 	r.ExpiredByPolicy += report.ExpiredByPolicy
 	r.From = min(r.From, from)
 	return report.Samples, nil
@@ -224,8 +226,10 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 	neverVerified := previous != nil && !previous.Verified
 	unverifiedBeforeCutoff := neverVerified && max(previous.From, r.MinTime) < retention.Cutoff
 	switch {
-	case missing > deduplicated:
-		return fmt.Errorf("%d of its %w", missing-deduplicated, errMissing), nil
+	case missing > deduplicated+r.Invalid:
+		return fmt.Errorf("%d of its %w", missing-deduplicated-r.Invalid, errMissing), nil
+	case r.Invalid > 0:
+		return fmt.Errorf("%d of its samples were left out: %w", r.Invalid, storage.ErrInvalidHistogram), nil
 	case unverifiedBeforeCutoff && mg.hasBucket(retention):
 		return errUnverified, nil
 	}

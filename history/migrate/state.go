@@ -57,6 +57,8 @@ type record struct {
 	Verified bool `json:"verified,omitempty"`
 	// Deduplicated is the number of its samples that were left out in favor of another HA replica.
 	Deduplicated uint64 `json:"deduplicated,omitempty"`
+	// Invalid is the number of its histograms that were left out because a write would reject them.
+	Invalid uint64 `json:"invalid,omitempty"`
 	// ExpiredByPolicy is the number of its samples that the retention policy removed on arrival.
 	ExpiredByPolicy uint64 `json:"expired_by_policy,omitempty"`
 }

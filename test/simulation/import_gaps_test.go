@@ -88,6 +88,67 @@ func TestImportRefusesConflicts(t *testing.T) {
 	})
 }
 
+// A restore sends verified batches.
+func TestVerifiedBatchRefusesAnotherHistory(t *testing.T) {
+	withIdleNodes(t, 1, storageFlags{retention: 15 * day}, func(w *world) {
+		scrapes := labels.FromStrings("__name__", "scrape_duration_seconds")
+		stored := hourly(12*time.Hour, time.Hour)
+		w.push(scrapes, stored)
+		var shifted []sample
+		for _, x := range stored {
+			shifted = append(shifted, sample{x.t - 7, x.v})
+		}
+		restore := apiclient.ImportOptions{Dedup: imports.DedupNever, Batch: &imports.Batch{Verified: true}}
+		for _, other := range [][]sample{withValue(stored, -1), shifted} {
+			_, err := w.importByAPI(restore, w.blockOf(scrapes, other))
+			require.ErrorContains(w, err, imports.ErrOtherHistory.Error())
+			w.requireSamples(scrapes, stored)
+		}
+		_, err := w.importByAPI(restore, w.blockOf(scrapes, stored), w.blockOf(refunds, hourly(40*day, 40*day-time.Hour)))
+		require.NoError(w, err, "equal samples are no conflict, and the caller applies the retention")
+	})
+}
+
+// blockWithInvalidHistogram returns a block of orders that also has a valid sample, and that sample.
+func (w *world) blockWithInvalidHistogram() (dir string, valid []sample) {
+	at := ago(time.Hour)
+	row := promql.Series{
+		Metric: orders, Floats: []promql.FPoint{{T: at, F: 1}},
+		Histograms: []promql.HPoint{{T: at + 1, H: &histogram.FloatHistogram{ZeroThreshold: math.NaN()}}},
+	}
+	parent, err := os.MkdirTemp(w.dir, "block-")
+	require.NoError(w, err)
+	dir, err = tsdb.CreateBlock([]storage.Series{promql.NewStorageSeries(row)}, parent, 0, slog.New(slog.DiscardHandler))
+	require.NoError(w, err)
+	return dir, []sample{{at, 1}}
+}
+
+func TestMigrationLeavesOutInvalidHistograms(t *testing.T) {
+	withIdleNodes(t, 1, storageFlags{retention: 15 * day}, func(w *world) {
+		dir, valid := w.blockWithInvalidHistogram()
+		m := w.machines[0]
+		m.stop()
+		w.moveBlock(dir, m.dir)
+		m.start()
+		time.Sleep(2 * time.Minute)
+		require.Equal(w, valid, w.stored(orders))
+		require.Equal(w, map[string]float64{"error": 1}, m.incompleteBlocks())
+	})
+}
+
+func TestImportRefusesInvalidHistograms(t *testing.T) {
+	withIdleNodes(t, 1, storageFlags{retention: 15 * day}, func(w *world) {
+		dir, valid := w.blockWithInvalidHistogram()
+		_, err := w.importByAPI(apiclient.ImportOptions{}, dir)
+		require.ErrorContains(w, err, "zero threshold")
+		w.requireSamples(orders, nil)
+		report, err := w.importByAPI(apiclient.ImportOptions{AcceptGaps: true}, dir)
+		require.NoError(w, err)
+		require.EqualValues(w, 1, report.Invalid)
+		w.requireSamples(orders, valid)
+	})
+}
+
 func TestImportComparesAllKindsOfValues(t *testing.T) {
 	withIdleNodes(t, 1, storageFlags{retention: 15 * day}, func(w *world) {
 		at := ago(time.Hour)

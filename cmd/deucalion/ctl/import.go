@@ -26,7 +26,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
-	acceptGaps := app.Flag("accept-gaps", "Import the other samples, and exit with 0, even if some conflict with stored values, exceed the default retention or the size limit, or are only in downsampled blocks.").Bool()
+	acceptGaps := app.Flag("accept-gaps", "Import the other samples, and exit with 0, even if some conflict with stored values, exceed the default retention or the size limit, are invalid histograms, or are only in downsampled blocks.").Bool()
 	path := app.Arg("path", "A file of samples, - for the standard input, a block, a directory of blocks, "+
 		"or the data directory of a stopped Prometheus, including its write-ahead log.").Required().String()
 	isDir := false
