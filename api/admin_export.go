@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -83,6 +85,11 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 			return adminResult{}, err
 		}
 	}
+	if r.FormValue("deletes") == "true" {
+		if err := a.describeDeletes(&h, since); err != nil {
+			return adminResult{}, err
+		}
+	}
 	if r.FormValue("partitions") == "false" {
 		return adminResult{index: h.Index, data: h}, nil
 	}
@@ -91,6 +98,16 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		h.Partitions = append(h.Partitions, client.Partition{Start: w * compaction.Partition, End: (w + 1) * compaction.Partition, Changed: all[w]})
 	}
 	return adminResult{index: h.Index, data: h}, nil
+}
+
+// describeDeletes adds the deletes after a log index to h, so that a restore does not undo them.
+func (a admin) describeDeletes(h *client.History, since uint64) error {
+	deletes, complete, err := imports.UserDeletes(a.cfg.FSM, since)
+	h.AllDeletesKnown = complete
+	for _, x := range deletes {
+		h.Deletes = append(h.Deletes, bucket.Mask{Change: x})
+	}
+	return err
 }
 
 // configWithoutSecrets returns the pushed configuration for a backup, or nil if there is none.

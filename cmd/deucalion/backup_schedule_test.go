@@ -95,3 +95,31 @@ func TestScheduledBackupOfLongTermStorage(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, metrics, "\ndeucalion_backup_pruning_failed 1\n", "an unreadable manifest keeps all blocks")
 }
+
+func TestBackupWithGapsIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	dir, longTerm, share := t.TempDir(), t.TempDir(), t.TempDir()
+	config, bucket := filepath.Join(dir, "prometheus.yml"), filepath.Join(dir, "bucket.yml")
+	require.NoError(t, os.WriteFile(config, []byte("global: {external_labels: {cluster: eu1}}"), 0o600))
+	require.NoError(t, os.WriteFile(bucket, []byte("{type: FILESYSTEM, config: {directory: "+longTerm+"}}"), 0o600))
+	const unreadable = "01HZZZZZZZZZZZZZZZZZZZZZZZ"
+	require.NoError(t, os.Mkdir(filepath.Join(longTerm, unreadable), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(longTerm, unreadable, "meta.json"), []byte("{"), 0o600))
+	base := launch(t, t.TempDir(), "--web.enable-admin-api", "--config.file="+config, "--objstore.config-file="+bucket,
+		"--backup.interval=100y", "--no-backup.self-contained").ready(t)
+	write(t, base, "kept", 42)
+
+	for range 2 { // The first backup does not cover the interval.
+		_, stderr, code := runCLI(t, "backup", "--if-due", "--keep=1", "--to="+share, "--url="+base)
+		require.Equal(t, cli.ExitFailed, code)
+		require.Contains(t, stderr, unreadable)
+	}
+	_, metrics, err := get(base + "/metrics")
+	require.NoError(t, err)
+	require.Contains(t, metrics, "\ndeucalion_backup_last_success_timestamp_seconds 0\n")
+	stdout, _, _ := runCLI(t, "backup", "list", "--from="+share)
+	require.Equal(t, 1, strings.Count(stdout, "(incomplete)"), stdout)
+	_, stderr, code := runCLI(t, "backup", "verify", "--from="+share)
+	require.Equal(t, cli.ExitFailed, code)
+	require.Contains(t, stderr, unreadable)
+}

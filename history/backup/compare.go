@@ -114,13 +114,11 @@ func (t *restoreTarget) compare(ctx context.Context, staged []*stagedBlock) erro
 		}
 	}
 	if d.changed > 0 {
-		err = fmt.Errorf("the cluster already had other values for %s, and keeps them; to replace them, delete them and restore again", english.Plural(int(d.changed), "sample", ""))
+		t.report.addConflict(staged, fmt.Sprintf("the cluster already had other values for %s, and keeps them, first in %s",
+			english.Plural(int(d.changed), "sample", ""), d.example))
 	}
 	if d.missing > 0 {
-		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention", english.Plural(int(d.missing), "sample", "")))
-	}
-	if err != nil {
-		return fmt.Errorf("%w, first in %s: %w", errDiffers, d.example, err)
+		return fmt.Errorf("%w, first in %s: the cluster lacks %s; check its retention", errDiffers, d.example, english.Plural(int(d.missing), "sample", ""))
 	}
 	return nil
 }

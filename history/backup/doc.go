@@ -34,7 +34,11 @@
 // HA pairs deduplicated. It exports only the time ranges that have changed (self_contained.go). While
 // that copy is slow or fails, preliminary backups protect the samples of the nodes (preliminary.go).
 //
-// An object that the storage cannot return, although it responds, counts as corrupt (retry.go).
+// If the cluster knows that it lacks samples, a backup stores the others, and fails (incomplete.go).
+//
+// Only a missing object, a wrong size or checksum, or EIO counts as corruption (retry.go). Any other
+// failure of a download fails the backup. A repair deletes nothing that a restore needs: it marks the
+// block, and replaces each corrupt object with a copy that has the recorded hash.
 //
 // # Pruning
 //
@@ -52,9 +56,13 @@
 //
 // # Restoring
 //
-// A restore imports the blocks in batches, oldest first, and compares them with the cluster. After
-// a conflicting value, a corrupt block or a batch that keeps failing, it imports the other blocks
-// and then fails. It waits for stallLimit if the cluster or a bucket stops responding (units.go).
+// A restore imports the blocks in batches, oldest first, and compares them with the cluster. The
+// cluster refuses a batch that contradicts its samples. After such a batch, a corrupt block or a batch
+// that keeps failing, the restore imports the other blocks and then fails. It waits for stallLimit if
+// the cluster or a bucket stops responding (units.go).
+//
+// A restore applies the deletes after the backup to all samples and exemplars. It collects those
+// deletes once, before the first batch (later_deletes.go).
 //
 // A repeated restore skips the blocks whose digests match those of the cluster, without downloading
 // them. The manifest has no digests of the blocks from long-term storage, so those are kept in the

@@ -223,7 +223,8 @@ func (c *exclusionCounter) sourceKeptLonger(oldest int64) bool {
 	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*compaction.Partition
 }
 
-// recordDeleted adds the number of samples that the later deletes leave out to the result.
+// recordDeleted adds the number of samples of long-term storage that the later deletes leave out to
+// the result. Those of the backup are counted when its blocks are staged.
 func (c *exclusionCounter) recordDeleted(ctx context.Context) {
 	if c.opts.IgnoreLaterDeletes || c.report.plan.LaterDeletes == 0 {
 		return
@@ -268,12 +269,15 @@ func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
 			affected = affected.Add(bucket.Range{From: x.MinTime, To: x.MaxTime})
 		}
 	}
-	// In this range, the backup itself brings back the cluster's own samples.
-	held := bucket.Range{From: c.source.kept, To: c.source.backup.Time.UnixMilli()}
-	if c.source.backup.SelfContained {
-		held.From = math.MinInt64
+	// In this range, the cluster's own samples are counted in the blocks of the backup.
+	var held bucket.Range
+	b := c.source.backup
+	if b != nil {
+		held = bucket.Range{From: math.MinInt64, To: b.Time.UnixMilli()}
 	}
-	held.From = min(held.From, held.To)
+	if b != nil && !b.SelfContained {
+		held.From = min(c.source.kept, held.To)
+	}
 	for _, x := range affected.Remove(held) {
 		err = errors.Join(err, c.countDeletedIn(ctx, store, all, x))
 	}

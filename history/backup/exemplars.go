@@ -106,17 +106,17 @@ func isMemoryShortage(err error) bool {
 
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses the format of remote
 // write, because blocks hold neither.
-func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
+func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, exemplars []Exemplars, metadata map[string][]v1.Metadata) error {
 	seriesSize := func(s prompb.TimeSeries) BatchSize {
 		return BatchSize{Count: len(s.Exemplars), Bytes: int64(s.Size())}
 	}
-	for _, some := range SplitBatches(pbExemplars(b.Exemplars), writeLimit, seriesSize) {
+	for _, some := range SplitBatches(pbExemplars(exemplars), writeLimit, seriesSize) {
 		if err := t.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
 			return fmt.Errorf("restore exemplars: %w", err)
 		}
 	}
 	var known []prompb.MetricMetadata
-	for family, all := range b.Metadata {
+	for family, all := range metadata {
 		for _, m := range all {
 			known = append(known, prompb.MetricMetadata{
 				MetricFamilyName: family, Help: m.Help, Unit: m.Unit, Type: prompb.FromMetadataType(model.MetricType(m.Type)),

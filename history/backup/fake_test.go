@@ -110,7 +110,7 @@ func (c *fakeCluster) history() client.History {
 	h := c.History
 	retention := *cmp.Or(h.Retention, &client.Retention{Cutoff: math.MinInt64, Bucket: h.LongTerm != nil})
 	retention.UndoWindow = cmp.Or(retention.UndoWindow, new(time.Duration))
-	h.Retention, h.LastDelete = &retention, new(uint64)
+	h.Retention, h.LastDelete = &retention, cmp.Or(h.LastDelete, new(uint64))
 	return h
 }
 
@@ -123,6 +123,7 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "partitions":
 		since, _ := strconv.ParseUint(r.FormValue("since"), 10, 64)
 		h := c.history()
+		h.Deletes = slices.DeleteFunc(slices.Clone(h.Deletes), func(m bucket.Mask) bool { return m.Index <= since })
 		listed := c.partitions
 		if r.FormValue("partitions") == "false" {
 			listed = nil

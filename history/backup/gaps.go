@@ -22,7 +22,7 @@ import (
 )
 
 // Gap is a time range that may lack samples which nobody chose to leave out. Times are in
-// milliseconds, and MaxTime is exclusive.
+// milliseconds, and MaxTime is exclusive. Both are 0 if only Cause describes the range.
 type Gap struct {
 	MinTime, MaxTime int64
 	// Blocks are the affected blocks, if they are known.
@@ -48,6 +48,7 @@ const (
 	causeLater       = "later than --until, and not found in long-term storage"
 	causeAllDeleted  = "deleted entirely after the backup, and not found in long-term storage"
 	causeCountFailed = "subject to a delete after the backup, and not all readable"
+	causeResumed     = "subject to a delete after the backup, and restored by an earlier run"
 	causeHole        = "either the source had none, or their blocks are lost"
 )
 
@@ -56,6 +57,9 @@ const maxNamedBlocks = 10
 
 // String describes the gap in one line.
 func (g Gap) String() string {
+	if g.MinTime == 0 && g.MaxTime == 0 {
+		return g.Cause
+	}
 	text := fmt.Sprintf("samples from %s to %s", timeutil.FormatMillis(g.MinTime), timeutil.FormatMillis(g.MaxTime))
 	switch n := len(g.Blocks); {
 	case n > maxNamedBlocks:
@@ -130,7 +134,7 @@ func (g *gapFinder) findGaps(ctx context.Context) (holders []bucket.Block) {
 			needed = appendParts(needed, x, o)
 		}
 	}
-	if g.opts.IgnoreLaterDeletes && g.source.backup.unknown.catalog {
+	if g.opts.IgnoreLaterDeletes && g.source.backup != nil && g.source.backup.unknown.catalog {
 		g.findUnlistedGaps()
 	}
 	return holders

@@ -46,7 +46,7 @@ func (t *backupRun) addHolds(ctx context.Context) error {
 			b.Holds = append(b.Holds, h)
 		}
 	}
-	var complete, preliminary *Backup
+	var complete, partial *Backup
 	for _, old := range t.existing {
 		if !b.follows(old) {
 			continue
@@ -55,14 +55,21 @@ func (t *backupRun) addHolds(ctx context.Context) error {
 			add(h)
 		}
 		switch {
-		case old.Preliminary && (preliminary == nil || old.follows(preliminary)):
-			preliminary = old
-		case old.Preliminary, b.Preliminary: // A preliminary backup replaces no complete one.
-		case complete == nil || old.follows(complete):
+		case old.isPartial() && (partial == nil || old.follows(partial)):
+			partial = old
+		case !old.isPartial() && (complete == nil || old.follows(complete)):
 			complete = old
 		}
 	}
-	for _, previous := range []*Backup{complete, preliminary} {
+	// The complete backup has already been compared with it. Another comparison would renew its hold
+	// for ever.
+	if partial != nil && complete != nil && complete.follows(partial) {
+		partial = nil
+	}
+	if b.isPartial() { // It replaces no complete backup.
+		complete = nil
+	}
+	for _, previous := range []*Backup{complete, partial} {
 		if previous == nil {
 			continue
 		}

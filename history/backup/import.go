@@ -9,6 +9,9 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -105,6 +108,9 @@ func (r *restorer) withoutRestored(ctx context.Context, units []restoreUnit, isL
 			r.excluded.addRestored(proofs)
 			m.skip(bytesOf(u.parts))
 		}
+		if ok && r.resumer.hasUncountedDeletes(u) {
+			r.report.addUncounted(bucket.Block{ULID: u.parts[0].block.ULID, MinTime: u.mint, MaxTime: u.maxt + 1}, causeResumed)
+		}
 		return ok
 	})
 }
@@ -157,26 +163,37 @@ func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast 
 	return nil
 }
 
-// stageUnit downloads and merges a unit. isComplete is false if a block is corrupt, and is left out.
+// stageUnit downloads and merges a unit. isComplete is false if a corrupt block or an invalid
+// histogram is left out.
+//
 // After any other failure the whole unit is left out, because the samples of its other blocks would
 // take precedence over those that a later run adds.
 func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (merged []*stagedBlock, isComplete bool, err error) {
 	var corrupt []error
+	var invalid []Gap
+	var deleted uint64
 	done, err := r.units.run(ctx, u.mint, u.maxt, func() (err error) {
 		var staged []blockRange
-		corrupt = nil
+		corrupt, invalid, deleted = nil, nil, 0
 		for _, p := range u.parts {
 			if err := os.RemoveAll(p.stagedDir(work)); err != nil {
 				return err
 			}
-			p.digest, err = r.stager.stage(ctx, p, p.stagedDir(work))
+			result, err := r.stager.stage(ctx, p, p.stagedDir(work))
 			if err != nil {
 				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, timeutil.FormatMillis(p.block.MinTime), timeutil.FormatMillis(p.block.MaxTime), err)
 				if !errors.Is(err, bucket.ErrCorrupt) {
 					return err
 				}
 				corrupt = append(corrupt, err)
-			} else if p.digest.Samples > 0 { // The server rejects empty blocks.
+				continue
+			}
+			deleted += result.deleted
+			if result.invalid.Count > 0 {
+				invalid = append(invalid, Gap{p.mint, p.maxt + 1, []ulid.ULID{p.block.ULID}, result.invalid.String()})
+			}
+			p.digest = result.digest
+			if p.digest.Samples > 0 { // The server rejects empty blocks.
 				staged = append(staged, p)
 			}
 		}
@@ -189,24 +206,34 @@ func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (m
 		return nil, false, err
 	}
 	r.report.skipped = append(r.report.skipped, corrupt...)
-	return merged, len(corrupt) == 0, nil
+	r.report.result.Gaps = append(r.report.result.Gaps, invalid...)
+	r.report.result.Deleted += int64(deleted)
+	return merged, len(corrupt)+len(invalid) == 0, nil
 }
 
 // send imports staged blocks, and compares them with the target. The samples before cutoff are
 // already counted as expired.
 func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64, isLast bool, advanceTo func(float64)) error {
 	node, newest := r.target.node, staged[len(staged)-1].maxt
-	// The restore has applied the retention itself, and confirm finds the conflicts.
-	options := client.ImportOptions{Dedup: imports.DedupNever, AcceptGaps: true, Batch: &imports.Batch{Verified: true}}
+	options := client.ImportOptions{Dedup: imports.DedupNever, AcceptGaps: r.opts.AcceptGaps, Batch: &imports.Batch{Verified: true}}
 	var report *imports.Report
+	var conflict string
 	done, err := r.units.run(ctx, staged[0].mint, newest, func() error {
 		return node.Do(ctx, func() (err error) {
 			report, err = client.Import(ctx, node.api, dirsOf(staged), options, func(int64) {})
+			conflict = conflictIn(err)
+			if conflict != "" { // A retry would be refused too.
+				return nil
+			}
 			return err
 		})
 	})
 	if !done {
 		return err
+	}
+	if conflict != "" {
+		r.report.addConflict(staged, "not imported, because "+conflict)
+		return nil
 	}
 	advanceTo(shareImported)
 	for _, warning := range report.Warnings {
@@ -228,4 +255,17 @@ func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64
 		advanceTo(shareImported + (1-shareImported)*float64(compared)/float64(len(staged)))
 	}
 	return r.excluded.countOverSize(ctx, staged, cutoff, report.ExpectedCutoff)
+}
+
+// conflictIn returns the server's description of an imports.ErrOtherHistory, or "" for any other error.
+func conflictIn(err error) string {
+	status, ok := errors.AsType[*client.StatusError](err)
+	if !ok {
+		return ""
+	}
+	i := strings.Index(status.Message, imports.ErrOtherHistory.Error())
+	if i < 0 {
+		return ""
+	}
+	return status.Message[i:]
 }

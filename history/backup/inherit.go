@@ -26,20 +26,24 @@ func (t *restoreTarget) passOnDeletes(ctx context.Context, b *Backup) {
 
 func (t *restoreTarget) sendDeletes(ctx context.Context, b *Backup) error {
 	for _, some := range SplitBatches(t.unknownDeletes(b), jsonLimit, jsonSize) {
-		text, err := json.Marshal(some)
-		if err != nil {
-			return err
-		}
-		form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
-		err = t.node.Do(ctx, func() error {
-			_, err := client.PostForm[struct{}](ctx, t.node.api, "api/v1/admin/bucket/inherit", form)
-			return err
-		})
-		if err != nil {
+		if err := t.inherit(ctx, b, some); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// inherit makes the target inherit deletes of the cluster that b is a backup of.
+func (t *restoreTarget) inherit(ctx context.Context, b *Backup, deletes []bucket.Mask) error {
+	text, err := json.Marshal(deletes)
+	if err != nil {
+		return err
+	}
+	form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
+	return t.node.Do(ctx, func() error {
+		_, err := client.PostForm[struct{}](ctx, t.node.api, "api/v1/admin/bucket/inherit", form)
+		return err
+	})
 }
 
 func (t *restoreTarget) unknownDeletes(b *Backup) []bucket.Mask {

@@ -56,6 +56,16 @@ func (r *Repository) List(ctx context.Context) (*Listing, error) {
 	return l, nil
 }
 
+// unavailable returns the error of a manifest that may be intact, but could not be downloaded.
+func (l *Listing) unavailable() error {
+	for _, err := range l.Unreadable {
+		if errors.Is(err, errUnavailable) {
+			return err
+		}
+	}
+	return nil
+}
+
 // IsFolder reports whether a location is the backup/ folder of a repository, in which the blocks of
 // the backups would pass for long-term storage.
 func IsFolder(ctx context.Context, location objstore.Bucket) (bool, error) {

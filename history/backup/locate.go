@@ -13,6 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
@@ -68,16 +69,10 @@ func (s *restoreSource) locate(ctx context.Context) {
 	if s.opts.LongTerm != nil || len(s.references) == 0 {
 		return
 	}
-	files := []string{s.backup.LongTerm.ConfigFile}
-	if t := s.target.state.LongTerm; t != nil {
-		files = append(files, t.ConfigFile)
-	}
-	for _, file := range slices.Compact(files) {
-		if file != "" {
-			s.tried = append(s.tried, file)
-		}
+	for _, file := range s.bucketFiles() {
+		s.tried = append(s.tried, file)
 		lacking := s.longTerm.lacks(s.references)
-		if info, err := os.Stat(file); lacking == 0 || err != nil || !info.Mode().IsRegular() {
+		if lacking == 0 || !isRegularFile(file) {
 			continue
 		}
 		other, err := s.examineFile(ctx, file)
@@ -91,6 +86,21 @@ func (s *restoreSource) locate(ctx context.Context) {
 			s.longTerm = other
 		}
 	}
+}
+
+// bucketFiles returns the paths of the bucket files of the source and the target cluster.
+func (s *restoreSource) bucketFiles() (files []string) {
+	for _, t := range []*client.LongTerm{s.backup.LongTerm, s.target.state.LongTerm} {
+		if t != nil && t.ConfigFile != "" {
+			files = append(files, t.ConfigFile)
+		}
+	}
+	return slices.Compact(files)
+}
+
+func isRegularFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func (s *restoreSource) examineFile(ctx context.Context, file string) (location, error) {

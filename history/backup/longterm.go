@@ -271,6 +271,7 @@ func (s *restoreSource) deletes(b bucket.Block) bucket.Deletes { return s.catalo
 func (s *restoreSource) splitDeletes() {
 	b := s.backup
 	if b == nil {
+		s.earlier = bucket.Catalog{Masks: s.catalog().Masks, InheritedMasks: s.catalog().InheritedMasks}
 		return
 	}
 	recorded := cmp.Or(b.LongTerm, &client.LongTerm{})

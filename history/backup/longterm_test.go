@@ -117,9 +117,14 @@ func deleted(metric string, index uint64) (m bucket.Mask) {
 	return m
 }
 
-func (s source) requireRestored(want samples, r Restore) (p Plan) {
+func (s source) requireRestored(want samples, r Restore) Plan {
 	s.t.Helper()
-	target, got := newCluster(s.t, "new", "eu"), samples{}
+	return s.requireRestoredInto(newCluster(s.t, "new", "eu"), want, r)
+}
+
+func (s source) requireRestoredInto(target *fakeCluster, want samples, r Restore) (p Plan) {
+	s.t.Helper()
+	got := samples{}
 	r.Planned = func(planned Plan) { p = planned }
 	require.NoError(s.t, target.restore(s.bucket, r))
 	for _, dir := range target.imported {
@@ -227,7 +232,7 @@ func TestRestoreAppliesDeletes(t *testing.T) {
 	s.record("trial", 95, 400, deleted("kept", 96))
 	s.LongTerm = &client.LongTerm{Deletes: []bucket.Mask{deleted("own", 90)}, Inherited: []bucket.Mask{deleted("inherited", 10)}}
 	s.backUp(s.bucket)
-	s.requireRestored(samples{"kept": {124}, "own": {241}, "later": {1}}, Restore{})
+	s.requireRestored(samples{"kept": {124}, "own": {241}}, Restore{})
 
 	var records []string
 	require.NoError(t, s.bucket.Iter(t.Context(), "deucalion/", func(name string) error {

@@ -74,13 +74,14 @@ type Backup struct {
 	// Preliminary reports that the backup stands in for a self-contained one that is not complete yet.
 	// The next backup of the cluster replaces it.
 	Preliminary bool `json:"preliminary,omitempty"`
+	// Gaps say which samples the cluster knew that it lacked. See incomplete.go.
+	Gaps []string `json:"gaps,omitempty"`
 	// Copied has a fingerprint of the long-term storage that went into a block, by its MinTime.
 	Copied map[int64]string `json:"copied,omitempty"`
 
-	name     string
-	facts    map[ulid.ULID]blockFacts
-	unknown  unknownFields
-	excluded []string // See excludedFrom. Only a new backup has it.
+	name    string
+	facts   map[ulid.ULID]blockFacts
+	unknown unknownFields
 }
 
 // manifest is the stored form of a Backup.

@@ -22,7 +22,7 @@ const preliminaryInterval = time.Hour
 var errPaused = errors.New("the copy of long-term storage has paused for a preliminary backup")
 
 // TakeSelfContained is like Take, but also copies long-term storage. It calls progressed with each
-// preliminary backup that follows a period of successful copying.
+// preliminary backup that follows a period of successful copying, and has no gaps.
 //
 // The node exports the bucket's blocks as it serves them, with deletes applied and HA pairs
 // deduplicated. The copies are therefore ordinary blocks of the backup.
@@ -35,7 +35,7 @@ func (r *Repository) TakeSelfContained(ctx context.Context, node client.Endpoint
 		b := &Backup{SelfContained: true, Copied: map[int64]string{}}
 		made, copyErr := r.take(ctx, node, b, preliminary != nil)
 		if copyErr == nil {
-			return made, made.checkCopy()
+			return made, made.checkComplete()
 		}
 		if ctx.Err() != nil || len(b.Copied) == 0 {
 			return nil, copyErr
@@ -55,7 +55,7 @@ func (r *Repository) TakeSelfContained(ctx context.Context, node client.Endpoint
 		if !isPaused {
 			return nil, fmt.Errorf("cannot copy long-term storage, so there is only the preliminary backup %s of the nodes: %w", preliminary.Name(), copyErr)
 		}
-		if len(b.Blocks) > 0 {
+		if len(b.Blocks) > 0 && len(preliminary.Gaps) == 0 {
 			progressed(preliminary)
 		}
 	}

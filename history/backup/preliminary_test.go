@@ -13,6 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // kindsIn describes the backups of a repository, oldest first.
@@ -128,6 +129,26 @@ func TestBucketOutageDoesNotStopTheBackupOfTheNodes(t *testing.T) {
 		s.intercept = nil
 		require.NoError(t, take())
 		require.Equal(t, []string{"self-contained", "self-contained"}, kindsIn(t, repo))
+	})
+}
+
+func TestNeedsCopyWaitsForTheFirstListing(t *testing.T) {
+	s := newSource(t)
+	s.addWindows(nil, 1)
+	listed := s.LongTerm
+	s.Retention = &client.Retention{Bucket: true}
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		s.intercept = func(http.ResponseWriter, *http.Request) bool {
+			s.LongTerm = nil
+			if time.Since(start) > listingTimeout/2 {
+				s.LongTerm = listed
+			}
+			return false
+		}
+		needed, err := NewRepository(s.bucket, "", quiet).NeedsCopy(t.Context(), s.inProcess())
+		require.NoError(t, err)
+		require.False(t, needed, "the bucket must not be copied into itself")
 	})
 }
 

@@ -25,8 +25,10 @@ import (
 const garbageSuffix = ".garbage"
 
 // Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same
-// cluster, except for those in newest.Holds. It returns the names of the removed backups. A backup or
-// block that cannot be removed causes an error, but does not keep the others from being removed.
+// cluster, except for those in newest.Holds. A backup with gaps never displaces a complete one.
+//
+// Prune returns the names of the removed backups. A backup or block that cannot be removed causes an
+// error, but does not keep the others from being removed.
 func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (removed []string, err error) {
 	if keep < 1 {
 		return nil, errors.New("at least one backup must be kept")
@@ -49,10 +51,8 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 	slices.SortStableFunc(older, func(a, b *Backup) int {
 		return cmp.Or(cmp.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Index, b.Index))
 	})
-	keptOlder := keep - 1 // newest is kept too.
-	surplus := max(0, len(older)-keptOlder)
 	var failed error
-	for _, b := range older[:surplus] {
+	for _, b := range surplus(append(older, newest), keep) {
 		if winsTie(b, newest) {
 			continue
 		}
@@ -69,6 +69,24 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		removed = append(removed, b.Name())
 	}
 	return removed, errors.Join(failed, r.collectGarbage(ctx))
+}
+
+// surplus returns the backups that at least keep later ones replace, oldest first like all. Only a
+// complete backup replaces a complete one, because a schedule repeats a backup with gaps many times a
+// day.
+func surplus(all []*Backup, keep int) (replaced []*Backup) {
+	var later, laterComplete int
+	for _, b := range slices.Backward(all) {
+		if laterComplete >= keep || b.isPartial() && later >= keep {
+			replaced = append(replaced, b)
+		}
+		later++
+		if !b.isPartial() {
+			laterComplete++
+		}
+	}
+	slices.Reverse(replaced)
+	return replaced
 }
 
 // winsTie reports whether b stays although newest follows it. Two concurrent backups of an idle
@@ -163,6 +181,9 @@ func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, need
 	var finished []string
 	for _, object := range lists {
 		blocks, err := r.readBlockList(ctx, object)
+		if errors.Is(err, errUnavailable) {
+			return err
+		}
 		if err != nil {
 			r.logger.Warn("Dropping an unreadable list of discarded blocks; these blocks will stay", "err", err)
 		}

@@ -21,6 +21,14 @@ type restoreReport struct {
 	skipped     []error // Blocks that could not be read.
 	unconfirmed []error // Other reasons why the target may differ from the source.
 	secrets     error   // Names the secrets that the configuration lacks.
+
+	hasConflicts bool // See addConflict.
+}
+
+// addConflict records that the target has other samples than some of the sorted blocks.
+func (r *restoreReport) addConflict(staged []*stagedBlock, cause string) {
+	r.hasConflicts = true
+	r.result.Gaps = append(r.result.Gaps, Gap{MinTime: staged[0].mint, MaxTime: staged[len(staged)-1].maxt + 1, Cause: cause})
 }
 
 // addGap records a block as a gap.
@@ -53,6 +61,10 @@ func (r *restoreReport) gapsError(accepted bool) error {
 	errs := []error{errors.New("the restore is incomplete; correct the causes below and restore again, or pass --accept-gaps")}
 	for _, g := range r.result.Gaps {
 		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
+	}
+	if r.hasConflicts {
+		errs = append(errs, errors.New("the source may be that of another cluster, so no exemplars, metadata or rule groups were restored; "+
+			"to replace the stored samples, delete them and restore again with --ignore-later-deletes"))
 	}
 	b := r.plan.Backup
 	if b != nil && b.Preliminary && len(r.result.Unchecked) > 0 {

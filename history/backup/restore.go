@@ -40,10 +40,10 @@ type Restore struct {
 	// LongTerm is the long-term storage of the source cluster. If it is nil, the restore tries From,
 	// and then the bucket files of the source and the target cluster.
 	LongTerm objstore.Bucket
-	// IgnoreLaterDeletes also restores the samples of long-term storage that were deleted after the
-	// backup.
+	// IgnoreLaterDeletes also restores the samples that were deleted after the backup.
 	IgnoreLaterDeletes bool
-	// AcceptGaps lets the restore succeed despite Result.Gaps and Result.Unreadable.
+	// AcceptGaps lets the restore succeed despite Result.Gaps and Result.Unreadable. It also restores
+	// the other samples of a batch that conflicts with the target.
 	AcceptGaps bool
 	// SkipRuleGroups leaves out the groups of the rules API.
 	SkipRuleGroups bool
@@ -86,8 +86,8 @@ type Plan struct {
 	Served int
 	// Deletes counts the recorded deletes that are applied to the blocks from long-term storage.
 	Deletes int
-	// LaterDeletes counts the deletes after the backup that may affect long-term storage, whether
-	// they are applied or ignored.
+	// LaterDeletes counts the deletes after the backup that may affect its samples or long-term
+	// storage, whether they are applied or ignored.
 	LaterDeletes int
 }
 
@@ -222,13 +222,16 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	// A cluster without its history must still alert. A wrong argument, however, changes nothing.
 	wantsRuleGroups := b != nil && !r.opts.SkipRuleGroups
 	isRefused := errors.Is(err, errAllLater) || errors.Is(err, errRefused) || errors.Is(err, imports.ErrDefaultRetention)
-	if wantsRuleGroups && ctx.Err() == nil && !isRefused {
+	if wantsRuleGroups && ctx.Err() == nil && !isRefused && !r.mayBeWrongSource() {
 		err = errors.Join(err, r.target.restoreRuleGroups(ctx, b))
 	}
 	err = errors.Join(err, r.units.err(), r.report.gapsError(r.opts.AcceptGaps), errors.Join(r.report.unconfirmed...))
 	r.report.result.LacksOnlySecrets = err == nil && r.report.secrets != nil
 	return errors.Join(err, r.report.secrets)
 }
+
+// mayBeWrongSource reports whether samples conflict with the target, and the user has not accepted that.
+func (r *restorer) mayBeWrongSource() bool { return r.report.hasConflicts && !r.opts.AcceptGaps }
 
 // restoreSamples restores the samples, exemplars and metadata.
 func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) error {
@@ -244,6 +247,9 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if len(all) > 0 && oldest > r.opts.until() {
 		return errAllLater
 	}
+	if err := r.source.findLaterDeletes(ctx); err != nil {
+		return err
+	}
 	if b := r.source.backup; b != nil && b.Config != nil && !r.opts.SkipConfig {
 		if err := r.target.restoreConfig(ctx, *b.Config, r.opts); err != nil {
 			return err
@@ -255,7 +261,13 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if err := r.excluded.checkDefaultRetention(oldest); err != nil {
 		return err
 	}
+	if err := r.source.findInheritedDeletes(ctx); err != nil {
+		return err
+	}
 	defer r.excluded.recordExclusions(oldest)
+	if r.source.backup != nil {
+		r.report.result.Gaps = append(r.report.result.Gaps, r.source.backup.RecordedGaps()...)
+	}
 	r.gaps.findGaps(ctx)
 	r.gaps.findHoles(all)
 	parts = r.prepare(ctx, parts)
@@ -272,23 +284,27 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if err := r.importAll(ctx, parts); err != nil {
 		return err
 	}
-	if r.source.backup == nil {
+	if r.source.backup == nil || r.mayBeWrongSource() {
 		return nil
 	}
-	return r.target.writeExemplarsAndMetadata(ctx, r.source.backup)
+	return r.target.writeExemplarsAndMetadata(ctx, r.source.wantedExemplars(), r.source.backup.Metadata)
 }
 
 // prepare fills in the plan and returns the block ranges to download.
 func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange {
 	cutoff := r.target.cutoff()
-	var retained []bucket.Block
+	var retained, ofBackup []bucket.Block
 	for _, p := range parts {
-		if p.longTerm && p.maxt >= cutoff {
+		switch {
+		case p.maxt < cutoff:
+		case p.longTerm:
 			retained = append(retained, p.entry)
+		default:
+			ofBackup = append(ofBackup, r.source.entryOf(p.block))
 		}
 	}
 	r.report.plan.Deletes = countDeletes(r.source.catalog(), retained)
-	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, r.source.references))
+	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, ofBackup, r.source.references))
 	step := progress.Begin(ctx, "Choosing the blocks to restore", int64(len(parts)), "blocks")
 	defer step.End()
 	var served []blockRange
@@ -300,10 +316,14 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 		case p.maxt < cutoff:
 			r.report.plan.Expired++
 			r.report.result.Expired += r.excluded.countSkipped(ctx, p)
+		// An operator writes off a lost block by deleting its time range, so such a block must not be
+		// read.
+		case p.longTerm:
+			return r.source.deletes(p.entry).CoversBlock(p.entry)
+		case r.source.deletesIn(p).CoversBlock(r.source.entryOf(p.block)):
+			r.report.result.Deleted += r.excluded.countSkipped(ctx, p)
 		default:
-			// An operator writes off a lost block by deleting its time range, so such a block must
-			// not be read.
-			return p.longTerm && r.source.deletes(p.entry).CoversBlock(p.entry)
+			return false
 		}
 		return true
 	})

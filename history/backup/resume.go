@@ -52,9 +52,7 @@ func (r *resumer) unitsOf(parts []blockRange) (units []restoreUnit) {
 		for _, p := range group {
 			u.maxt = max(u.maxt, p.maxt)
 			text = fmt.Appendln(text, p.block.ULID, p.mint, p.maxt, p.rank())
-			if p.longTerm {
-				text = fmt.Appendln(text, p.entry.Replica, r.source.deletes(p.entry))
-			}
+			text = fmt.Appendln(text, p.entry.Replica, r.source.deletesIn(p))
 		}
 		for _, rule := range r.target.policy() {
 			text = fmt.Appendln(text, rule.Selector(), min(max(rule.Cutoff, u.mint), u.maxt+1))
@@ -81,6 +79,14 @@ func (r *resumer) proofsOf(u restoreUnit) (_ []proof, known bool) {
 		proofs[i].Exported = p.Exported || r.target.mayBeInBucket(p.Mint)
 	}
 	return proofs, known
+}
+
+// hasUncountedDeletes reports whether an earlier run has restored a unit, and may have left out samples
+// of the backup because of later deletes.
+func (r *resumer) hasUncountedDeletes(u restoreUnit) bool {
+	_, isRecorded := r.journal.Get(u.key)
+	hasDeletes := func(p blockRange) bool { return !p.longTerm && len(r.source.deletesIn(p)) > 0 }
+	return isRecorded && slices.ContainsFunc(u.parts, hasDeletes)
 }
 
 // findRestored returns the proofs of the units that the target already has, by their keys.

@@ -25,7 +25,12 @@ import (
 // maxReread is about how much a download that breaks off reads again.
 const maxReread = 1 << 20
 
-var errNoResume = errors.New("cannot resume the download")
+var (
+	errNoResume = errors.New("cannot resume the download")
+	// errUnavailable is wrapped by the error of a download that may succeed later. Such an error says
+	// nothing about the object.
+	errUnavailable = errors.New("the storage did not return the object")
+)
 
 // retryingBucket repeats the requests that backups and restores make, after transient failures.
 type retryingBucket struct {
@@ -36,10 +41,12 @@ type retryingBucket struct {
 func (b retryingBucket) timed() objstore.Bucket { return bucket.TimeoutBucket{Bucket: b.Bucket} }
 
 func (b retryingBucket) do(ctx context.Context, name string, f func() error) error {
-	return progress.Retry(ctx, b.logger.With("object", name), func(err error) bool {
-		var local *fs.PathError
-		return !b.IsObjNotFoundErr(err) && !b.IsAccessDeniedErr(err) && !errors.As(err, &local) && !errors.Is(err, errNoResume)
-	}, f)
+	return progress.Retry(ctx, b.logger.With("object", name), b.isTransient, f)
+}
+
+func (b retryingBucket) isTransient(err error) bool {
+	_, isLocal := errors.AsType[*fs.PathError](err)
+	return !b.IsObjNotFoundErr(err) && !b.IsAccessDeniedErr(err) && !isLocal && !errors.Is(err, errNoResume)
 }
 
 // Iter completes the listing before it calls f, so that a retry does not repeat names.
@@ -107,7 +114,7 @@ func (r sizedReader) ObjectSize() (int64, error) { return r.Size(), nil }
 func (b retryingBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	r := &resumingReader{ctx: ctx, bucket: b, name: name}
 	if err := b.do(ctx, name, r.open); err != nil {
-		return nil, r.markUnreadable(err)
+		return nil, r.classify(err)
 	}
 	return r, nil
 }
@@ -158,7 +165,7 @@ func (r *resumingReader) Read(p []byte) (n int, end error) {
 		return end
 	})
 	if err != nil {
-		return 0, r.markUnreadable(err)
+		return 0, r.classify(err)
 	}
 	if n > 0 && r.offset-r.mark >= maxReread {
 		r.mark, r.sum = r.offset, 0
@@ -167,21 +174,29 @@ func (r *resumingReader) Read(p []byte) (n int, end error) {
 	return n, end
 }
 
-// markUnreadable wraps the final error of a download in bucket.ErrCorrupt if the storage responds, but
-// cannot return this object. That is how btrfs, ZFS and a bad sector report a wrong checksum.
-func (r *resumingReader) markUnreadable(err error) error {
-	b := r.bucket
+// classify wraps the final error of a download in bucket.ErrCorrupt or errUnavailable, if one applies.
+//
+// Only EIO proves corruption: that is how btrfs, ZFS and a bad sector report a wrong checksum. No
+// status of an object storage does, because throttling and outages can affect single objects too.
+func (r *resumingReader) classify(err error) error {
 	_, isLocal := errors.AsType[*fs.PathError](err)
-	hasOtherCause := b.IsObjNotFoundErr(err) || b.IsAccessDeniedErr(err) || errors.Is(err, errNoResume) || isLocal && !errors.Is(err, syscall.EIO)
-	if hasOtherCause || r.ctx.Err() != nil {
+	isIOError := isLocal && errors.Is(err, syscall.EIO)
+	switch {
+	case r.ctx.Err() != nil, bucket.IsArchived(err):
 		return err
+	case isIOError && r.canList():
+		return fmt.Errorf("%w: %s is unreadable: %w", bucket.ErrCorrupt, r.name, err)
+	case isIOError, r.bucket.isTransient(err):
+		return fmt.Errorf("%w %s: %w", errUnavailable, r.name, err)
 	}
+	return err
+}
+
+// canList reports whether the directory of the object is readable. A share whose server is gone
+// returns EIO for everything.
+func (r *resumingReader) canList() bool {
 	dir, _ := path.Split(r.name)
-	outage := b.timed().Iter(untracked(r.ctx), dir, func(string) error { return nil })
-	if outage != nil {
-		return err
-	}
-	return fmt.Errorf("%w: %s is unreadable: %w", bucket.ErrCorrupt, r.name, err)
+	return r.bucket.timed().Iter(untracked(r.ctx), dir, func(string) error { return nil }) == nil
 }
 
 func (r *resumingReader) Close() (err error) {

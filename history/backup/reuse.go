@@ -26,8 +26,8 @@ import (
 const (
 	// verifyPeriod is the time in which the backups of a cluster read each old block once.
 	verifyPeriod = 30 * 24 * time.Hour
-	// suspectFile marks a block in which Verify has found corruption, so that the next backup reads
-	// it out of turn. Every release ignores the file, and removes it together with its block.
+	// suspectFile marks a block in which corruption was found, so that the next backup reads it out
+	// of turn. Every release ignores the file, and removes it together with its block.
 	suspectFile = "suspect"
 	metaFile    = "meta.json"
 )

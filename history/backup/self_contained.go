@@ -12,8 +12,6 @@ import (
 	"net/url"
 	"path"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -26,14 +24,16 @@ const (
 	copyWindow = 24 * compaction.Partition
 	// unstableCopy takes the place of a fingerprint if the next backup must export the range again.
 	unstableCopy = "unstable"
-	// listingTimeout is how long a copy waits for a cluster's first listing of its bucket.
-	listingTimeout = time.Minute
 )
 
 // NeedsCopy reports whether a cluster has long-term storage, and the repository is in another place.
 // It looks for the newest block, because an old copy of the bucket has the others too.
 func (r *Repository) NeedsCopy(ctx context.Context, node client.Endpoint) (bool, error) {
-	h, err := newNode(node, r.logger).readHistory(ctx, url.Values{"partitions": {"false"}})
+	n := newNode(node, r.logger)
+	if err := n.awaitListing(ctx); err != nil {
+		return false, err
+	}
+	h, err := n.readHistory(ctx, url.Values{"partitions": {"false"}})
 	if err != nil || !h.Retention.Bucket {
 		return false, err
 	}
@@ -47,44 +47,6 @@ func (r *Repository) NeedsCopy(ctx context.Context, node client.Endpoint) (bool,
 		return true, nil
 	}
 	return !isHere, err
-}
-
-func isUnlisted(h *client.History) bool {
-	return h.Retention.Bucket && (h.Unlisted || h.LongTerm == nil)
-}
-
-// excludedFrom returns why a copy of the cluster's long-term storage would be incomplete.
-func excludedFrom(h *client.History) []string {
-	switch {
-	case !h.Retention.Bucket:
-		return nil
-	case isUnlisted(h):
-		return []string{"the cluster has not listed its bucket yet; the leader's log has the cause"}
-	}
-	return h.Excluded
-}
-
-// awaitListing waits until the cluster knows the blocks in a bucket that it has just been given.
-func (n *node) awaitListing(ctx context.Context) error {
-	for end := time.Now().Add(listingTimeout); ; {
-		h, err := n.readHistory(ctx, url.Values{"partitions": {"false"}, "start": {"0"}, "end": {"0"}})
-		if err != nil || !isUnlisted(h) || time.Now().After(end) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Second):
-		}
-	}
-}
-
-// checkCopy returns an error if a new self-contained backup may lack blocks of long-term storage.
-func (b *Backup) checkCopy() error {
-	if len(b.excluded) == 0 {
-		return nil
-	}
-	return fmt.Errorf("backup %s lacks blocks of long-term storage:\n  %s", b.Name(), strings.Join(b.excluded, "\n  "))
 }
 
 // withLongTerm adds the time ranges of long-term storage to the partitions of the nodes, and records

@@ -65,9 +65,11 @@ func TestRestoreTrustsOnlyUnmaskedBlocks(t *testing.T) {
 
 		masked, inherited := bucketTarget(t, retention, x), bucketTarget(t, retention, x)
 		masked.LongTerm.Deletes, inherited.LongTerm.Inherited = []bucket.Mask{deleted("m", 5)}, []bucket.Mask{deleted("m", 5)}
+		require.NoError(t, masked.restore(s.bucket, Restore{}))
+		require.Empty(t, masked.imported, "the restore must not undo the target's own delete")
 		x.Health = bucket.Corrupt
 		for _, target := range []*fakeCluster{masked, inherited, bucketTarget(t, retention, x)} {
-			require.NoError(t, target.restore(s.bucket, Restore{}))
+			require.NoError(t, target.restore(s.bucket, Restore{IgnoreLaterDeletes: target == masked}))
 			require.Equal(t, "m", target.restored())
 		}
 	}

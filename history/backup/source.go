@@ -49,8 +49,8 @@ func (p blockRange) clip(mint, maxt int64) blockRange {
 }
 
 // restoreSource finds the data of the source cluster: its backup, its blocks in long-term storage
-// (locate.go), and the deletes that apply to those blocks (longterm.go). It does not change once
-// choose has returned.
+// (locate.go), and the deletes that apply to them (longterm.go, later_deletes.go). It does not change
+// once the restore has its plan.
 type restoreSource struct {
 	opts   *Restore
 	repo   *Repository
@@ -65,6 +65,8 @@ type restoreSource struct {
 	references     []bucket.Block // See referencesOf.
 	kept           int64          // See keptFrom.
 	earlier, later bucket.Catalog // The deletes before and after the backup.
+	// hasRecordedDeletes reports that later has the deletes of an owner record outside of longTerm.
+	hasRecordedDeletes bool
 }
 
 // catalog returns the blocks to restore from long-term storage, and the deletes to apply.
@@ -114,9 +116,6 @@ func (s *restoreSource) choose(ctx context.Context) (b *Backup, longTerm []block
 	s.backup, s.labels = b, want
 	if s.opts.OnlyRuleGroups {
 		return b, nil, nil
-	}
-	if b == nil && s.opts.IgnoreLaterDeletes {
-		return nil, nil, errors.New("--ignore-later-deletes needs a backup from before the deletes, but --from has no backup of the source cluster")
 	}
 	longTerm, err = s.longTermRanges(ctx, contents)
 	return b, longTerm, err

@@ -31,8 +31,17 @@ import (
 //
 // It verifies each block that it stores. Of the blocks that the repository already has, it checks the
 // sizes, and reads a share, so that each is read once in 30 days. It repairs those that are corrupt.
+//
+// If the cluster knows that it lacks samples, Take returns both the stored backup and an error.
 func (r *Repository) Take(ctx context.Context, node client.Endpoint) (*Backup, error) {
-	return r.take(ctx, node, &Backup{}, false)
+	if err := newNode(node, r.logger).awaitListing(ctx); err != nil {
+		return nil, err
+	}
+	made, err := r.take(ctx, node, &Backup{}, false)
+	if err != nil {
+		return nil, err
+	}
+	return made, made.checkComplete()
 }
 
 // take fills in b and stores it. hasPreliminary is whether a preliminary backup has just been taken.
@@ -119,6 +128,11 @@ func (t *backupRun) plan(ctx context.Context) ([]client.Partition, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The new manifest would lack the holds on and of such a backup, so a prune could remove the last
+	// copy of lost samples.
+	if err := l.unavailable(); err != nil {
+		return nil, err
+	}
 	for _, err := range l.Unreadable {
 		t.logger.Warn("Ignoring a backup with an unreadable manifest", "err", err)
 	}
@@ -149,7 +163,9 @@ func (t *backupRun) readCluster(ctx context.Context) error {
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
 	t.backup.LongTerm, t.backup.RetentionPolicy, t.backup.RuleGroups = h.LongTerm, h.RetentionPolicy, h.RuleGroups
-	t.backup.Retention, t.backup.excluded, t.local = h.Retention, excludedFrom(h), h.Partitions
+	t.backup.Retention = h.Retention
+	t.backup.Gaps = gapsOf(h)
+	t.local = h.Partitions
 	t.backup.Config, err = t.node.readConfig(ctx)
 	return err
 }
@@ -302,11 +318,10 @@ func (t *backupRun) store(ctx context.Context, x Block, dir string, m tsdb.Block
 	return t.finishBlock(ctx, x)
 }
 
-// hasIntact reports whether the repository has an intact copy of a block. It removes the meta.json of
-// a corrupt copy, because a checkpoint or bucket.Upload would trust it.
+// hasIntact reports whether the repository has an intact copy of a block. It marks a corrupt copy as
+// suspect, because a checkpoint would otherwise vouch for it after an interrupted repair.
 func (t *backupRun) hasIntact(ctx context.Context, x Block) (bool, error) {
-	object := path.Join(x.ULID.String(), metaFile)
-	exists, err := t.objects.Exists(ctx, object)
+	exists, err := t.objects.Exists(ctx, path.Join(x.ULID.String(), metaFile))
 	if err != nil || !exists {
 		return false, err
 	}
@@ -314,7 +329,7 @@ func (t *backupRun) hasIntact(ctx context.Context, x Block) (bool, error) {
 		return err == nil, err
 	}
 	t.logger.Warn("Repairing a corrupt block", "err", err)
-	return false, t.deleteObject(ctx, object)
+	return false, t.markSuspect(ctx, x)
 }
 
 func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {

@@ -34,6 +34,7 @@ func TestBackupRepairsBlocks(t *testing.T) {
 		"empty chunks":    {"chunks/000001", func(string) string { return "" }},
 		"flipped index":   {"index", flipBit},
 		"flipped chunks":  {"chunks/000001", flipBit},
+		"wrong version":   {"meta.json", func(s string) string { return strings.Replace(s, `"version": 1`, `"version": 0`, 1) }},
 		"wrong time":      {"meta.json", func(s string) string { return strings.Replace(s, `"minTime": 0`, `"minTime": 5`, 1) }},
 	} {
 		t.Run(name, func(t *testing.T) {

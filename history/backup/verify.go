@@ -72,7 +72,7 @@ func (r *Repository) verifyBlocks(ctx context.Context, b *Backup, m meter) error
 		return nil
 	}
 	if markErr != nil {
-		markErr = fmt.Errorf("cannot mark these blocks for repair, so delete their meta.json before the next backup: %w", markErr)
+		markErr = fmt.Errorf("cannot mark these blocks for repair; verify again with permission to write before the next backup: %w", markErr)
 	}
 	return fmt.Errorf("%s: %d of %d blocks are missing or corrupt; a new backup repairs those whose samples the cluster still has:\n%w",
 		b, len(corrupt), len(b.Blocks), errors.Join(append(corrupt, markErr)...))
@@ -84,7 +84,7 @@ func (r *Repository) markSuspect(ctx context.Context, x Block) error {
 	if err != nil || !exists {
 		return err
 	}
-	return r.objects.Upload(ctx, path.Join(x.ULID.String(), suspectFile), strings.NewReader("found by deucalion backup verify\n"))
+	return r.objects.Upload(ctx, path.Join(x.ULID.String(), suspectFile), strings.NewReader("found corrupt by deucalion backup\n"))
 }
 
 // verifiedBlocks records when an unfinished verification found each block intact.

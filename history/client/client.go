@@ -173,6 +173,10 @@ type History struct {
 	Terms snapshot.Terms `json:"terms,omitempty"`
 	// LastDelete is an upper bound for the log index of the latest delete.
 	LastDelete *uint64 `json:"last_delete,omitempty"`
+	// Deletes are the deletes after the log index in the request that the nodes still know, if the request
+	// has asked for them. They have no Time. AllDeletesKnown reports that there were no others.
+	Deletes         []bucket.Mask `json:"deletes,omitempty"`
+	AllDeletesKnown bool          `json:"all_deletes_known,omitempty"`
 	// Partitions are the two-hour ranges that may contain samples, in time order.
 	Partitions []Partition `json:"partitions"`
 	// LongTerm is nil if the cluster has never used a bucket.
@@ -196,6 +200,8 @@ type History struct {
 	Excluded []string `json:"excluded,omitempty"`
 	// Unlisted reports that the cluster has never listed a bucket.
 	Unlisted bool `json:"unlisted,omitempty"`
+	// Gaps says, one sentence each, which samples the cluster should have, but a backup cannot get.
+	Gaps []string `json:"gaps,omitempty"`
 }
 
 // ErrOldRelease means that a node runs a release to which the commands no longer talk.

@@ -144,6 +144,12 @@ func Matches(m *bucket.Meta, external labels.Labels, replicaLabels []string) boo
 	return ok && len(extra) == 0
 }
 
+// IsRecordOf reports whether the owner record with the given object name is that of a cluster.
+func IsRecordOf(record, clusterID string) bool {
+	_, id, _ := strings.Cut(strings.TrimPrefix(record, recordDir), "-") // The scope comes first.
+	return sameCluster(strings.TrimSuffix(id, ".json"), clusterID)
+}
+
 // sameCluster reports whether two IDs are equal apart from forced recoveries.
 func sameCluster(a, b string) bool {
 	return identity{clusters: []string{a}}.hasClusterID(b) || identity{clusters: []string{b}}.hasClusterID(a)

@@ -108,9 +108,9 @@ func (o backupOptions) run(ctx context.Context, repo *backup.Repository, node cl
 		o.selfContained = cmp.Or(o.selfContained, turn.SelfContained)
 		warnIfScattered(ctx, repo, turn.Previous, commandLogger(stderr))
 	}
-	made, err := o.take(ctx, repo, reporter)
-	if err != nil {
-		return errors.Join(err, reporter.end(ctx, nil, false))
+	made, takeErr := o.take(ctx, repo, reporter)
+	if made == nil {
+		return errors.Join(takeErr, reporter.end(ctx, nil, false))
 	}
 	size := backupSize(made)
 	if lacksLongTerm(made) {
@@ -119,6 +119,9 @@ func (o backupOptions) run(ctx context.Context, repo *backup.Repository, node cl
 	fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, size)
 	printBackupExclusions(stderr, made)
 	pruned, err := pruneBackups(ctx, repo, made, o.keep, stderr)
+	if takeErr != nil { // A backup with gaps is no success for the cluster's metrics and schedule.
+		return errors.Join(takeErr, err, reporter.end(ctx, nil, false))
+	}
 	return errors.Join(reporter.end(ctx, made, !pruned), err)
 }
 
@@ -147,7 +150,7 @@ func pruneBackups(ctx context.Context, repo *backup.Repository, made *backup.Bac
 		commandLogger(stderr).Info("Removed an old backup", "name", name)
 	}
 	if err != nil {
-		return false, fmt.Errorf("the backup is complete, but removing old backups failed: %w", err)
+		return false, fmt.Errorf("the backup is stored, but removing old backups failed: %w", err)
 	}
 	l, err := repo.List(ctx)
 	return err == nil && len(l.Unreadable) == 0, nil
@@ -176,6 +179,9 @@ func backupSize(b *backup.Backup) string {
 	}
 	if b.SelfContained {
 		size += ", self-contained"
+	}
+	if len(b.Gaps) > 0 {
+		size += ", incomplete"
 	}
 	return size
 }
@@ -228,6 +234,9 @@ func backupListCommand(stdout, stderr io.Writer) cli.Job {
 			if b.Preliminary {
 				size += " (preliminary)"
 			}
+			if len(b.Gaps) > 0 {
+				size += " (incomplete)"
+			}
 			w.Row(b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
 		}
 		for _, name := range unreadable {
@@ -251,7 +260,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) cli.Job {
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
 	openLongTerm := longTermFlag(app)
-	acceptGaps := app.Flag("accept-gaps", "Exit with 0 even if blocks of long-term storage are missing or corrupt, or if their bucket is not found.").Bool()
+	acceptGaps := app.Flag("accept-gaps", "Exit with 0 even if the backup is incomplete, blocks of long-term storage are missing or corrupt, or their bucket is not found.").Bool()
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	asJSON := cli.OutputFlag(app)
@@ -276,7 +285,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) cli.Job {
 			failure := repo.Verify(ctx, b, nil)
 			references, unread := repo.VerifyReferences(ctx, b, longTerm)
 			failure = errors.Join(failure, unread)
-			incomplete := incompleteBackup(b, references.Gaps)
+			incomplete := incompleteBackup(b, slices.Concat(b.RecordedGaps(), references.Gaps))
 			rows = append(rows, newBackupJSON(b, errors.Join(failure, incomplete)))
 			if !*acceptGaps {
 				failure = errors.Join(failure, incomplete)
@@ -305,7 +314,7 @@ func incompleteBackup(b *backup.Backup, gaps []backup.Gap) error {
 	if len(gaps) == 0 {
 		return nil
 	}
-	errs := []error{fmt.Errorf("%s has gaps in long-term storage, which only --accept-gaps tolerates", b)}
+	errs := []error{fmt.Errorf("%s has gaps, which only --accept-gaps tolerates", b)}
 	for _, g := range gaps {
 		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
 	}

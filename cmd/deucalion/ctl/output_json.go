@@ -89,6 +89,8 @@ type backupJSON struct {
 	Error     string            `json:"error"`
 
 	SelfContained bool `json:"self_contained"`
+	// Incomplete reports that the cluster knew at the time of the backup that it lacked samples.
+	Incomplete bool `json:"incomplete"`
 	// ConfigVersion is the version of the pushed configuration in the backup, or 0.
 	ConfigVersion uint64 `json:"config_version"`
 }
@@ -98,6 +100,7 @@ func newBackupJSON(b *backup.Backup, failure error) backupJSON {
 		Name: b.Name(), ClusterID: b.ClusterID, Labels: map[string]string{},
 		Time: new(timeutil.FormatMillis(b.Time.UnixMilli())), Blocks: len(b.Blocks), Bytes: b.Bytes(), SelfContained: b.SelfContained,
 	}
+	row.Incomplete = len(b.Gaps) > 0
 	maps.Copy(row.Labels, b.Labels)
 	if b.Config != nil {
 		row.ConfigVersion = b.Config.Number

@@ -37,7 +37,7 @@ func restoreCommand(stdout, stderr io.Writer) cli.Job {
 			fmt.Fprintf(stdout, "pushed configuration: %s\n", cli.Printable(p.Config))
 		}
 		if r.IgnoreLaterDeletes && p.LaterDeletes > 0 {
-			fmt.Fprintf(stdout, "ignoring the deletes in long-term storage after the backup: %d\n", p.LaterDeletes)
+			fmt.Fprintf(stdout, "ignoring the deletes after the backup: %d\n", p.LaterDeletes)
 		}
 		if p.Backup != nil && len(p.Backup.RuleGroups) > 0 && !r.SkipRuleGroups {
 			fmt.Fprintf(stdout, "restoring stored rule groups: %d; the target cluster will evaluate them and send their alerts\n", len(p.Backup.RuleGroups))
@@ -48,8 +48,8 @@ func restoreCommand(stdout, stderr io.Writer) cli.Job {
 	var until pastTime
 	app.Flag("until", "Skip samples after this time: "+pastTimeFormats+".").SetValue(&until)
 	openLongTerm := longTermFlag(app)
-	app.Flag("ignore-later-deletes", "Also restore the samples in long-term storage that were deleted after the backup.").BoolVar(&r.IgnoreLaterDeletes)
-	app.Flag("accept-gaps", "Exit with 0 even if samples are possibly missing or blocks are corrupt. The summary lists them.").BoolVar(&r.AcceptGaps)
+	app.Flag("ignore-later-deletes", "Also restore the samples that were deleted after the backup.").BoolVar(&r.IgnoreLaterDeletes)
+	app.Flag("accept-gaps", "Restore the other samples and exit with 0, even if some are possibly missing, corrupt or in conflict with the cluster's. The summary lists them.").BoolVar(&r.AcceptGaps)
 	app.Flag("skip-rule-groups", "Do not restore the rule groups of the rules API.").BoolVar(&r.SkipRuleGroups)
 	app.Flag("only-rule-groups", "Restore only the rule groups of the rules API.").BoolVar(&r.OnlyRuleGroups)
 	app.Flag("skip-config", "Do not restore the pushed configuration. By default, a cluster with --config.source=cluster that has none gets that of the backup.").BoolVar(&r.SkipConfig)

@@ -37,15 +37,17 @@ func TestRestoreIntoBucket(t *testing.T) {
 	writeSamples(t, fresh.Nodes, present.Add(-4*time.Hour), present)
 	awaitUploaded(t, fresh, end)
 	post("/-/reload") // Moves the retention cutoff without the usual delay.
-	restore := func() string {
-		out := runCommand(t, "restore", "--from="+backups, "--url=http://"+n.Addr)
+	restore := func(flags ...string) string {
+		out := runCommand(t, append([]string{"restore", "--from=" + backups, "--url=http://" + n.Addr}, flags...)...)
 		require.Empty(t, client.Diff(want, before(harness.ReadAll(t, n), end), 5))
 		return out
 	}
 	require.Contains(t, restore(), "serves every sample of the source.")
 	require.NotContains(t, restore(), "Imported blocks")
 	post("/api/v1/admin/tsdb/delete_series?match[]=" + url.QueryEscape(`{i="1"}`))
-	require.Contains(t, restore(), "Imported blocks")
+	require.Contains(t, runCommand(t, "restore", "--from="+backups, "--url=http://"+n.Addr), "excluded by deletes after the backup")
+	require.NotEmpty(t, client.Diff(want, before(harness.ReadAll(t, n), end), 5), "the deleted samples must stay deleted")
+	require.Contains(t, restore("--ignore-later-deletes"), "Imported blocks")
 }
 
 func postTo(t *testing.T, addr, path string) {
