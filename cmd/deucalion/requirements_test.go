@@ -116,11 +116,8 @@ func TestNodesWithoutPasswordsDoNotServe(t *testing.T) {
 	requireNoLocalRead(t)(member(0, dir).awaitRefusal(t, "lacks passwords", requireNoLocalRead(t)))
 }
 
-// The command asks only the leader, which restarts last, and so lacks what the majority has by then.
-func TestRestartTurnsPasswordsOn(t *testing.T) {
-	if testing.Short() {
-		t.Skip("restarts three nodes")
-	}
+// The first restart asks only the leader. It restarts last, and so lacks the majority's passwords.
+func TestRestartTurnsPasswordsOnAndOff(t *testing.T) {
 	t.Parallel()
 	args := filepath.Join(t.TempDir(), "args")
 	const admin = "--web.enable-admin-api\n"
@@ -129,12 +126,16 @@ func TestRestartTurnsPasswordsOn(t *testing.T) {
 	_, stderr, code := runCLI(t, "transfer-leader", "--id=n0", "--url="+bases[0])
 	require.Equal(t, cli.ExitOK, code, stderr)
 
-	require.NoError(t, os.WriteFile(args, []byte(admin+strings.Join(passwordFlags(t), "\n")), 0o600))
-	stdout, stderr, code := runCLI(t, "restart", "--url="+withPassword(bases[0]))
-	require.Equal(t, cli.ExitOK, code, stdout+stderr)
-	for _, base := range bases {
-		code, _, err := get(base + "/api/v1/query?query=1")
-		require.NoError(t, err)
-		require.Equal(t, http.StatusUnauthorized, code)
+	restart := func(flags []string, wantStatus int) {
+		require.NoError(t, os.WriteFile(args, []byte(admin+strings.Join(flags, "\n")), 0o600))
+		stdout, stderr, code := runCLI(t, "restart", "--url="+withPassword(bases[0]))
+		require.Equal(t, cli.ExitOK, code, stdout+stderr)
+		for _, base := range bases {
+			status, text, err := get(base + "/api/v1/query?query=1")
+			require.NoError(t, err)
+			require.Equal(t, wantStatus, status, text)
+		}
 	}
+	restart(passwordFlags(t), http.StatusUnauthorized)
+	restart([]string{"--web.config.file=" + webFile(t, t.TempDir(), "{}")}, http.StatusOK)
 }
