@@ -10,7 +10,6 @@ import (
 	"math"
 	"strconv"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
@@ -27,7 +26,6 @@ type exportWriter struct {
 	w       io.Writer
 	started bool // Whether anything has been sent.
 	lines   []byte
-	stream  *jsoniter.Stream
 	metric  []byte
 
 	// The current line. Each element of its lists ends with a comma.
@@ -37,11 +35,11 @@ type exportWriter struct {
 }
 
 func newExportWriter(w io.Writer) *exportWriter {
-	return &exportWriter{w: w, stream: jsoniter.NewStream(jsoniter.ConfigDefault, nil, 0)}
+	return &exportWriter{w: w}
 }
 
 func (e *exportWriter) beginSeries(ls labels.Labels) {
-	e.metric = appendLabels(e.metric[:0], ls, e.stream)
+	e.metric = appendLabels(e.metric[:0], ls)
 }
 
 func (e *exportWriter) add(ctx context.Context, x storage.Sample) error {

@@ -4,17 +4,16 @@
 package api
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
@@ -99,8 +98,6 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 // whole response. A growing buffer would use three times as much memory.
 type preallocatingCodec struct{ v1.JSONCodec }
 
-const minPreallocatedBytes = 64 << 10
-
 func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	// Prometheus lists annotations in random order. Sorting makes equal answers equal byte for byte.
 	slices.Sort(resp.Warnings)
@@ -111,21 +108,38 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	if all, ok := resp.Data.([]labels.Labels); ok && len(all) > 0 {
 		return encodeLabelSets(*resp, all)
 	}
-	// This is the tree of /api/v1/parse_query. jsoniter would copy the output at each of its levels.
+	// This is the tree of /api/v1/parse_query. Prometheus's codec would copy the output at each level.
 	if _, ok := resp.Data.(map[string]any); ok {
 		return json.Marshal(resp)
 	}
-	size := query.JSONBytes(resp.Data)
-	if data, ok := resp.Data.(*v1.QueryData); ok {
-		size = query.JSONBytes(data.Result)
-		if m, ok := data.Result.(promql.Matrix); ok && len(m) > 0 {
-			return encodeMatrixResponse(*resp, *data, m, size)
-		}
-	}
-	if size < minPreallocatedBytes {
+	data, ok := resp.Data.(*v1.QueryData)
+	if !ok {
 		return c.JSONCodec.Encode(resp)
 	}
-	out := jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, int(size))
-	out.WriteVal(resp)
-	return out.Buffer(), out.Error
+	if m, ok := data.Result.(promql.Matrix); ok && len(m) > 0 {
+		return encodeMatrixResponse(*resp, *data, m)
+	}
+	if v, ok := data.Result.(promql.Vector); ok && len(v) > 0 {
+		return encodeVectorResponse(*resp, *data, v)
+	}
+	return c.JSONCodec.Encode(resp)
+}
+
+// resultEnvelope encodes resp and its data without the elements of the result. It returns the text
+// before and after those elements.
+func resultEnvelope(resp v1.Response, data v1.QueryData) (before, after []byte, err error) {
+	data.Result = promql.Matrix{}
+	resp.Data = &data
+	envelope, err := v1.JSONCodec{}.Encode(&resp)
+	if err != nil {
+		return nil, nil, err
+	}
+	const marker = `"result":[` // No text of the user precedes it.
+	at := bytes.Index(envelope, []byte(marker)) + len(marker)
+	return envelope[:at], envelope[at:], nil
+}
+
+// endList replaces the comma after the last element of a list with end. The list may be empty.
+func endList(b []byte, end ...byte) []byte {
+	return append(bytes.TrimSuffix(b, []byte(",")), end...)
 }

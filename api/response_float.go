@@ -13,6 +13,25 @@ import (
 // Formatting values is the largest cost of a cached graph. This file produces the same text as
 // strconv, but faster, because values of ordinary magnitude need only exact integer arithmetic.
 
+// appendTimestamp appends a time in milliseconds as seconds, as Prometheus's API formats it.
+func appendTimestamp(b []byte, t int64) []byte {
+	millis := uint64(t)
+	if t < 0 {
+		b = append(b, '-')
+		millis = -millis
+	}
+	b = appendWhole(b, millis/1000)
+	fraction := millis % 1000
+	if fraction == 0 {
+		return b
+	}
+	return append(b, '.', '0'+byte(fraction/100), '0'+byte(fraction/10%10), '0'+byte(fraction%10))
+}
+
+func appendQuotedValue(b []byte, f float64) []byte {
+	return append(appendValue(append(b, '"'), f), '"')
+}
+
 // appendValue appends a sample value as Prometheus's API formats it, without the quotes.
 func appendValue(b []byte, f float64) []byte {
 	abs := math.Abs(f)

@@ -6,22 +6,23 @@ package api
 import (
 	"math"
 	"math/rand/v2"
+	"strconv"
 	"testing"
 
-	jsoniter "github.com/json-iterator/go"
-	"github.com/prometheus/prometheus/util/jsonutil"
+	"github.com/prometheus/prometheus/promql"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+	"github.com/stretchr/testify/require"
 )
 
 func TestValueFormatMatchesPrometheus(t *testing.T) {
-	s := jsoniter.NewStream(jsoniter.ConfigDefault, nil, 64)
 	var got []byte
 	check := func(center float64) {
 		for _, f := range []float64{center, -math.Nextafter(center, 0), math.Nextafter(center, math.Inf(1))} {
-			s.Reset(nil)
-			jsonutil.MarshalFloat(f, s)
-			got = append(appendValue(append(got[:0], '"'), f), '"')
-			if string(got) != string(s.Buffer()) {
-				t.Fatalf("%b: got %s, want %s", f, got, s.Buffer())
+			want, err := v1.JSONCodec{}.Encode(&v1.Response{Data: promql.FPoint{F: f}})
+			require.NoError(t, err)
+			got = append(appendQuotedValue(append(got[:0], `{"status":"","data":[0,`...), f), "]}"...)
+			if string(got) != string(want) {
+				t.Fatalf("%b: got %s, want %s", f, got, want)
 			}
 		}
 	}
@@ -55,11 +56,10 @@ func BenchmarkValueFormat(b *testing.B) {
 		}
 	})
 	b.Run("prometheus", func(b *testing.B) {
-		s := jsoniter.NewStream(jsoniter.ConfigDefault, nil, 64)
+		var out []byte
 		for b.Loop() {
 			for _, f := range values {
-				s.Reset(nil)
-				jsonutil.MarshalFloat(f, s)
+				out = append(strconv.AppendFloat(append(out[:0], '"'), f, 'f', -1, 64), '"')
 			}
 		}
 	})

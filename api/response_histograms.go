@@ -6,46 +6,40 @@ package api
 import (
 	"math"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/histogram"
-	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/util/jsonutil"
 )
 
 // histogramWriter encodes native histograms with the same bytes as Prometheus. Two of the three
 // numbers of a bucket are its bounds, so it remembers their text by the bucket's index.
-type histogramWriter [512]struct {
+type histogramWriter [512]boundsText
+
+type boundsText struct {
 	lower, upper uint64 // as bits, which distinguish -0 from 0
 	rule         byte
 	text         []byte
 }
 
-// writeSeries writes a series that has only histograms.
-func (w *histogramWriter) writeSeries(s *jsoniter.Stream, series promql.Series) {
-	s.WriteVal(promql.Series{Metric: series.Metric})
-	replaceLastByte(s, `,"histograms":[`)
-	for _, p := range series.Histograms {
-		s.WriteRaw("[")
-		jsonutil.MarshalTimestamp(p.T, s)
-		s.WriteRaw(`,{"count":`)
-		jsonutil.MarshalFloat(p.H.Count, s)
-		s.WriteRaw(`,"sum":`)
-		jsonutil.MarshalFloat(p.H.Sum, s)
-		before, after := `,"buckets":[[`, "}],"
-		for it := p.H.AllBucketIterator(); it.Next(); {
-			if b := it.At(); b.Count != 0 {
-				s.WriteRaw(before)
-				w.writeBounds(s, b)
-				jsonutil.MarshalFloat(b.Count, s)
-				before, after = "],[", "]]}],"
-			}
+// appendPoint appends a histogram with its timestamp. Empty buckets are omitted.
+func (w *histogramWriter) appendPoint(out []byte, t int64, h *histogram.FloatHistogram) []byte {
+	out = appendTimestamp(append(out, '['), t)
+	out = appendQuotedValue(append(out, `,{"count":`...), h.Count)
+	out = appendQuotedValue(append(out, `,"sum":`...), h.Sum)
+	before := `,"buckets":[[`
+	after := "}]"
+	for it := h.AllBucketIterator(); it.Next(); {
+		b := it.At()
+		if b.Count == 0 {
+			continue
 		}
-		s.WriteRaw(after)
+		out = w.appendBounds(append(out, before...), b)
+		out = appendQuotedValue(out, b.Count)
+		before = "],["
+		after = "]]}]"
 	}
-	replaceLastByte(s, "]}")
+	return append(out, after...)
 }
 
-func (w *histogramWriter) writeBounds(s *jsoniter.Stream, b histogram.Bucket[float64]) {
+func (w *histogramWriter) appendBounds(out []byte, b histogram.Bucket[float64]) []byte {
 	rule := byte('2') // The API's code for the inclusive ends.
 	switch {
 	case b.LowerInclusive && b.UpperInclusive:
@@ -55,20 +49,13 @@ func (w *histogramWriter) writeBounds(s *jsoniter.Stream, b histogram.Bucket[flo
 	case b.UpperInclusive:
 		rule = '0'
 	}
-	known, lower, upper := &w[uint(b.Index)%uint(len(w))], math.Float64bits(b.Lower), math.Float64bits(b.Upper)
-	if known.rule == rule && known.lower == lower && known.upper == upper {
-		s.SetBuffer(append(s.Buffer(), known.text...))
-		return
+	known := &w[uint(b.Index)%uint(len(w))]
+	lower, upper := math.Float64bits(b.Lower), math.Float64bits(b.Upper)
+	if known.rule != rule || known.lower != lower || known.upper != upper {
+		text := append(known.text[:0], rule, ',')
+		text = append(appendQuotedValue(text, b.Lower), ',')
+		text = append(appendQuotedValue(text, b.Upper), ',')
+		*known = boundsText{lower: lower, upper: upper, rule: rule, text: text}
 	}
-	from := len(s.Buffer())
-	s.SetBuffer(append(s.Buffer(), rule, ','))
-	jsonutil.MarshalFloat(b.Lower, s)
-	s.WriteMore()
-	jsonutil.MarshalFloat(b.Upper, s)
-	s.WriteMore()
-	known.rule, known.lower, known.upper, known.text = rule, lower, upper, append(known.text[:0], s.Buffer()[from:]...)
-}
-
-func replaceLastByte(s *jsoniter.Stream, text string) {
-	s.SetBuffer(append(s.Buffer()[:len(s.Buffer())-1], text...))
+	return append(out, known.text...)
 }

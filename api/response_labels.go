@@ -5,9 +5,10 @@ package api
 
 import (
 	"bytes"
+	"encoding/json"
+	"encoding/json/jsontext"
 	"strings"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
@@ -18,8 +19,8 @@ import (
 var plainEnvelope = []byte(`{"status":"success","data":[]}`)
 
 // encodeList encodes resp with a list as its data. size estimates the encoding of the list, and
-// write writes its elements, each followed by a comma.
-func encodeList(resp v1.Response, size int, write func(*jsoniter.Stream)) ([]byte, error) {
+// appendElements appends its elements, each followed by a comma.
+func encodeList(resp v1.Response, size int, appendElements func([]byte) []byte) ([]byte, error) {
 	envelope := plainEnvelope
 	if resp.Status != "success" || len(resp.Warnings)+len(resp.Infos) > 0 {
 		resp.Data = []string{}
@@ -30,10 +31,8 @@ func encodeList(resp v1.Response, size int, write func(*jsoniter.Stream)) ([]byt
 	}
 	const marker = `"data":[` // No text of the user precedes it.
 	at := bytes.Index(envelope, []byte(marker)) + len(marker)
-	s := jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, len(envelope)+size)
-	s.SetBuffer(append(s.Buffer(), envelope[:at]...))
-	write(s)
-	return append(bytes.TrimSuffix(s.Buffer(), []byte(",")), envelope[at:]...), s.Error
+	b := append(make([]byte, 0, len(envelope)+size), envelope[:at]...)
+	return endList(appendElements(b), envelope[at:]...), nil
 }
 
 func encodeStrings(resp v1.Response, all []string) ([]byte, error) {
@@ -41,12 +40,11 @@ func encodeStrings(resp v1.Response, all []string) ([]byte, error) {
 	for _, text := range all {
 		size += len(text) + len(`"",`)
 	}
-	return encodeList(resp, size, func(s *jsoniter.Stream) {
-		b := s.Buffer()
+	return encodeList(resp, size, func(b []byte) []byte {
 		for _, text := range all {
-			b = append(appendString(b, text, s, (*jsoniter.Stream).WriteStringWithHTMLEscaped), ',')
+			b = append(appendHTMLSafeString(b, text), ',')
 		}
-		s.SetBuffer(b)
+		return b
 	})
 }
 
@@ -60,23 +58,28 @@ func encodeLabelSets(resp v1.Response, all []labels.Labels) ([]byte, error) {
 		}
 		size += int(ls.ByteSize()) + numLabels*len(`"":"",`) + len("{},")
 	}
-	return encodeList(resp, size, func(s *jsoniter.Stream) {
-		b := s.Buffer()
+	return encodeList(resp, size, func(b []byte) []byte {
 		for _, ls := range all {
-			b = append(appendLabels(b, ls, s), ',')
+			b = append(appendLabels(b, ls), ',')
 		}
-		s.SetBuffer(b)
+		return b
 	})
 }
 
-// appendLabels appends ls as a JSON object. It may replace the buffer of s.
-func appendLabels(b []byte, ls labels.Labels, s *jsoniter.Stream) []byte {
+// appendLabels appends ls as a JSON object.
+func appendLabels(b []byte, ls labels.Labels) []byte {
 	b = append(b, '{')
 	ls.Range(func(l labels.Label) {
-		b = append(appendString(b, l.Name, s, (*jsoniter.Stream).WriteString), ':')
-		b = append(appendString(b, l.Value, s, (*jsoniter.Stream).WriteString), ',')
+		b = append(appendString(b, l.Name), ':')
+		b = append(appendString(b, l.Value), ',')
 	})
-	return append(bytes.TrimSuffix(b, []byte(",")), '}')
+	return endList(b, '}')
+}
+
+// appendString appends text as a JSON string. It replaces invalid UTF-8, as Go's decoders do.
+func appendString(b []byte, text string) []byte {
+	b, _ = jsontext.AppendQuote(b, text) // The error only reports such a replacement.
+	return b
 }
 
 // isPlainJSON holds the bytes that are never escaped.
@@ -87,14 +90,13 @@ var isPlainJSON = func() (plain [256]bool) {
 	return plain
 }()
 
-// appendString appends text as a JSON string. It calls escape only if necessary, because that
-// copies byte by byte.
-func appendString(b []byte, text string, s *jsoniter.Stream, escape func(*jsoniter.Stream, string)) []byte {
+// appendHTMLSafeString is like appendString, but also escapes the characters of HTML, as Prometheus
+// does outside label sets. It calls json.Marshal only if necessary, because that allocates.
+func appendHTMLSafeString(b []byte, text string) []byte {
 	for i := range len(text) {
 		if !isPlainJSON[text[i]] {
-			s.SetBuffer(b)
-			escape(s, text)
-			return s.Buffer()
+			quoted, _ := json.Marshal(text) // It cannot fail for a string.
+			return append(b, quoted...)
 		}
 	}
 	return append(append(append(b, '"'), text...), '"')

@@ -7,10 +7,12 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/util/httputil"
@@ -20,22 +22,52 @@ import (
 
 // Label values and label sets are encoded to the same bytes as in Prometheus.
 func TestListEncoding(t *testing.T) {
-	texts, sets := []string{"", "\u2028"}, []labels.Labels{labels.EmptyLabels()}
-	for i := range 1000 {
-		text := "a" + string(rune(i))
-		texts, sets = append(texts, text, string([]byte{byte(i)})), append(sets, labels.FromStrings(text, "1", "z", text))
+	texts := []string{"", "\u2028"}
+	for i := range rune(1000) {
+		if i != '\b' && i != '\f' {
+			texts = append(texts, string(i), "a"+string(i))
+		}
+	}
+	for _, resp := range listResponses(texts) {
+		want, got := encodeBothWays(t, resp)
+		require.Equal(t, want, got)
+	}
+}
+
+// Prometheus has other escapes for two control characters, and sends invalid UTF-8 in label sets.
+// A client must decode the same text.
+func TestListEncodingOfOddText(t *testing.T) {
+	texts := []string{"\b", "a\fb", "a\xe2\x82", "\xed\xa0\x80\"<"}
+	for i := utf8.RuneSelf; i <= math.MaxUint8; i++ {
+		texts = append(texts, string([]byte{byte(i)}))
+	}
+	for _, resp := range listResponses(texts) {
+		want, got := encodeBothWays(t, resp)
+		require.True(t, utf8.ValidString(got))
+		require.JSONEq(t, want, got)
+	}
+}
+
+func listResponses(texts []string) []*v1.Response {
+	sets := []labels.Labels{labels.EmptyLabels()}
+	for _, text := range texts {
+		sets = append(sets, labels.FromStrings("a"+text, "1", "z", text))
 	}
 	warnings := []string{`"data":[`}
-	for _, resp := range []*v1.Response{
+	return []*v1.Response{
 		{Data: texts, Warnings: warnings}, {Data: sets, Warnings: warnings}, {Data: texts[:1], Infos: warnings}, {Data: texts}, {Data: sets[:1]},
-	} {
-		resp.Status = "success"
-		want, err := v1.JSONCodec{}.Encode(resp)
-		require.NoError(t, err)
-		got, err := preallocatingCodec{}.Encode(resp)
-		require.NoError(t, err)
-		require.Equal(t, string(want), string(got))
 	}
+}
+
+// encodeBothWays returns the encodings of a successful response by Prometheus and by this package.
+func encodeBothWays(t *testing.T, resp *v1.Response) (stock, own string) {
+	t.Helper()
+	resp.Status = "success"
+	want, err := v1.JSONCodec{}.Encode(resp)
+	require.NoError(t, err)
+	got, err := preallocatingCodec{}.Encode(resp)
+	require.NoError(t, err)
+	return string(want), string(got)
 }
 
 func TestPooledGzip(t *testing.T) {

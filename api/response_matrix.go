@@ -4,74 +4,82 @@
 package api
 
 import (
-	"bytes"
-	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"runtime"
 	"slices"
 	"sync"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/util/jsonutil"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/query"
 )
 
-// This file encodes the result of a range query, with the same bytes as Prometheus. Formatting the
-// numbers can take longer than the query, so it uses all CPUs and formats each timestamp only once.
+// This file encodes the result of a range query, as Prometheus does. Formatting the numbers
+// can take longer than the query, so it uses all CPUs and formats each timestamp only once.
 
 // minPartBytes is the size from which a part of a response is worth a goroutine.
 const minPartBytes = 256 << 10
 
-// encodeMatrixResponse encodes resp, whose data has the result m. size estimates the encoding of m.
-func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix, size int64) ([]byte, error) {
-	data.Result, resp.Data = promql.Matrix{}, &data
-	envelope, err := v1.JSONCodec{}.Encode(&resp)
+// matrixPart is the share of a result that one goroutine encodes.
+type matrixPart struct {
+	series promql.Matrix
+	text   []byte // It starts as an empty region of the response.
+	room   int    // The size of that region.
+	err    error
+}
+
+// encodeMatrixResponse encodes resp, whose data has the result m.
+func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix) ([]byte, error) {
+	before, after, err := resultEnvelope(resp, data)
 	if err != nil {
 		return nil, err
 	}
-	const marker = `"result":[` // No text of the user precedes it.
-	before, after, _ := bytes.Cut(envelope, []byte(marker))
-	n := min(runtime.GOMAXPROCS(0), 1+int(size/minPartBytes))
-	parts := slices.Collect(slices.Chunk(m, (len(m)+n-1)/n))
+	size := int(query.JSONBytes(m))
+	n := min(runtime.GOMAXPROCS(0), 1+size/minPartBytes)
+	var parts []matrixPart
+	for series := range slices.Chunk(m, (len(m)+n-1)/n) {
+		parts = append(parts, matrixPart{series: series})
+	}
 
 	// Each part is encoded into its own region of the response, and then moved down.
-	out := newResponseBuffer(len(envelope) + int(size))
-	out = append(append(out, before...), marker...)
-	streams, sizes, from := make([]*jsoniter.Stream, len(parts)), make([]int, len(parts)), len(out)
+	out := newResponseBuffer(len(before) + size + len(after))
+	out = append(out, before...)
+	from := len(out)
 	var encoders sync.WaitGroup
-	for i, part := range parts {
+	for i := range parts {
+		part := &parts[i]
 		isLast := i == len(parts)-1
-		sizes[i] = cap(out) - from
+		part.room = cap(out) - from
 		if !isLast {
-			sizes[i] = int(query.JSONBytes(part))
+			part.room = int(query.JSONBytes(part.series))
 		}
-		streams[i] = jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, 0)
-		streams[i].SetBuffer(out[from : from : from+sizes[i]])
-		from += sizes[i]
+		part.text = out[from : from : from+part.room]
+		from += part.room
 		if isLast {
-			writeSeries(streams[i], part)
+			part.encode()
 		} else {
-			encoders.Go(func() { writeSeries(streams[i], part) })
+			encoders.Go(part.encode)
 		}
 	}
 	encoders.Wait()
 	// Escaped labels can exceed the estimate. Such a part would overwrite the next one.
-	var total int
+	total := len(before) + len(after)
 	overflows := false
-	for i, s := range streams {
-		total, overflows = total+len(s.Buffer()), overflows || len(s.Buffer()) > sizes[i]
+	for _, part := range parts {
+		total += len(part.text)
+		overflows = overflows || len(part.text) > part.room
 	}
 	if overflows {
-		out = append(make([]byte, 0, len(envelope)+total), out...)
+		out = append(make([]byte, 0, total), out...)
 	}
-	for _, s := range streams {
-		out, err = append(out, s.Buffer()...), cmp.Or(err, s.Error)
+	for _, part := range parts {
+		out = append(out, part.text...)
+		err = errors.Join(err, part.err)
 	}
-	return append(bytes.TrimSuffix(out, []byte(",")), after...), err
+	return endList(out, after...), err
 }
 
 // stepText is the start of the encoding of a point.
@@ -89,46 +97,51 @@ type seriesWriter struct {
 
 var seriesWriters = sync.Pool{New: func() any { return new(seriesWriter) }}
 
-// writeSeries writes each series, followed by a comma.
-func writeSeries(s *jsoniter.Stream, m promql.Matrix) {
+// encode appends each series to p.text, followed by a comma.
+func (p *matrixPart) encode() {
 	defer func() { // The handler's recovery does not cover other goroutines.
-		if cause := recover(); cause != nil {
-			s.Error = fmt.Errorf("panic while encoding a result: %v", cause)
+		cause := recover()
+		if cause != nil {
+			p.err = fmt.Errorf("panic while encoding a result: %v", cause)
 		}
 	}()
 	w := seriesWriters.Get().(*seriesWriter)
-	for _, series := range m {
-		hasFloats, hasHistograms := len(series.Floats) > 0, len(series.Histograms) > 0
-		switch {
-		case hasFloats == hasHistograms:
-			s.WriteVal(series)
-		case hasFloats:
-			w.writeFloats(s, series)
-		default:
-			w.histograms.writeSeries(s, series)
-		}
-		s.WriteMore()
+	for _, series := range p.series {
+		p.text = append(w.appendSeries(p.text, series), ',')
 	}
 	seriesWriters.Put(w)
 }
 
-// writeFloats writes a series that has only floats.
-func (w *seriesWriter) writeFloats(s *jsoniter.Stream, series promql.Series) {
-	b := appendLabels(append(s.Buffer(), `{"metric":`...), series.Metric, s)
-	b = append(b, `,"values":[`...)
+func (w *seriesWriter) appendSeries(b []byte, series promql.Series) []byte {
+	b = appendLabels(append(b, `{"metric":`...), series.Metric)
+	if len(series.Floats) > 0 {
+		b = w.appendFloats(append(b, `,"values":[`...), series.Floats)
+		b = endList(b, ']')
+	}
+	if len(series.Histograms) > 0 {
+		b = append(b, `,"histograms":[`...)
+		for _, p := range series.Histograms {
+			b = append(w.histograms.appendPoint(b, p.T, p.H), ',')
+		}
+		b = endList(b, ']')
+	}
+	return append(b, '}')
+}
+
+// appendFloats appends each point, followed by a comma.
+func (w *seriesWriter) appendFloats(b []byte, points []promql.FPoint) []byte {
 	var valueStart, valueEnd int // Where b has the text of the previous value.
-	for i, p := range series.Floats {
+	for i, p := range points {
 		step := &w.steps[i%len(w.steps)]
 		if step.t == p.T && step.size > 0 {
 			b = append(b, step.text[:step.size]...)
 		} else {
-			s.SetBuffer(append(b, '['))
-			jsonutil.MarshalTimestamp(p.T, s)
-			s.WriteMore()
-			step.t, step.size = p.T, uint8(copy(step.text[:], s.Buffer()[len(b):]))
-			b = s.Buffer()
+			start := len(b)
+			b = append(appendTimestamp(append(b, '['), p.T), ',')
+			step.t = p.T
+			step.size = uint8(copy(step.text[:], b[start:]))
 		}
-		if i > 0 && math.Float64bits(p.F) == math.Float64bits(series.Floats[i-1].F) {
+		if i > 0 && math.Float64bits(p.F) == math.Float64bits(points[i-1].F) {
 			b = append(b, b[valueStart:valueEnd]...)
 			continue
 		}
@@ -136,5 +149,5 @@ func (w *seriesWriter) writeFloats(s *jsoniter.Stream, series promql.Series) {
 		b = append(appendValue(append(b, '"'), p.F), `"],`...)
 		valueEnd = len(b)
 	}
-	s.SetBuffer(append(b[:len(b)-1], `]}`...))
+	return b
 }

@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"io"
 	"net/http"
 	"net/url"
@@ -14,7 +16,6 @@ import (
 	"sync"
 	"time"
 
-	jsoniter "github.com/json-iterator/go"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,28 +23,25 @@ import (
 	"github.com/deucaliondb/deucalion/api/sidecarpb"
 )
 
-const (
-	// readBytes is small, so that a handler is still in Write, and holds its reserved memory, while
-	// its output is translated.
-	readBytes = 4 << 10
-	// maxErrorBytes limits the message of a gRPC status, because it must fit into the header buffers
-	// of proxies.
-	maxErrorBytes = 2 << 10
-)
+// maxErrorBytes limits the message of a gRPC status, because it must fit into the header buffers of
+// proxies.
+const maxErrorBytes = 2 << 10
 
 // call translates a response of the HTTP API to messages of type M. It does so while the handler
-// writes, so that it holds one message in memory instead of a second copy of the list.
+// writes, so that it holds one message in memory instead of a second copy of the list. The decoder
+// reads only a few KiB ahead, so the handler holds its reserved memory until the end.
 type call[M any] struct {
 	out     grpc.ServerStreamingServer[M]
 	partial sidecarpb.PartialResponse
 	warning func(text string) *M
 
-	in      *jsoniter.Iterator
+	in      *jsontext.Decoder
+	readErr error
 	sendErr error
 }
 
 // get requests path from api. translate must read the data field of the response and send it.
-func (c *call[M]) get(api http.Handler, path string, params url.Values, translate func(*jsoniter.Iterator)) error {
+func (c *call[M]) get(api http.Handler, path string, params url.Values, translate func()) error {
 	var handler sync.WaitGroup
 	defer handler.Wait()
 	ctx, cancel := context.WithCancel(c.out.Context())
@@ -65,15 +63,15 @@ func (c *call[M]) get(api http.Handler, path string, params url.Values, translat
 	}
 
 	var warnings []string
-	c.in = jsoniter.Parse(jsoniter.ConfigDefault, body, readBytes)
+	c.in = jsontext.NewDecoder(body, json.DefaultOptionsV1())
 	c.eachField(func(name string) {
 		switch name {
 		case "data":
-			translate(c.in)
+			translate()
 		case "warnings":
-			c.in.ReadVal(&warnings)
+			c.read(&warnings)
 		default:
-			c.in.Skip()
+			c.skip()
 		}
 	})
 	if !c.ok() {
@@ -91,7 +89,7 @@ func (c *call[M]) get(api http.Handler, path string, params url.Values, translat
 
 // ok reports whether all reads and sends have succeeded. After a failure, the loops end and send
 // does nothing, so that an entry that was cut off is never sent.
-func (c *call[M]) ok() bool { return c.in.Error == nil && c.sendErr == nil }
+func (c *call[M]) ok() bool { return c.readErr == nil && c.sendErr == nil }
 
 func (c *call[M]) send(m *M) {
 	if c.ok() {
@@ -99,16 +97,46 @@ func (c *call[M]) send(m *M) {
 	}
 }
 
-// eachField calls read for each field of the next object. read must consume the value.
-func (c *call[M]) eachField(read func(name string)) {
-	c.in.ReadObjectCB(func(_ *jsoniter.Iterator, name string) bool {
-		read(name)
-		return c.ok()
-	})
+// read decodes the next value into v.
+func (c *call[M]) read(v any) {
+	if c.ok() {
+		c.readErr = jsonv2.UnmarshalDecode(c.in, v)
+	}
 }
 
-// nextElement reports whether the current array has another element, which the caller must consume.
-func (c *call[M]) nextElement() bool { return c.ok() && c.in.ReadArray() }
+func (c *call[M]) skip() {
+	if c.ok() {
+		c.readErr = c.in.SkipValue()
+	}
+}
+
+func (c *call[M]) readToken() jsontext.Token {
+	var token jsontext.Token
+	if c.ok() {
+		token, c.readErr = c.in.ReadToken()
+	}
+	return token
+}
+
+// eachField calls read for each field of the next object. read must consume the value.
+func (c *call[M]) eachField(read func(name string)) {
+	c.each(jsontext.KindEndObject, func() { read(c.readToken().String()) })
+}
+
+// eachElement calls read for each element of the next array. read must consume the element.
+func (c *call[M]) eachElement(read func()) { c.each(jsontext.KindEndArray, read) }
+
+// each calls read until the next object or array ends. Null counts as an empty one.
+func (c *call[M]) each(end jsontext.Kind, read func()) {
+	first := c.readToken()
+	if first.Kind() == jsontext.KindNull {
+		return
+	}
+	for c.ok() && c.in.PeekKind() != end {
+		read()
+	}
+	c.readToken()
+}
 
 // errorStatus converts an error response of the HTTP API.
 func errorStatus(httpCode int, body io.Reader) error {

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"strconv"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -23,11 +22,13 @@ func (s *server) Exemplars(r *sidecarpb.ExemplarsRequest, out sidecarpb.Exemplar
 		warning: func(text string) *sidecarpb.ExemplarsResponse { return &sidecarpb.ExemplarsResponse{Warning: text} },
 	}
 	params := url.Values{"query": {r.GetQuery()}, "start": {formatTime(r.GetStart())}, "end": {formatTime(r.GetEnd())}}
-	return c.get(s.api, "/api/v1/query_exemplars", params, func(in *jsoniter.Iterator) {
+	return c.get(s.api, "/api/v1/query_exemplars", params, func() {
 		external := s.externalLabels()
-		for c.nextElement() {
-			c.send(&sidecarpb.ExemplarsResponse{Series: readExemplars(in, external)})
-		}
+		c.eachElement(func() {
+			var series exemplarSeries
+			c.read(&series)
+			c.send(&sidecarpb.ExemplarsResponse{Series: series.convert(external)})
+		})
 	})
 }
 
@@ -39,16 +40,17 @@ func formatTime(millis int64) string {
 	return strconv.FormatFloat(float64(clamped)/1000, 'f', 3, 64)
 }
 
-func readExemplars(in *jsoniter.Iterator, external labels.Labels) *sidecarpb.ExemplarSeries {
-	var s struct {
-		SeriesLabels labels.Labels
-		Exemplars    []struct {
-			Labels    labels.Labels
-			Value     model.SampleValue
-			Timestamp float64
-		}
+// exemplarSeries is an entry of /api/v1/query_exemplars.
+type exemplarSeries struct {
+	SeriesLabels labels.Labels
+	Exemplars    []struct {
+		Labels    labels.Labels
+		Value     model.SampleValue
+		Timestamp float64
 	}
-	in.ReadVal(&s)
+}
+
+func (s *exemplarSeries) convert(external labels.Labels) *sidecarpb.ExemplarSeries {
 	series := &sidecarpb.ExemplarSeries{Labels: encodeWithExternal(s.SeriesLabels, external)}
 	for _, e := range s.Exemplars {
 		series.Exemplars = append(series.Exemplars, &sidecarpb.Exemplar{

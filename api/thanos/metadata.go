@@ -7,8 +7,6 @@ import (
 	"net/url"
 	"strconv"
 
-	jsoniter "github.com/json-iterator/go"
-
 	"github.com/deucaliondb/deucalion/api/sidecarpb"
 )
 
@@ -19,7 +17,7 @@ func (s *server) MetricMetadata(r *sidecarpb.MetadataRequest, out sidecarpb.Meta
 		warning: func(text string) *sidecarpb.MetadataResponse { return &sidecarpb.MetadataResponse{Warning: text} },
 	}
 	params := url.Values{"metric": {r.GetMetric()}, "limit": {strconv.Itoa(int(r.GetLimit()))}}
-	return c.get(s.api, "/api/v1/metadata", params, func(in *jsoniter.Iterator) {
+	return c.get(s.api, "/api/v1/metadata", params, func() {
 		batch := map[string]*sidecarpb.Family{}
 		flush := func() {
 			c.send(&sidecarpb.MetadataResponse{Metadata: &sidecarpb.MetadataBatch{Families: batch}})
@@ -30,7 +28,7 @@ func (s *server) MetricMetadata(r *sidecarpb.MetadataRequest, out sidecarpb.Meta
 				flush()
 			}
 			batch[name] = &sidecarpb.Family{}
-			in.ReadVal(&batch[name].Entries)
+			c.read(&batch[name].Entries)
 		})
 		flush()
 	})

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"strings"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -26,29 +25,31 @@ func (s *server) Rules(r *sidecarpb.RulesRequest, out sidecarpb.Rules_RulesServe
 	if r.GetType() != sidecarpb.RulesRequest_ALL {
 		params.Set("type", strings.ToLower(r.GetType().String()))
 	}
-	return c.get(s.api, "/api/v1/rules", params, func(in *jsoniter.Iterator) {
+	return c.get(s.api, "/api/v1/rules", params, func() {
 		external := s.externalLabels()
 		c.eachField(func(name string) {
 			if name != "groups" {
-				in.Skip()
+				c.skip()
 				return
 			}
-			for c.nextElement() {
-				c.send(&sidecarpb.RulesResponse{Group: readGroup(in, external)})
-			}
+			c.eachElement(func() {
+				var group ruleGroup
+				c.read(&group)
+				if c.ok() { // A group that was cut off can have nil alerts.
+					c.send(&sidecarpb.RulesResponse{Group: group.convert(external)})
+				}
+			})
 		})
 	})
 }
 
-func readGroup(in *jsoniter.Iterator, external labels.Labels) *sidecarpb.RuleGroup {
-	var g struct {
-		v1.RuleGroup
-		Rules []v1.AlertingRule `json:"rules"` // A recording rule has a subset of the fields.
-	}
-	in.ReadVal(&g)
-	if in.Error != nil {
-		return nil
-	}
+// ruleGroup is a group of /api/v1/rules.
+type ruleGroup struct {
+	v1.RuleGroup
+	Rules []v1.AlertingRule `json:"rules"` // A recording rule has a subset of the fields.
+}
+
+func (g *ruleGroup) convert(external labels.Labels) *sidecarpb.RuleGroup {
 	group := &sidecarpb.RuleGroup{
 		Name: g.Name, File: g.File, IntervalSeconds: g.Interval, Limit: int64(g.Limit),
 		EvaluationSeconds: g.EvaluationTime, LastEvaluation: timestamppb.New(g.LastEvaluation),

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -22,27 +21,27 @@ func (s *server) Targets(r *sidecarpb.TargetsRequest, out sidecarpb.Targets_Targ
 		warning: func(text string) *sidecarpb.TargetsResponse { return &sidecarpb.TargetsResponse{Warning: text} },
 	}
 	params := url.Values{"state": {strings.ToLower(r.GetState().String())}}
-	return c.get(s.api, "/api/v1/targets", params, func(in *jsoniter.Iterator) {
+	return c.get(s.api, "/api/v1/targets", params, func() {
 		external := s.externalLabels()
 		batch := &sidecarpb.TargetBatch{}
 		c.eachField(func(name string) {
 			if name != "activeTargets" && name != "droppedTargets" {
-				in.Skip()
+				c.skip()
 				return
 			}
-			for c.nextElement() {
+			c.eachElement(func() {
 				if len(batch.Active)+len(batch.Dropped) == batchSize {
 					c.send(&sidecarpb.TargetsResponse{Targets: batch})
 					batch = &sidecarpb.TargetBatch{}
 				}
 				var t target
-				in.ReadVal(&t)
+				c.read(&t)
 				if name == "activeTargets" {
 					batch.Active = append(batch.Active, t.asActive(external))
 				} else {
 					batch.Dropped = append(batch.Dropped, t.asDropped(external))
 				}
-			}
+			})
 		})
 		c.send(&sidecarpb.TargetsResponse{Targets: batch})
 	})
