@@ -7,10 +7,8 @@
         bench-logstores bench-recording bench-failover bench-catchup bench-operations bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
-# Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
-PROMETHEUS := github.com/prometheus/prometheus
-STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3.16.0' \
-              $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
+STOCK      := $(GO) build -C test/tools/stock -ldflags '-X $(INFO).Version=3.16.0' -o ../../../bin/prometheus \
+              github.com/prometheus/prometheus/cmd/prometheus
 VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 

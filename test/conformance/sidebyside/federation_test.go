@@ -56,11 +56,9 @@ func TestFederationSideBySide(t *testing.T) {
 	}
 	require.NoError(t, stock.Write(t.Context(), series))
 	require.NoError(t, node.Write(t.Context(), series))
-	// This Prometheus has our expfmt, which ignores the escaping of a format that is not served. The
-	// released one honors it, as TestFederateEscapesNamesAsRequested requires.
 	for _, accept := range []string{
 		"", "text/plain;version=0.0.4", "text/plain;version=0.0.4;escaping=allow-utf-8", "text/plain;version=1.0.0",
-		"application/openmetrics-text",
+		"text/plain;version=1.0.0;escaping=allow-utf-8", "application/openmetrics-text",
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited",
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=compact-text",
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=text",

@@ -14,9 +14,9 @@ if [ "${1:---fix}" != --fix ]; then
   echo "usage: $0 [--fix]" >&2
   exit 2
 fi
-# Benchmarks measure Thanos and VictoriaMetrics, so they keep the versions of their releases. The
-# linters have almost no package in common with the root module.
-independent=" . test/tools test/tools/thanos test/tools/victoria "
+# Tests and benchmarks compare with Prometheus, Thanos and VictoriaMetrics, so those keep the versions
+# of their releases. The linters have almost no package in common with the root module.
+independent=" . test/tools test/tools/stock test/tools/thanos test/tools/victoria "
 # These compile only against an older release of Prometheus.
 own_prometheus=" test/conformance/clients/oldclient test/deploy/operator "
 

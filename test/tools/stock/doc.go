@@ -7,8 +7,8 @@
 // Deucalion depends on. It is a separate module to keep that server's dependencies out of the main
 // module.
 //
-// Its libraries have the versions of the main module, so that both share the build cache.
-// Benchmarks use "go install" with a version instead, which selects Prometheus's own versions.
+// Its libraries have the versions that Prometheus requires, and not those of the main module, so
+// that a comparison shows what an upgrade of a shared library changes.
 package stock
 
 import _ "github.com/prometheus/prometheus/cmd/prometheus"
