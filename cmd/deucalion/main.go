@@ -25,11 +25,6 @@ import (
 
 func main() {
 	setDefaultVersion()
-	// Subcommands are checked too, because some of them change the data directory.
-	if err := claimVolumes(); err != nil {
-		fmt.Fprintln(os.Stderr, "Error:", err)
-		os.Exit(cli.ExitFailed)
-	}
 	environment := os.Environ() // The server sets GOGC, which must not look like the user's choice.
 	code := run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)
 	if code == exitRestart {

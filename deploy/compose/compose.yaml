@@ -32,9 +32,6 @@ x-node: &node
   pull_policy: never # the "key" service builds the image
   restart: unless-stopped
   depends_on: {key: {condition: service_completed_successfully}}
-  environment: # for the volume "owner"; see the end of this file
-    DEUCALION_COMPOSE_PROJECT: ${COMPOSE_PROJECT_NAME:-}
-    DEUCALION_VOLUME_PREFIX: ${DEUCALION_VOLUME_PREFIX:-compose}
   stop_grace_period: 2m # a graceful shutdown takes up to 90 s
   read_only: true
   cap_drop: [ALL]
@@ -62,7 +59,7 @@ services:
     depends_on: {}
     healthcheck: {disable: true}
     network_mode: none
-    volumes: ["key:/data", "owner:/owner"]
+    volumes: ["key:/data"]
   node1:
     <<: *node
     command:
@@ -81,7 +78,6 @@ services:
     volumes:
     - node1:/data
     - key:/key:ro
-    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -106,7 +102,6 @@ services:
     volumes:
     - node2:/data
     - key:/key:ro
-    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -131,7 +126,6 @@ services:
     volumes:
     - node3:/data
     - key:/key:ro
-    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -163,7 +157,6 @@ services:
     image: prom/alertmanager:v0.27.0
     command: [--config.file=/etc/alertmanager/alertmanager.yml, --storage.path=/alertmanager, "--web.external-url=http://localhost:9094/"]
     restart: unless-stopped
-    depends_on: {key: {condition: service_completed_successfully}}
     volumes: ["alertmanager:/alertmanager", "./alertmanager:/etc/alertmanager:ro"]
     networks: [client]
     ports: ["${DEUCALION_BIND:-127.0.0.1}:9094:9093"]
@@ -171,7 +164,6 @@ services:
   grafana:
     image: grafana/grafana:12.4.3
     restart: unless-stopped
-    depends_on: {key: {condition: service_completed_successfully}}
     environment:
       GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:-admin}
       GF_ANALYTICS_REPORTING_ENABLED: "false"
@@ -191,15 +183,11 @@ networks:
   client:
     ipam: {config: [{subnet: "${DEUCALION_CLIENT_NET:-172.30.91}.0/24"}]}
 
-# Up to 0.4.0 the project was named after this directory, so the volumes keep the prefix "compose".
-# A second project (--project-name) needs its own DEUCALION_VOLUME_PREFIX. The volume "owner" records
-# the first project that starts. In any other project, the "key" service and the nodes exit, so every
-# service with a volume depends on "key".
+# A project that was created with 0.9.0 or earlier also needs compose.old-volumes.yaml.
 volumes:
-  owner: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_owner"}
-  key: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_key"}
-  node1: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node1"}
-  node2: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node2"}
-  node3: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node3"}
-  alertmanager: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_alertmanager"}
-  grafana: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_grafana"}
+  key:
+  node1:
+  node2:
+  node3:
+  alertmanager:
+  grafana:

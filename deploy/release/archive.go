@@ -78,7 +78,6 @@ func (r *release) image(t target) error {
 	return r.tarball(fmt.Sprintf("deucalion-%s.image-context-%s.tar.gz", r.version, t.arch), append([]entry{
 		{name: "Dockerfile", mode: 0o644, data: []byte("# docker build --tag deucalion:" + r.version + " - <this archive\n" + stages)},
 		{name: "bin/image/owned/data/", mode: 0o755},
-		{name: "bin/image/owned/owner/", mode: 0o755},
 		{name: "bin/image/root/bin/deucalion", mode: 0o755, from: t.path},
 		{name: "bin/image/root/bin/prometheus", mode: 0o777, link: "deucalion"},
 		{name: "bin/image/root/etc/prometheus/prometheus.yml", mode: 0o644, from: "deploy/docker/prometheus.yml"},

@@ -11,10 +11,9 @@ LICENSES = GOOS= GOARCH= $(GO) run -C deploy/release ./checklicenses
 # Assembles the files of the container image. It starts from a copy of bin/deucalion, which saves the
 # link if that is up to date.
 # In the image, bin/image/root is owned by root and bin/image/owned by the server's user.
-# /owner is a mount point of deploy/compose/compose.yaml. A new volume gets its permissions.
 image-root: $(BUILT_PAGE)
 	rm -rf bin/image
-	mkdir -p bin/image/owned/data bin/image/owned/owner bin/image/root/bin bin/image/root/etc/prometheus bin/image/root/etc/ssl/certs
+	mkdir -p bin/image/owned/data bin/image/root/bin bin/image/root/etc/prometheus bin/image/root/etc/ssl/certs
 	[ ! -f bin/deucalion ] || cp bin/deucalion bin/image/root/bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/image/root/bin/ ./cmd/deucalion
 	ln -s deucalion bin/image/root/bin/prometheus

@@ -42,7 +42,7 @@ type project struct {
 	dir     string
 	files   []string          // Compose files in dir.
 	image   string            // Tag of the nodes' image.
-	volumes string            // Prefix of the volume names.
+	volumes string            // Prefix of the volume names of the previous release.
 	subnets map[string]string // First three bytes of the addresses, by network.
 	ports   map[string]int    // Published port, by service.
 }
@@ -65,7 +65,7 @@ func newProject(t *testing.T, tree string) *project {
 		name:    name,
 		files:   []string{"compose.yaml"},
 		image:   name,
-		volumes: name,
+		volumes: name + "-old",
 		subnets: map[string]string{"cluster": freeSubnet(t), "client": freeSubnet(t)},
 		ports:   map[string]int{},
 	}

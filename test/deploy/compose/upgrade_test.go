@@ -30,6 +30,7 @@ func TestContainerUpgrade(t *testing.T) {
 	w.requireVersion(t, previous)
 
 	c.copyFiles(t, current)
+	c.files = append(c.files, "compose.old-volumes.yaml")
 	c.image += "-upgraded"
 	c.compose(t, "build")
 	for _, node := range nodes {
@@ -39,15 +40,16 @@ func TestContainerUpgrade(t *testing.T) {
 	w.requireVersion(t, current)
 	w.finish(t)
 
-	// The previous Compose file and image find the same data.
-	c.compose(t, "down")
+	// The old volumes may belong to another project, so they are never deleted. The previous Compose
+	// file and image find the same data in them.
+	c.compose(t, "down", "--volumes")
 	c.copyFiles(t, previous)
+	c.files = []string{"compose.yaml"}
 	c.image = strings.TrimSuffix(c.image, "-upgraded")
 	c.compose(t, "up", "--detach")
 	w.requireSamples(t)
 	w.requireVersion(t, previous)
 
-	c.copyFiles(t, current)
 	c.compose(t, "down", "--volumes", "--timeout=0")
 	require.Empty(t, docker(t, "volume", "ls", "--quiet", "--filter", "name="+c.volumes))
 }
@@ -65,6 +67,7 @@ func previousTree(t *testing.T) string {
 	for _, command := range [][]string{
 		{"test/tools/scripts/checkout.sh", framework.LastRelease, tree},
 		{"cp", "-a", filepath.Join(current, "bin"), tree},
+		{"mkdir", filepath.Join(tree, "bin/image/owned/owner")}, // Its Compose file mounts a volume there.
 		{"cp", harness.Build(t, framework.Release(framework.LastRelease)), filepath.Join(tree, imageBinary)},
 	} {
 		_, err := output(t.Context(), root, nil, command[0], command[1:]...)

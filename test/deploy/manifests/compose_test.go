@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func loadCompose(t *testing.T) *types.Project {
+func loadCompose(t *testing.T, overrides ...string) *types.Project {
 	t.Helper()
-	o, err := composecli.NewProjectOptions([]string{"../../../deploy/compose/compose.yaml"})
+	o, err := composecli.NewProjectOptions(append([]string{"../../../deploy/compose/compose.yaml"}, overrides...))
 	require.NoError(t, err)
 	p, err := o.LoadProject(t.Context())
 	require.NoError(t, err)
@@ -58,27 +58,24 @@ func TestCompose(t *testing.T) {
 	require.Equal(t, "haproxy", published["9090"])
 }
 
-// TestComposeKeepsVolumeNames checks that the project uses the volumes that 0.4.0 created, when the
-// project was named after its directory.
-func TestComposeKeepsVolumeNames(t *testing.T) {
+var composeVolumes = []string{"key", "node1", "node2", "node3", "alertmanager", "grafana"}
+
+// TestComposeVolumesBelongToProject checks that "down --volumes" cannot delete the data of another
+// project.
+func TestComposeVolumesBelongToProject(t *testing.T) {
 	p := loadCompose(t)
-	require.Equal(t, "deucalion", p.Name)
-	for _, name := range []string{"key", "node1", "node2", "node3", "alertmanager", "grafana"} {
-		require.Equal(t, "compose_"+name, p.Volumes[name].Name)
+	require.ElementsMatch(t, composeVolumes, p.VolumeNames())
+	for _, name := range composeVolumes {
+		require.Equal(t, "deucalion_"+name, p.Volumes[name].Name)
 	}
 }
 
-// TestComposeChecksVolumeOwner checks that no service with a volume starts before the "key" service
-// has compared the project with the owner of the volumes.
-func TestComposeChecksVolumeOwner(t *testing.T) {
-	p := loadCompose(t)
-	require.Equal(t, new("deucalion"), p.Services["key"].Environment["DEUCALION_COMPOSE_PROJECT"])
-	for name, s := range p.Services {
-		for _, v := range s.Volumes {
-			if v.Type == types.VolumeTypeVolume && name != "key" {
-				require.Equal(t, types.ServiceConditionCompletedSuccessfully, s.DependsOn["key"].Condition, name)
-			}
-		}
+// TestComposeFindsOldVolumes checks the upgrade step for the volumes of 0.9.0 and earlier.
+func TestComposeFindsOldVolumes(t *testing.T) {
+	p := loadCompose(t, "../../../deploy/compose/compose.old-volumes.yaml")
+	for _, name := range composeVolumes {
+		require.Equal(t, "compose_"+name, p.Volumes[name].Name)
+		require.True(t, bool(p.Volumes[name].External), name)
 	}
 }
 
