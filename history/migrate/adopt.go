@@ -196,6 +196,7 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 		mg.begin(ctx, d)
 		mg.discardEarlyHead(d)
 		mg.announce(d)
+		mg.resumeRenamedSeries(ctx)
 		close(mg.known)
 	}
 	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(watchInterval)) {
@@ -296,6 +297,9 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 		samples, err := mg.migrate(ctx, name, d.head)
 		if ctx.Err() != nil {
 			return
+		}
+		if name == walName {
+			mg.endRenamedSeries(ctx) // Before Newest is published, so that no rule counts a series twice.
 		}
 		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
 		mg.recordAttempt(name, err)
