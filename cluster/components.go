@@ -87,7 +87,7 @@ func (n *Node) buildRequestPath() {
 	c := &n.cfg
 	n.progress = replication.NewProgress(replication.ProgressConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Log: n.log.Stores(), Life: n.Life, Peers: n.peers,
-		Freshness: n.freshness, Logger: n.logger,
+		Calls: n.network.Calls(), Freshness: n.freshness, Logger: n.logger,
 	})
 	n.leader = raftnode.NewLeaderClient(raftnode.LeaderConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Life: n.Life, Network: n.network,

@@ -58,8 +58,10 @@ type deltaBatch struct {
 	records []deltaRecord // of the deltas in this batch
 }
 
-// Commit implements batch. ctx must have a deadline.
+// Commit implements batch. All entries share one timeout, because other requests wait for the locks.
 func (b *deltaBatch) Commit(ctx context.Context, p fsm.Proposer) (fsm.Outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
 	deltas := b.t.deltas
 	sortDeltas(deltas)
 	unlock := b.o.deltaLocks.lock(deltas)

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -88,8 +89,23 @@ type Config struct {
 	Registerer    prometheus.Registerer
 }
 
-// commitTimeout limits how long a request waits to be committed.
+// commitTimeout limits how long a request waits for each of its log entries.
 const commitTimeout = 10 * time.Second
+
+// timeoutProposer applies commitTimeout to each call.
+type timeoutProposer struct{ next fsm.Proposer }
+
+func (p timeoutProposer) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
+	ctx, cancel := fsm.WithProposalTimeout(ctx, p.next, mode, commitTimeout)
+	defer cancel()
+	return p.next.ProposeWith(ctx, data, mode)
+}
+
+func (p timeoutProposer) ReadIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	return p.next.ReadIndex(ctx)
+}
 
 // Handler serves /api/v1/write. Its OTLP method returns a handler for OTLP that shares the same
 // limits.
@@ -215,9 +231,7 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	}
 	end := h.commits.begin(r, batch)
 	defer end()
-	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
-	defer cancel()
-	outcome, err := batch.Commit(ctx, h.cfg.Proposer)
+	outcome, err := batch.Commit(r.Context(), timeoutProposer{h.cfg.Proposer})
 	if err != nil {
 		return fsm.Outcome{}, err
 	}

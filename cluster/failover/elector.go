@@ -210,6 +210,7 @@ func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.Voters(), e.id)
 	if state == raft.Leader {
 		c.Stalled = e.progress.LeaderStall()
+		c.SlowTransfers = e.progress.SlowTransfers()
 	} else if lost != "" || hears == "" {
 		hears, c.LastTerm = "", e.raft.LastTerm()
 	}

@@ -79,6 +79,9 @@ type Candidacy struct {
 	// Stalled is how long a leader has had pending entries without applying any. It is 0 for a short
 	// wait.
 	Stalled time.Duration `json:"stalled,omitempty"`
+	// SlowTransfers changes while a leader sees entries advance on a slow link. Its followers then keep
+	// waiting for the entries that they have forwarded.
+	SlowTransfers uint64 `json:"slow_transfers,omitempty"`
 	// Resigned means that the node will not lead in its current term, and has named no successor.
 	Resigned bool `json:"resigned,omitempty"`
 	// Campaigning means that the node is in Raft's candidate state.

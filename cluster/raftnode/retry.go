@@ -48,6 +48,10 @@ func Retry[T any](
 		if err == nil || IsPermanent(err) {
 			return result, attempts, err
 		}
+		// The contexts that are derived from one of fsm.WithStallTimeout see only a cancellation.
+		if errors.Is(err, context.Canceled) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			err = ctx.Err()
+		}
 		if err := c.checkFailFast(ctx); err != nil {
 			return result, attempts, err
 		}

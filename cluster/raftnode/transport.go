@@ -46,6 +46,7 @@ type Transport struct {
 	*idler
 	heartbeats *heartbeatFilter
 	limits     *batchLimits
+	transfers  *slowTransfers
 	log        raft.LogStore  // See TransportConfig.Log.
 	followers  *followerWatch // A pointer, because Transport must stay comparable.
 
@@ -124,6 +125,9 @@ func (t Transport) AppendEntries(
 	if err != nil {
 		return err
 	}
+	if len(args.Entries) > 0 {
+		t.transfers.begin(id, args)
+	}
 	req := *args
 	req.Addr = t.withClusterID(args.Addr)
 	start := time.Now()
@@ -180,11 +184,12 @@ type TransportConfig struct {
 // Transport when it shuts down.
 func NewTransport(c TransportConfig) Transport {
 	timeout := RPCTimeout(c.Door.ElectionTimeout())
+	transfers := &slowTransfers{committed: c.Committed, requests: map[raft.ServerID]slowRequest{}}
 	t := Transport{NetworkTransport: newNetworkTransport(c.Address, raft.NetworkTransportConfig{
 		Logger: c.Logger,
 		Stream: &streamLayer{
 			Listener: c.Door.Listener(transport.Raft), advertise: stringAddr(c.Advertise),
-			transport: c.Door,
+			transport: c.Door, transfers: transfers,
 		},
 		MaxPool: maxPool,
 		// Workaround for hashicorp/raft#612 (liveness): with pipelining, one failed StoreLogs on a
@@ -202,6 +207,7 @@ func NewTransport(c TransportConfig) Transport {
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() * 3 / 10} // Longer than an idle pause.
 	t.segmentBytes = c.SegmentBytes
+	t.transfers = transfers
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }

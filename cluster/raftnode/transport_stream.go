@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +21,7 @@ type streamLayer struct {
 	net.Listener
 	advertise net.Addr
 	transport *transport.Transport
+	transfers *slowTransfers
 }
 
 // Addr implements net.Listener. It returns the address that Raft advertises to peers.
@@ -39,37 +39,8 @@ func (s *streamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (ne
 	if err != nil {
 		return nil, err
 	}
-	return &progressConn{Conn: conn, timeout: timeout}, nil
-}
-
-// progressConn extends the deadline of an RPC after each minBatchBytes that it has written. Raft sets
-// one deadline for the whole request and then starts over, so a large entry would never cross a slow
-// link.
-type progressConn struct {
-	net.Conn
-	timeout  time.Duration
-	deadline time.Time
-	progress int // Bytes written since the deadline was set.
-}
-
-func (c *progressConn) SetDeadline(t time.Time) error {
-	c.deadline, c.progress = t, 0
-	return c.Conn.SetDeadline(t)
-}
-
-func (c *progressConn) Write(p []byte) (written int, err error) {
-	for part := range slices.Chunk(p, minBatchBytes) {
-		n, err := c.Conn.Write(part)
-		written, c.progress = written+n, c.progress+n
-		extended := time.Now().Add(c.timeout)
-		if err == nil && c.progress >= minBatchBytes && extended.After(c.deadline) {
-			err = c.SetDeadline(extended)
-		}
-		if err != nil {
-			return written, err
-		}
-	}
-	return written, nil
+	moved := func(steps uint64) { s.transfers.moved(raft.ServerID(id), steps) }
+	return &progressConn{Conn: conn, timeout: timeout, moved: moved}, nil
 }
 
 // stringAddr is a net.Addr that may hold a host name.

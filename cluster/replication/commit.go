@@ -32,7 +32,7 @@ type proposal struct {
 // commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done
 // with the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
 func (p *proposer) commit(ctx context.Context, mode entry.Mode, data []byte, t *flow.Ticket) (fsm.Result, error) {
-	prop := newProposal(ctx, data, t)
+	prop := p.newProposal(ctx, data, t)
 	t.Hold()
 	done, err := p.enqueue(ctx, mode, prop)
 	if err != nil {
@@ -47,12 +47,19 @@ func (p *proposer) commit(ctx context.Context, mode entry.Mode, data []byte, t *
 	}
 }
 
-func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
+func (p *proposer) newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
+	return &proposal{entry: data, deadline: p.raftDeadline(ctx), ticket: t}
+}
+
+// raftDeadline returns the time by which Raft must accept an entry that is ready now.
+func (p *proposer) raftDeadline(ctx context.Context) time.Time {
+	now := time.Now()
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = time.Now().Add(raftnode.DefaultTimeout)
+		return now.Add(raftnode.DefaultTimeout)
 	}
-	return &proposal{entry: data, deadline: deadline, ticket: t}
+	// A context that expires only after a stall has a distant deadline, and Raft cannot be canceled.
+	return now.Add(min(deadline.Sub(now), p.timeouts.Request()+p.timeouts.Election()))
 }
 
 // enqueue adds a proposal to the queue for its kind of writer. Entries on the beat need no window,
@@ -67,11 +74,13 @@ func (p *proposer) enqueue(ctx context.Context, mode entry.Mode, prop *proposal)
 	}
 	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || mode.Urgent
 	if !isUrgent {
-		wait, cancel := context.WithDeadline(ctx, prop.deadline)
+		// If the wait ended during a slow transfer, a follower would send its entry again.
+		wait, cancel := fsm.WithStallTimeout(ctx, time.Until(prop.deadline), p.progress.lastSlowTransfer)
 		defer cancel()
 		if prop.releaseWindow, err = p.windowFor(prop.entry).acquire(wait, bytes); err != nil {
 			return nil, err
 		}
+		prop.deadline = p.raftDeadline(ctx)
 	}
 	return p.groups.Add(prop, bytes, isUrgent), nil
 }

@@ -25,6 +25,9 @@
 // and scrapes with new series. Other scrapes, rule results and reads overtake them, and small
 // writes overtake large ones. A scrape that times out while it waits is lost.
 //
+// An entry that advances on a slow link counts as progress (progress_transfers.go). It extends the
+// timeouts of the writes behind it, and keeps the leader from being replaced.
+//
 // Scrapes and small periodic writes wait for the beat (fsm/entry/beat.go), unless they are large or
 // have new series. A client's write is large from 2,000 samples. It does not wait either if it has
 // OTLP deltas to convert, or if its node receives less than about two small writes per second.

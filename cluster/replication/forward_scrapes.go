@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -75,7 +76,7 @@ func (p *proposer) forwardScrapes(batch []*forwardedScrape) {
 	if len(batch) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.timeouts.Request())
+	ctx, cancel := fsm.WithStallTimeout(context.Background(), p.timeouts.Request(), p.progress.lastSlowTransfer)
 	defer cancel()
 	response, err := p.callLeader(ctx, p.leader.Context(), callProposeScrapes, encodeScrapes(batch))
 	results, _ := splitFrames(response)
@@ -159,7 +160,7 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 	proposals := make([]*proposal, len(entries))
 	for i, data := range entries {
 		ticket.Hold()
-		proposals[i] = newProposal(ctx, data, ticket)
+		proposals[i] = p.newProposal(ctx, data, ticket)
 	}
 	select {
 	case <-p.scrapes.Add(due, len(body), proposals...).Done():

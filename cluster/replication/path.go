@@ -114,6 +114,12 @@ func (p *Path) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (f
 	return res, err
 }
 
+var _ fsm.RemoteProposer = (*Path)(nil)
+
+// LastSlowTransfer returns when entries last advanced on a slow link to or from the leader, or the
+// zero time. It implements fsm.RemoteProposer.
+func (p *Path) LastSlowTransfer() time.Time { return p.progress.lastSlowTransfer() }
+
 // ProposeAsLeader is like Propose, but fails unless this node is the leader, and retries only after
 // a failed leadership transfer. Use it for a leader's decisions, which must not be forwarded to its
 // successor. If the FSM rejects the entry, ProposeAsLeader returns that as an error.

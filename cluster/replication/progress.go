@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -31,8 +32,8 @@ const minStall = time.Second
 
 // Progress holds the signal behind readiness, staleness, island mode and the replacement of a
 // stalled leader. The cluster has made progress up to a time if a quorum then confirmed the leader (a
-// read index round), and the leader was applying the entries that it had been given. Heartbeats alone
-// prove nothing, because they are small and touch no disk.
+// read index round), and the leader was applying the entries that it had been given, or sending them over
+// a slow link. Heartbeats alone prove nothing, because they are small and touch no disk.
 type Progress struct {
 	id        string // The ID of this node.
 	timeouts  raftnode.Timeouts
@@ -41,6 +42,7 @@ type Progress struct {
 	log       *raftlog.Stores
 	life      *raftnode.Lifecycle
 	peers     *peers.Table
+	calls     *transport.RPC
 	freshness *flow.Freshness
 	logger    *slog.Logger
 
@@ -49,6 +51,8 @@ type Progress struct {
 	commits, forwards raftnode.StallTimer
 	// backlog is pending while this node has committed entries to apply.
 	backlog raftnode.StallTimer
+
+	transfers transferState
 
 	// Only used by observe.
 	applied    uint64
@@ -70,6 +74,7 @@ type ProgressConfig struct {
 	Log       *raftlog.Stores
 	Life      *raftnode.Lifecycle
 	Peers     *peers.Table
+	Calls     *transport.RPC
 	Freshness *flow.Freshness
 	Logger    *slog.Logger
 }
@@ -78,7 +83,7 @@ type ProgressConfig struct {
 func NewProgress(c ProgressConfig) *Progress {
 	return &Progress{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, log: c.Log, life: c.Life, peers: c.Peers,
-		freshness: c.Freshness, logger: c.Logger,
+		calls: c.Calls, freshness: c.Freshness, logger: c.Logger,
 	}
 }
 
@@ -175,6 +180,7 @@ func (p *Progress) Advancing() bool {
 
 // Observe checks whether the FSM has advanced. It must be called with each health check.
 func (p *Progress) Observe() {
+	p.observeTransfers()
 	applied, _ := p.fsm.Applied()
 	if applied != p.applied {
 		p.applied = applied

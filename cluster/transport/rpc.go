@@ -27,7 +27,7 @@ const (
 )
 
 const (
-	// bodyTimeout is the time limit for reading a request body.
+	// bodyTimeout is the time limit for reading a request body, or the next StepBytes of a slow one.
 	bodyTimeout = 30 * time.Second
 	// closeGrace is how long Close waits for in-flight requests.
 	closeGrace = 250 * time.Millisecond
@@ -75,6 +75,7 @@ type RPC struct {
 	bulk   *http.Transport // Separate connections for Stream.
 
 	clusterCaller atomic.Pointer[string] // See ClusterCaller.
+	slowSteps     atomic.Uint64          // See SlowSteps.
 }
 
 // NewRPC returns a RPC that is not serving yet. If a handler's error wraps one of the
@@ -109,7 +110,7 @@ func h2c() *http.Protocols {
 // Handle registers h as the handler of the named RPC. Request bodies are limited to maxBody bytes.
 func (c *RPC) Handle(name string, maxBody int64, h func(ctx context.Context, body []byte) ([]byte, error)) {
 	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
-		body, err := readBody(w, r, maxBody)
+		body, err := c.readBody(w, r, maxBody)
 		var out []byte
 		if err == nil {
 			out, err = h(r.Context(), body)
@@ -198,17 +199,22 @@ func SameCluster(theirs, ours string) error {
 	return nil
 }
 
-// readBody reads the request body, allowing at most bodyTimeout and maxBody bytes.
-func readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, error) {
-	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)); err != nil {
+// readBody reads the request body, within bodyTimeout and maxBody bytes.
+func (c *RPC) readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, error) {
+	response, start := http.NewResponseController(w), time.Now()
+	if err := response.SetReadDeadline(start.Add(bodyTimeout)); err != nil {
 		return nil, err
+	}
+	in := r.Body
+	if r.ContentLength > StepBytes {
+		in = &slowBody{ReadCloser: in, response: response, steps: &c.slowSteps, start: start}
 	}
 	if r.ContentLength >= 0 && r.ContentLength <= min(maxBody, maxPreallocation) {
 		body := make([]byte, r.ContentLength)
-		_, err := io.ReadFull(r.Body, body)
+		_, err := io.ReadFull(in, body)
 		return body, err
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	body, err := io.ReadAll(http.MaxBytesReader(w, in, maxBody))
 	if tooBig := (*http.MaxBytesError)(nil); errors.As(err, &tooBig) {
 		err = ErrTooLarge
 	}

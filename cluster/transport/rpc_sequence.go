@@ -17,7 +17,7 @@ import (
 func HandleSequence[Q any](c *RPC, name string, h func(ctx context.Context, q Q, send func(any) error)) {
 	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
-		body, err := readBody(w, r, maxJSON)
+		body, err := c.readBody(w, r, maxJSON)
 		if err == nil {
 			err = json.Unmarshal(body, &q)
 		}

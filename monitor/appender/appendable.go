@@ -37,7 +37,8 @@ type Options struct {
 	// ZeroSamples ingests start timestamps as samples with the value zero, like Prometheus's
 	// feature created-timestamp-zero-ingestion.
 	ZeroSamples bool
-	// Timeout limits how long a commit waits for each of its log entries. The default is 10 seconds.
+	// Timeout limits how long a commit waits for each of its log entries; see
+	// fsm.WithProposalTimeout. The default is 10 seconds.
 	Timeout    time.Duration
 	Logger     *slog.Logger // If nil, nothing is logged.
 	Registerer prometheus.Registerer
@@ -121,7 +122,7 @@ type timeoutProposer struct {
 
 func (p timeoutProposer) ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error) {
 	mode.Writer = p.round
-	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
+	ctx, cancel := fsm.WithProposalTimeout(ctx, p.opts.Proposer, mode, p.opts.Timeout)
 	defer cancel()
 	for {
 		result, err := p.opts.Proposer.ProposeWith(ctx, data, mode)

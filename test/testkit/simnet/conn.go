@@ -83,7 +83,20 @@ func (e *endpoint) Delivery() (acked uint64, overdue bool, err error) {
 	if e.closed {
 		return 0, false, e.fail("getsockopt", net.ErrClosed)
 	}
-	return e.acked, !e.broken && !e.stalled.IsZero() && time.Since(e.stalled) >= overdueAfter, nil
+	return e.acked - min(e.queuedLocked(), e.acked), !e.broken && !e.stalled.IsZero() && time.Since(e.stalled) >= overdueAfter, nil
+}
+
+// queuedLocked returns the bytes of e that a working link has yet to carry because of its bandwidth.
+func (e *endpoint) queuedLocked() (bytes uint64) {
+	if e.host.net.rates[e.flow()] == 0 || !e.stalled.IsZero() {
+		return 0
+	}
+	for _, p := range e.peer.inbox {
+		if time.Now().Before(p.due) {
+			bytes += uint64(p.size)
+		}
+	}
+	return bytes
 }
 
 // SetLinger is like that of net.TCPConn: after 0, Close discards the data in flight and sends a
