@@ -42,6 +42,8 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		err = f.applyAppend(term, x, &r)
 		if x.Replica == "" { // Deduplication may hold the histograms of a replica.
 			x.Recycle()
+		} else {
+			x.Reset()
 		}
 	case entry.Delete:
 		err = f.applyDelete(index, x, p)

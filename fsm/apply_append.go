@@ -156,7 +156,7 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 // resolve returns the series of each sample in s, by position. ok is false if a series ID is no
 // longer in the table. The result is valid until the next call.
 func (f *FSM) resolve(s *entry.Samples) (out []*seriestable.Series, ok bool) {
-	out = f.resolveBuf[:0]
+	out = slices.Grow(f.resolveBuf, s.Len())
 	t := f.table.Load()
 	for ref := range s.All() {
 		x := t.ByID(uint64(ref))
@@ -169,7 +169,7 @@ func (f *FSM) resolve(s *entry.Samples) (out []*seriestable.Series, ok bool) {
 		x.After[0].Load()
 		out = append(out, x)
 	}
-	f.resolveBuf = out
+	f.resolveBuf = entry.Reuse(out)
 	return out, true
 }
 
@@ -187,8 +187,8 @@ type pendingSample struct {
 // would otherwise be applied first.
 func (a *appendOp) applySamples(e *entry.Append) error {
 	t := a.f.table.Load()
-	a.f.freshBuf = slices.Grow(a.f.freshBuf, len(e.Series))
-	a.fresh = a.f.freshBuf
+	a.fresh = slices.Grow(a.f.freshBuf, len(e.Series))
+	a.f.freshBuf = entry.Reuse(a.fresh)
 	for _, s := range e.Series {
 		a.fresh = append(a.fresh, freshSeries{Hashed: t.HashLabels(s.Labels), invalid: !storage.Storable(s.Labels)})
 	}

@@ -38,9 +38,13 @@ type Batch struct {
 	curInvalid bool                // The labels of the current series cannot be stored.
 
 	known   []*seriestable.Series // Series that the entry refers to by ID.
-	defined []record.RefSeries    // Series that Commit has defined, with their IDs.
+	defined []record.RefSeries    // New series whose IDs Commit has learned.
 	symbols []uint64              // Hashes of the strings added by Symbol.
 	fresh   map[freshKey]int      // Indexes in entry.Series.
+
+	// The result of labelsByID, and how many elements of known and defined it covers.
+	names                    map[uint64]labels.Labels
+	namedKnown, namedDefined int
 
 	denial denial
 	offer  entry.Mode // See OfferToWait.
@@ -95,8 +99,8 @@ func (b *Batch) Release() {
 	clear(b.repeats)
 	f := b.f
 	*b = Batch{
-		entry: b.entry, known: b.known[:0], symbols: b.symbols[:0], lastFamily: b.lastFamily[:0], fresh: b.fresh,
-		localVerdicts: b.localVerdicts[:0], tally: tally{synthetic: b.synthetic[:0], repeats: b.repeats[:0]},
+		entry: b.entry, known: entry.Reuse(b.known), symbols: entry.Reuse(b.symbols), lastFamily: b.lastFamily[:0], fresh: b.fresh,
+		localVerdicts: entry.Reuse(b.localVerdicts), tally: tally{synthetic: entry.Reuse(b.synthetic), repeats: entry.Reuse(b.repeats)},
 	}
 	f.batches.Put(b)
 }

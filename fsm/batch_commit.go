@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -49,8 +48,8 @@ var (
 )
 
 // Commit proposes the batch and returns once the leader has applied it. All samples are in one
-// entry, so that queries see them together and a crash stores all or none. See mustSplit for the
-// exceptions.
+// entry, so that queries see them together and a crash stores all or none. See batch_split.go for
+// the exceptions.
 //
 // After an error, the samples may still be committed, now or later; it is safe to send them again.
 // The exception is ErrBehind, which means that everything except the new series was committed.
@@ -125,15 +124,15 @@ func (b *Batch) commitEntry(ctx context.Context, p Proposer, e *entry.Append, ro
 		}
 	}
 	b.normalise(e)
-	data := e.Encode()
-	if b.mustSplit(e, len(data)) {
-		if first, second, ok := e.Halve(); ok {
-			if err := b.commitEntry(ctx, p, first, round); err != nil {
-				return err
-			}
-			return b.commitEntry(ctx, p, second, round)
-		}
+	data, ok := b.encodeWhole(e)
+	if !ok {
+		return b.commitParts(ctx, p, e, round)
 	}
+	return b.commitEncoded(ctx, p, e, data, round)
+}
+
+// commitEncoded is commitEntry for one entry, whose encoding is data.
+func (b *Batch) commitEncoded(ctx context.Context, p Proposer, e *entry.Append, data []byte, round int) error {
 	var mode entry.Mode
 	if e == &b.entry { // The delays of several entries would add up.
 		mode = b.beatMode(e)
@@ -147,20 +146,6 @@ func (b *Batch) commitEntry(ctx context.Context, p Proposer, e *entry.Append, ro
 	}
 	b.collect(e, r)
 	return nil
-}
-
-// mustSplit reports whether e, whose encoding has the given size, cannot be one entry. That takes
-// millions of samples, except while an upgrade is held. The labels of new series then count too,
-// and the newest sample of one series could make the oldest of the next too old.
-func (b *Batch) mustSplit(e *entry.Append, size int) bool {
-	switch {
-	case size > entry.MaxBytes:
-		return true
-	case !b.f.legacy().splitsWrites:
-		return false
-	}
-	mint, maxt := e.TimeRange()
-	return mint < horizon(maxt, storage.NoTime, b.f.Settings().OutOfOrderWindow)
 }
 
 // propose proposes an entry of the batch. It returns an error if the entry was rejected as a whole,
@@ -235,9 +220,8 @@ func (b *Batch) collect(e *entry.Append, r Result) {
 // normalise sorts e, and removes samples that repeat the series and timestamp of an earlier one,
 // which an entry must not contain.
 func (b *Batch) normalise(e *entry.Append) {
-	names := sync.OnceValue(b.labelsByID) // Built lazily, because it is large and rarely needed.
 	e.Known.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
-		b.repeats = append(b.repeats, repeatedSample{names()[uint64(ref)], x, again})
+		b.repeats = append(b.repeats, repeatedSample{b.labelsByID()[uint64(ref)], x, again})
 	})
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
@@ -246,13 +230,18 @@ func (b *Batch) normalise(e *entry.Append) {
 	SortExemplars(e.Fresh.Exemplars)
 }
 
+// labelsByID returns the labels of all series that the batch refers to by ID. It keeps the result,
+// because each part of a large batch may need it.
 func (b *Batch) labelsByID() map[uint64]labels.Labels {
-	m := make(map[uint64]labels.Labels, len(b.known)+len(b.defined))
-	for _, s := range b.known {
-		m[s.ID] = s.Labels
+	if b.names == nil {
+		b.names = make(map[uint64]labels.Labels, len(b.known)+len(b.defined))
 	}
-	for _, s := range b.defined {
-		m[uint64(s.Ref)] = s.Labels
+	for _, s := range b.known[b.namedKnown:] {
+		b.names[s.ID] = s.Labels
 	}
-	return m
+	for _, s := range b.defined[b.namedDefined:] {
+		b.names[uint64(s.Ref)] = s.Labels
+	}
+	b.namedKnown, b.namedDefined = len(b.known), len(b.defined)
+	return b.names
 }

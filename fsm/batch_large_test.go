@@ -6,7 +6,6 @@ package fsm
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -38,7 +37,7 @@ func decodeAppends(t *testing.T, l *raftLog, n int) []*entry.Append {
 	return out
 }
 
-// A batch is one entry, however many samples it has.
+// A batch is one entry, although it has many samples.
 func TestLargeBatchIsOneEntry(t *testing.T) {
 	f, l := newSingleNode(t)
 	setWindow(t, l, time.Hour)
@@ -79,29 +78,6 @@ func TestLargeBatchIsOneEntry(t *testing.T) {
 	require.Equal(t, 2*series*each, strings.Count(dump(t, f), "="+"")-2*series, "all samples must be stored")
 	require.Len(t, f.MetricMetadata()["m"], 2)
 	require.EqualValues(t, series, f.table.Load().N.Load())
-}
-
-// A batch that exceeds the size of an entry is split by time.
-func TestOversizedBatch(t *testing.T) {
-	f, l := newCurrentNode(t)
-	const series, each, buckets = 50, 100, 1000
-	h := &histogram.FloatHistogram{Count: buckets, PositiveSpans: []histogram.Span{{Length: buckets}}, PositiveBuckets: slices.Repeat([]float64{1}, buckets)}
-	n := l.len()
-	out := commit(t, f, l, func(b *Batch) {
-		for i := range series {
-			b.Series(requestSeries(i))
-			for k := range int64(each) {
-				b.Add(storage.Sample{T: base + k, FH: h})
-			}
-		}
-	})
-	require.Equal(t, series*each, out.Histograms)
-	es := decodeAppends(t, l, n)
-	require.Len(t, es, 2)
-	for i, e := range es {
-		require.LessOrEqual(t, len(l.entries[n+i]), entry.MaxBytes)
-		require.Len(t, e.Series, series)
-	}
 }
 
 // Repeated samples in a request must not make the commit disproportionately slow.

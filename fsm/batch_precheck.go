@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage"
@@ -30,7 +31,7 @@ type localVerdict struct {
 // nothing.
 func (b *Batch) precheck(x storage.Sample) bool {
 	switch {
-	case b.curInvalid, (x.H != nil || x.FH != nil) && !(x.Valid() && x.Computable()):
+	case b.curInvalid, (x.H != nil || x.FH != nil) && !isStorableHistogram(x):
 		b.Reject(x.T, Invalid)
 		return true
 	case b.entry.Replica != "" && b.cur != nil:
@@ -55,6 +56,11 @@ func (b *Batch) precheck(x storage.Sample) bool {
 		return false
 	}
 	return b.precheckOld(x)
+}
+
+// isStorableHistogram also checks the size of x, because a sample cannot be split.
+func isStorableHistogram(x storage.Sample) bool {
+	return x.Valid() && x.Computable() && entry.DecodedBytes(x) <= entry.MaxDecodedBytes
 }
 
 // createsSeries reports whether x would create its series. If not, the series limit does not reject

@@ -47,7 +47,7 @@ func (f *FSM) defineSeries(e *entry.Append, r *Result) {
 // needsDefinitions reports whether earlier entries should define the new series of e.
 func (b *Batch) needsDefinitions(e *entry.Append) bool {
 	// The frozen rules of HA deduplication treat a new series differently from a known one.
-	if e.Replica != "" || b.f.legacy().splitsWrites {
+	if e.Replica != "" {
 		return false
 	}
 	var labelBytes uint64

@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"cmp"
+	"iter"
 	"unique"
 
 	"github.com/prometheus/common/model"
@@ -56,6 +57,10 @@ type LogReader struct {
 	wasKnown        bool         // Whether the outcome of the previous append was known.
 	err             error
 
+	allRejected bool          // The entry was rejected as a whole.
+	released    []ExtraSample // The held samples that the entry has stored, until they are returned.
+	freshRefs   []uint64      // The refs of entry.Series, assigned on first use.
+
 	known           map[uint64]*announcedSeries
 	last            *announcedSeries // The latest result of byID, or nil.
 	syntheticRefs   uint64           // Number of synthetic refs assigned so far.
@@ -97,15 +102,60 @@ func (f *FSM) NewLogReader() *LogReader {
 // entries other than appends add nothing. The result and its slices are valid until the next call,
 // but the labels and histograms that they refer to remain valid.
 func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
-	r.out.Reset()
-	r.out = Added{Series: r.out.Series[:0], Metadata: r.out.Metadata[:0], Samples: r.out.Samples}
+	r.resetResult()
 	k, p, err := entry.Open(b)
 	if err != nil || k != entry.KindAppend {
 		return &r.out, err
 	}
+	defer r.entry.Reset()
 	if err := r.entry.Decode(p); err != nil {
 		return nil, err
 	}
+	r.beginEntry(index)
+	r.addDecoded(index)
+	return &r.out, nil
+}
+
+// ReadPieces is like Read, but returns a large scrape or rule result in pieces, each of which is valid
+// until the next. Those entries can be many times larger than the write of a client, which must be
+// read as a whole because it is sorted by time.
+func (r *LogReader) ReadPieces(index uint64, b []byte) iter.Seq2[*Added, error] {
+	return func(yield func(*Added, error) bool) {
+		defer r.resetResult()
+		inPieces := len(b) >= entry.StreamBytes && (entry.IsScrape(b) || entry.IsRuleResult(b))
+		if !inPieces {
+			yield(r.Read(index, b))
+			return
+		}
+		defer r.entry.Reset()
+		_, p, err := entry.Open(b)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		begun := false
+		err = r.entry.Stream(p, func() bool {
+			if !begun {
+				r.beginEntry(index)
+				begun = true
+			}
+			r.resetResult()
+			r.addDecoded(index)
+			return yield(&r.out, nil)
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+func (r *LogReader) resetResult() {
+	r.out.Reset()
+	r.out = Added{Series: entry.Reuse(r.out.Series), Metadata: entry.Reuse(r.out.Metadata), Samples: r.out.Samples}
+}
+
+// beginEntry looks up the outcome of the decoded entry.
+func (r *LogReader) beginEntry(index uint64) {
 	v, known := r.f.refusals.Of(index)
 	released, releasesKnown := r.f.releases.Of(index)
 	r.rejectionsKnown, known = known, known && releasesKnown
@@ -113,30 +163,37 @@ func (r *LogReader) Read(index uint64, b []byte) (*Added, error) {
 	if r.wasKnown && !known {
 		r.lookupRun++
 	}
-	r.wasKnown, r.err = known, nil
-	if v.None {
+	r.wasKnown = known
+	r.pos, r.rejected, r.allRejected = 0, v.Refused, v.None
+	r.released = released.Also
+	r.freshRefs = make([]uint64, len(r.entry.Series))
+}
+
+// addDecoded adds the accepted samples of the decoded entry, or piece of it, to the result.
+func (r *LogReader) addDecoded(index uint64) {
+	released := r.released
+	r.released, r.err = nil, nil
+	if r.allRejected {
 		r.out.Refused = r.entry.Len()
-		return &r.out, nil
+		return
 	}
-	r.addExtras(released.Also)
-	r.pos, r.rejected, r.metadataVersion = 0, v.Refused, r.f.metadata.changes.Load()
+	r.addExtras(released)
+	r.metadataVersion = r.f.metadata.changes.Load()
 	r.addAccepted(&r.entry.Known, r.byID)
-	fresh := make([]uint64, len(r.entry.Series)) // Refs, assigned on first use.
 	r.addAccepted(&r.entry.Fresh, func(ref chunks.HeadSeriesRef) (uint64, bool) {
-		if fresh[ref] == 0 {
-			fresh[ref] = r.byLabels(r.entry.Series[ref].Labels)
+		if r.freshRefs[ref] == 0 {
+			r.freshRefs[ref] = r.byLabels(r.entry.Series[ref].Labels)
 		}
-		return fresh[ref], true
+		return r.freshRefs[ref], true
 	})
 	// In order of series, the end of one series could make the start of the next too old for an endpoint.
 	mint, maxt := r.out.TimeRange()
-	if len(released.Also) > 0 || mint < horizon(maxt, storage.NoTime, 0) {
+	if len(released) > 0 || mint < horizon(maxt, storage.NoTime, 0) {
 		r.sortByTime()
 	}
 	if r.err != nil {
 		r.f.logger.Warn("Failed to look up held samples of an HA replica for remote write", "index", index, "err", r.err)
 	}
-	return &r.out, nil
 }
 
 // nextAccepted advances to the next sample and reports whether it was accepted.

@@ -126,39 +126,34 @@ func TestDefinedSeriesWithoutSamples(t *testing.T) {
 	require.Zero(t, f.SeriesCount())
 }
 
-// As in Prometheus, the samples of a request do not make each other too old. That also holds until an
-// upgrade is confirmed.
+// As in Prometheus, the samples of a request do not make each other too old.
 func TestLongRequest(t *testing.T) {
 	const series, steps, step = 10, 36, 5 * 60_000
-	for _, level := range []uint32{levelWholeWrites - 1, levelWholeWrites} {
-		for _, histograms := range []bool{false, true} {
-			f, l := newSingleNode(t)
-			l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level, OutOfOrderWindow: time.Hour}))
-			put(t, f, l, requestSeries(0), base-step, 1)
-			put(t, f, l, requestSeries(1), base-step, 1)
-			before := l.len()
-			out := commit(t, f, l, func(b *Batch) {
-				for i := range series {
-					b.Series(requestSeries(i))
-					for k := range int64(steps) {
-						x := storage.Sample{T: base + k*step, V: 1}
-						if histograms {
-							x.H = tsdbutil.GenerateTestHistogram(k)
-						}
-						b.Add(x)
+	for _, histograms := range []bool{false, true} {
+		f, l := newSingleNode(t)
+		l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelWholeWrites, OutOfOrderWindow: time.Hour}))
+		put(t, f, l, requestSeries(0), base-step, 1)
+		put(t, f, l, requestSeries(1), base-step, 1)
+		before := l.len()
+		out := commit(t, f, l, func(b *Batch) {
+			for i := range series {
+				b.Series(requestSeries(i))
+				for k := range int64(steps) {
+					x := storage.Sample{T: base + k*step, V: 1}
+					if histograms {
+						x.H = tsdbutil.GenerateTestHistogram(k)
 					}
+					b.Add(x)
 				}
-				b.Series(name("older_than_the_bound"))
-				b.Add(storage.Sample{T: base - step - minHorizon - 1, V: 1})
-			})
-			require.Equal(t, map[Reason]int{TooOld: 1}, out.Refused, "level %d", level)
-			require.Equal(t, 2+series*steps, countSamples(t, openQuerier(t, f)), "level %d", level)
-			if level == levelWholeWrites {
-				require.Equal(t, before+1, l.len())
 			}
-			late := put(t, f, l, name("late"), base, 1)
-			require.Equal(t, map[Reason]int{TooOld: 1}, late.Refused, "the bound must move after the request")
-		}
+			b.Series(name("older_than_the_bound"))
+			b.Add(storage.Sample{T: base - step - minHorizon - 1, V: 1})
+		})
+		require.Equal(t, map[Reason]int{TooOld: 1}, out.Refused)
+		require.Equal(t, 2+series*steps, countSamples(t, openQuerier(t, f)))
+		require.Equal(t, before+1, l.len())
+		late := put(t, f, l, name("late"), base, 1)
+		require.Equal(t, map[Reason]int{TooOld: 1}, late.Refused, "the bound must move after the request")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -124,9 +125,21 @@ func (d *decoder) acceptHistogram(t int64, schema int32, h interface {
 	if histogram.IsExponentialSchemaReserved(schema) && schema > histogram.ExponentialSchemaMax {
 		err = h.ReduceResolution(histogram.ExponentialSchemaMax)
 	}
-	if err = errors.Join(err, h.Validate()); err != nil {
+	if err = errors.Join(err, h.Validate(), checkHistogramSize(h)); err != nil {
 		d.rejected.add(reasonHistogram, 1, "%v for series %v at %d", err, d.sink.Labels(), t)
 		return false
 	}
 	return true
+}
+
+// checkHistogramSize explains the limit that the batch would enforce without a reason.
+func checkHistogramSize(h any) error {
+	var x own.Sample
+	x.H, _ = h.(*histogram.Histogram)
+	x.FH, _ = h.(*histogram.FloatHistogram)
+	size := entry.DecodedBytes(x)
+	if size > entry.MaxDecodedBytes {
+		return fmt.Errorf("histogram has too many buckets (size: %d bytes, limit: %d)", size, entry.MaxDecodedBytes)
+	}
+	return nil
 }

@@ -5,7 +5,6 @@ package entry
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -76,14 +75,14 @@ type Samples struct {
 	Exemplars       []record.RefExemplar
 }
 
-// Reset empties s. It keeps the allocated slices, but clears the pointers in them.
+// Reset empties s. It keeps the slices that Reuse does, but clears the pointers in them.
 func (s *Samples) Reset() {
 	clear(s.Exemplars)
-	s.Floats, s.Exemplars = s.Floats[:0], s.Exemplars[:0]
+	s.Floats, s.Exemplars = Reuse(s.Floats), Reuse(s.Exemplars)
 	for i := range s.Histograms {
 		clear(s.Histograms[i])
 		clear(s.FloatHistograms[i])
-		s.Histograms[i], s.FloatHistograms[i] = s.Histograms[i][:0], s.FloatHistograms[i][:0]
+		s.Histograms[i], s.FloatHistograms[i] = Reuse(s.Histograms[i]), Reuse(s.FloatHistograms[i])
 	}
 }
 
@@ -162,13 +161,13 @@ type Append struct {
 	DefinedAt int64
 }
 
-// Reset empties e, keeping its allocated memory.
+// Reset empties e, keeping the memory that Reuse does.
 func (e *Append) Reset() {
 	e.Known.Reset()
 	e.Fresh.Reset()
 	clear(e.Series)
 	clear(e.Metadata)
-	e.Series, e.Metadata, e.Claim, e.Replica = e.Series[:0], e.Metadata[:0], WriteOptions{}, ""
+	e.Series, e.Metadata, e.Claim, e.Replica = Reuse(e.Series), Reuse(e.Metadata), WriteOptions{}, ""
 	e.Defines, e.DefinedAt = false, 0
 }
 
@@ -245,9 +244,10 @@ func (e *Append) Encode() []byte {
 	if e.Defines {
 		b = putSection(b, defineSection, 1, func(b []byte) []byte { return binary.AppendVarint(b, e.DefinedAt) })
 	}
-	*buf = seal(b)
+	b = seal(b)
+	*buf = Reuse(b)
 	// The proposer retains the result, so return a copy without spare capacity.
-	return slices.Clone(*buf)
+	return slices.Clone(b)
 }
 
 func (s *Samples) encode(b []byte, base section, enc *record.Encoder) []byte {
@@ -287,26 +287,50 @@ func putSection(b []byte, tag section, n int, f func([]byte) []byte) []byte {
 // Decode decodes the payload of an append entry into e, reusing its memory.
 func (e *Append) Decode(p []byte) error { return e.decode(p, true) }
 
-// Check returns the same error as Decode, but does not allocate the labels of new series. It uses e
-// as a scratch buffer.
-func (e *Append) Check(p []byte) error { return e.decode(p, false) }
+// Check fails if Decode would, but allocates neither the labels of new series nor all samples of a
+// large entry. It uses e as a scratch buffer.
+func (e *Append) Check(p []byte) error {
+	if len(p) < StreamBytes {
+		return e.decode(p, false)
+	}
+	return e.stream(p, false, func() bool {
+		e.Known.recycle()
+		e.Fresh.recycle()
+		return true
+	})
+}
 
 func (e *Append) decode(p []byte, withSeries bool) error {
+	numSeries, err := e.decodeSections(p, withSeries, nil)
+	if err != nil {
+		return err
+	}
+	return e.checkContent(numSeries)
+}
+
+// decodeSections returns the number of new series. If deferred is not nil, it gets the sections with
+// the samples of e.Known and e.Fresh, which are then not decoded.
+func (e *Append) decodeSections(p []byte, withSeries bool, deferred *[2]sampleSections) (numSeries int, err error) {
 	e.Reset()
 	dec := record.NewDecoder(nil, slog.New(slog.DiscardHandler))
+	decodeSamples := func(s *Samples, group int, sec section, rec []byte) error {
+		if deferred == nil || sec == secExemplars || sec > secStarts {
+			return s.decode(sec, rec, &dec)
+		}
+		deferred[group][sec] = rec
+		return nil
+	}
 	var last section
-	var numSeries int
 	for len(p) > 0 {
 		if len(p) < 5 {
-			return fmt.Errorf("%w: append has a truncated section header", ErrFormat)
+			return 0, fmt.Errorf("%w: append has a truncated section header", ErrFormat)
 		}
 		tag, n := section(p[0]), int(binary.LittleEndian.Uint32(p[1:]))
 		if n > len(p)-5 || tag <= last {
-			return fmt.Errorf("%w: append section %#x of %d bytes after %#x", ErrFormat, tag, n, last)
+			return 0, fmt.Errorf("%w: append section %#x of %d bytes after %#x", ErrFormat, tag, n, last)
 		}
 		rec := p[5 : 5+n]
 		p, last = p[5+n:], tag
-		var err error
 		switch {
 		case tag == defineSection:
 			err = e.decodeDefinition(rec)
@@ -324,27 +348,31 @@ func (e *Append) decode(p []byte, withSeries bool) error {
 				e.Series = decodeSeries(rec, e.Series, &dec)
 			}
 		case tag > freshSections:
-			err = e.Fresh.decode(tag-freshSections, rec, &dec)
+			err = decodeSamples(&e.Fresh, 1, tag-freshSections, rec)
 		case tag > knownSections:
-			err = e.Known.decode(tag-knownSections, rec, &dec)
+			err = decodeSamples(&e.Known, 0, tag-knownSections, rec)
 		default:
 			err = ErrSection
 		}
 		if err != nil {
-			return fmt.Errorf("%w: append section %#x: %w", ErrFormat, tag, err)
+			return 0, fmt.Errorf("%w: append section %#x: %w", ErrFormat, tag, err)
 		}
 	}
-	return e.Fresh.checkRefs(numSeries)
+	return numSeries, nil
 }
 
-// decodeDefinition decodes the last section of an entry.
 func (e *Append) decodeDefinition(rec []byte) error {
 	d := encoding.Decbuf{B: rec}
 	e.Defines, e.DefinedAt = true, d.Varint64()
-	if !e.IsEmpty() {
-		return errors.New("an entry that defines series has other data")
-	}
 	return Done(&d)
+}
+
+// checkContent returns an error if the decoded sections of e contradict each other.
+func (e *Append) checkContent(numSeries int) error {
+	if e.Defines && !e.IsEmpty() {
+		return fmt.Errorf("%w: an entry that defines series has other data", ErrFormat)
+	}
+	return e.Fresh.checkRefs(numSeries)
 }
 
 // checkRefs returns an error if a ref is not a valid index into a list of n series.
@@ -369,14 +397,12 @@ func (s *Samples) decode(sec section, rec []byte, dec *record.Decoder) (err erro
 	switch sec {
 	case secFloats:
 		s.Floats, err = decodeFloats(rec, s.Floats)
-	case secHistograms:
-		err = s.decodeHistograms(rec, record.HistogramSamples, native, false)
-	case secFloatHistograms:
-		err = s.decodeHistograms(rec, record.FloatHistogramSamples, native, true)
-	case secCustomHistograms:
-		err = s.decodeHistograms(rec, record.CustomBucketsHistogramSamples, custom, false)
-	case secCustomFloatHistograms:
-		err = s.decodeHistograms(rec, record.CustomBucketsFloatHistogramSamples, custom, true)
+	case secHistograms, secFloatHistograms, secCustomHistograms, secCustomFloatHistograms:
+		d := openHistograms(sec, rec)
+		for d.more() {
+			d.read(s)
+		}
+		err = d.E
 	case secExemplars:
 		if _, err = checkRecord(rec, record.Exemplars); err == nil {
 			s.Exemplars, err = dec.Exemplars(rec, s.Exemplars)

@@ -42,7 +42,7 @@ const (
 	headerSize = 2 // The version and kind bytes.
 	// SumBytes is the size of the checksum at the end of an entry.
 	SumBytes = 4
-	// MaxBytes is the maximum size of an entry. See cluster.MaxEntryBytes.
+	// MaxBytes is the maximum encoded size of an entry. See cluster.MaxEntryBytes, and size.go.
 	MaxBytes = 32 << 20
 )
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
@@ -54,37 +55,94 @@ func appendFloats(b []byte, xs []record.RefSample) []byte {
 
 // decodeFloats decodes the content of a float section and appends the samples to xs.
 func decodeFloats(p []byte, xs []record.RefSample) ([]record.RefSample, error) {
-	d := encoding.Decbuf{B: p}
-	count := d.Uvarint64()
-	if count > 2*uint64(len(p)) {
-		return xs, fmt.Errorf("%w: %d floats in %d bytes", ErrFormat, count, len(p))
+	d, err := openFloats(p)
+	if err != nil {
+		return xs, err
 	}
-	from, end := len(xs), len(xs)+int(count)
-	var last record.RefSample
-	for len(xs) < end && d.E == nil {
-		n, series, time := d.Uvarint64(), d.Varint64(), d.Varint64()
-		if n == 0 || n > uint64(end-len(xs)) {
-			return xs, fmt.Errorf("%w: run of %d floats with %d remaining", ErrFormat, n, end-len(xs))
+	return d.read(xs, d.left)
+}
+
+// floatDecoder reads the samples of a float section.
+type floatDecoder struct {
+	left   int // Samples that have not been read.
+	runs   encoding.Decbuf
+	values []byte // Nil before the first read.
+
+	last                record.RefSample
+	inRun               int // Samples that the current run has left.
+	refDelta, timeDelta int64
+}
+
+func openFloats(p []byte) (floatDecoder, error) {
+	d := floatDecoder{runs: encoding.Decbuf{B: p}}
+	count := d.runs.Uvarint64()
+	if count > 2*uint64(len(p)) {
+		return d, fmt.Errorf("%w: %d floats in %d bytes", ErrFormat, count, len(p))
+	}
+	d.left = int(count)
+	return d, d.runs.E
+}
+
+// read appends the next n samples to xs. n must be even, except in the last call.
+func (d *floatDecoder) read(xs []record.RefSample, n int) ([]record.RefSample, error) {
+	from := len(xs)
+	xs = slices.Grow(xs, n)
+	for end := from + n; len(xs) < end; {
+		if d.inRun == 0 {
+			if err := d.nextRun(); err != nil {
+				return xs, err
+			}
 		}
-		for range n {
-			last.Ref += chunks.HeadSeriesRef(series)
-			last.T += time
+		last, count := d.last, min(d.inRun, end-len(xs))
+		for range count {
+			last.Ref += chunks.HeadSeriesRef(d.refDelta)
+			last.T += d.timeDelta
 			xs = append(xs, last)
 		}
+		d.last = last
+		d.inRun -= count
+		d.left -= count
 	}
-	if d.E != nil {
-		return xs, d.E
+	if d.values == nil {
+		// The values follow the last run.
+		ahead := *d
+		for ahead.left -= ahead.inRun; ahead.left > 0; ahead.left -= ahead.inRun {
+			if err := ahead.nextRun(); err != nil {
+				return xs, err
+			}
+		}
+		d.values = ahead.runs.B
 	}
-	rest := d.B
-	for i := from; i < end; i += 2 {
+	var err error
+	d.values, err = decodeFloatValues(d.values, xs[from:])
+	if err == nil && d.left == 0 && len(d.values) > 0 {
+		err = fmt.Errorf("%w: %d trailing bytes", ErrFormat, len(d.values))
+	}
+	return xs, err
+}
+
+func (d *floatDecoder) nextRun() error {
+	n := d.runs.Uvarint64()
+	d.refDelta, d.timeDelta = d.runs.Varint64(), d.runs.Varint64()
+	if n == 0 || n > uint64(d.left) {
+		return fmt.Errorf("%w: run of %d floats with %d remaining", ErrFormat, n, d.left)
+	}
+	d.inRun = int(n)
+	return d.runs.E
+}
+
+// decodeFloatValues sets the values of xs, and returns the bytes that follow them.
+func decodeFloatValues(rest []byte, xs []record.RefSample) ([]byte, error) {
+	end := len(xs)
+	for i := 0; i < end; i += 2 {
 		if len(rest) == 0 {
-			return xs, encoding.ErrInvalidSize
+			return nil, encoding.ErrInvalidSize
 		}
 		sizes := [2]int{int(rest[0] >> 4), int(rest[0] & 15)}
 		rest = rest[1:]
 		for j, n := range sizes {
 			if n > 8 || n > len(rest) || i+j == end && n > 0 {
-				return xs, encoding.ErrInvalidSize
+				return nil, encoding.ErrInvalidSize
 			}
 			if i+j == end {
 				break
@@ -101,8 +159,5 @@ func decodeFloats(p []byte, xs []record.RefSample) ([]record.RefSample, error) {
 			rest = rest[n:]
 		}
 	}
-	if len(rest) > 0 {
-		return xs, fmt.Errorf("%w: %d trailing bytes", ErrFormat, len(rest))
-	}
-	return xs, nil
+	return rest, nil
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
+
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // This file handles the WAL records of histograms. TSDB's decoder trusts the counts in a record, and
@@ -26,17 +28,16 @@ const maxRecycled, maxRecycledSize = 4096, 512
 // Recycle is like Reset, and lets later calls of Decode overwrite the histograms of e. Nothing else
 // may refer to them. They wait beyond the length of their lists.
 func (e *Append) Recycle() {
-	for _, s := range []*Samples{&e.Known, &e.Fresh} {
-		for list := range s.Histograms {
-			s.Histograms[list] = recycle(s.Histograms[list], func(x *record.RefHistogramSample) int {
-				return len(x.H.PositiveSpans) + len(x.H.NegativeSpans) + len(x.H.PositiveBuckets) + len(x.H.NegativeBuckets) + len(x.H.CustomValues)
-			})
-			s.FloatHistograms[list] = recycle(s.FloatHistograms[list], func(x *record.RefFloatHistogramSample) int {
-				return len(x.FH.PositiveSpans) + len(x.FH.NegativeSpans) + len(x.FH.PositiveBuckets) + len(x.FH.NegativeBuckets) + len(x.FH.CustomValues)
-			})
-		}
-	}
+	e.Known.recycle()
+	e.Fresh.recycle()
 	e.Reset()
+}
+
+func (s *Samples) recycle() {
+	for list := range s.Histograms {
+		s.Histograms[list] = recycle(s.Histograms[list], func(x *record.RefHistogramSample) int { return elementsOf(x.H) })
+		s.FloatHistograms[list] = recycle(s.FloatHistograms[list], func(x *record.RefFloatHistogramSample) int { return floatElementsOf(x.FH) })
+	}
 }
 
 func recycle[T any](list []T, size func(*T) int) []T {
@@ -88,24 +89,49 @@ func appendHistograms(b []byte, typ record.Type, xs []record.RefHistogramSample)
 	return b
 }
 
-// decodeHistograms appends the samples of a record to the list with the given index.
-func (s *Samples) decodeHistograms(rec []byte, want record.Type, list int, areFloats bool) error {
+// histogramDecoder reads the samples of a histogram section. Errors are recorded in E.
+type histogramDecoder struct {
+	scanner
+	list      int
+	areFloats bool
+	baseRef   uint64
+	baseTime  int64
+}
+
+func openHistograms(sec section, rec []byte) histogramDecoder {
+	d, want := histogramDecoder{list: native}, record.HistogramSamples
+	switch sec {
+	case secFloatHistograms:
+		d.areFloats, want = true, record.FloatHistogramSamples
+	case secCustomHistograms:
+		d.list, want = custom, record.CustomBucketsHistogramSamples
+	case secCustomFloatHistograms:
+		d.list, d.areFloats, want = custom, true, record.CustomBucketsFloatHistogramSamples
+	}
 	w, err := openRecord(rec, want)
-	if err != nil || w.Len() == 0 {
-		return err
+	d.scanner = w
+	if err != nil {
+		d.E = err
 	}
-	baseRef, baseTime := w.Be64(), w.Be64int64()
-	for w.Len() > 0 && w.E == nil {
-		ref, t := chunks.HeadSeriesRef(baseRef+uint64(w.Varint64())), baseTime+w.Varint64()
-		if areFloats {
-			x := extend(&s.FloatHistograms[list])
-			*x = record.RefFloatHistogramSample{Ref: ref, T: t, FH: w.floatHistogram(x.FH, list)}
-		} else {
-			x := extend(&s.Histograms[list])
-			*x = record.RefHistogramSample{Ref: ref, T: t, H: w.histogram(x.H, list)}
-		}
+	if d.more() {
+		d.baseRef, d.baseTime = d.Be64(), d.Be64int64()
 	}
-	return w.E
+	return d
+}
+
+func (d *histogramDecoder) more() bool { return d.Len() > 0 && d.E == nil }
+
+// read appends the next sample to s, and returns it.
+func (d *histogramDecoder) read(s *Samples) storage.Sample {
+	ref, t := chunks.HeadSeriesRef(d.baseRef+uint64(d.Varint64())), d.baseTime+d.Varint64()
+	if d.areFloats {
+		x := extend(&s.FloatHistograms[d.list])
+		*x = record.RefFloatHistogramSample{Ref: ref, T: t, FH: d.floatHistogram(x.FH, d.list)}
+		return storage.Sample{T: t, FH: x.FH}
+	}
+	x := extend(&s.Histograms[d.list])
+	*x = record.RefHistogramSample{Ref: ref, T: t, H: d.histogram(x.H, d.list)}
+	return storage.Sample{T: t, H: x.H}
 }
 
 func (w *scanner) histogram(h *histogram.Histogram, list int) *histogram.Histogram {

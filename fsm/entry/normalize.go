@@ -64,7 +64,7 @@ func (s *Samples) hasRepeats() bool {
 	for ref, x := range histograms.All() {
 		keys = append(keys, seriesTime{ref, x.T})
 	}
-	*buf = keys
+	*buf = Reuse(keys)
 	slices.SortFunc(keys, seriesTime.compare)
 	floats := s.Floats
 	for i, key := range keys {
@@ -129,8 +129,8 @@ func sortByRef(xs []record.RefSample) {
 	}
 	buf := sortBuffers.Get().(*[]record.RefSample)
 	defer sortBuffers.Put(buf)
-	*buf = slices.Grow((*buf)[:0], len(xs))
-	from, to := xs, (*buf)[:len(xs)]
+	from, to := xs, slices.Grow(*buf, len(xs))[:len(xs)]
+	*buf = Reuse(to)
 	for shift := 0; differing>>shift != 0; shift += digitBits {
 		var starts [1<<digitBits + 1]int
 		for i := range from {

@@ -3,7 +3,11 @@
 
 package entry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/prometheus/prometheus/tsdb/encoding"
+)
 
 // IsExternalAppend reports whether b is an append entry without WriteOptions. Remote write and OTLP
 // produce such entries, whereas scrapes have a slot and rules a term. It reads only the section
@@ -17,15 +21,29 @@ func IsScrape(b []byte) bool { return isAppend(b) && hasSection(b, slotSection) 
 
 func isAppend(b []byte) bool { return KindOf(b) == KindAppend && len(b) >= headerSize+SumBytes }
 
-func hasSection(b []byte, tag section) bool {
+// IsRuleResult reports whether b is an append entry with an owner. It does not validate the entry.
+func IsRuleResult(b []byte) bool {
+	if !isAppend(b) {
+		return false
+	}
+	d := encoding.Decbuf{B: findSection(b, optionsSection)}
+	d.Uvarint64() // The term precedes the length of the owner.
+	return d.Uvarint64() > 0
+}
+
+func hasSection(b []byte, tag section) bool { return findSection(b, tag) != nil }
+
+// findSection returns the content of a section of an append entry, or nil.
+func findSection(b []byte, tag section) []byte {
 	const sectionHeaderSize = 5
 	for p := b[headerSize : len(b)-SumBytes]; len(p) >= sectionHeaderSize; {
+		end := min(sectionHeaderSize+int(binary.LittleEndian.Uint32(p[1:])), len(p))
 		if section(p[0]) == tag {
-			return true
+			return p[sectionHeaderSize:end]
 		}
-		p = p[min(sectionHeaderSize+int(binary.LittleEndian.Uint32(p[1:])), len(p)):]
+		p = p[end:]
 	}
-	return false
+	return nil
 }
 
 // AddsData reports whether b is an import, or an append of more than replicated values. It does not

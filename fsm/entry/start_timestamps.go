@@ -87,24 +87,44 @@ func (s *Samples) appendStarts(b []byte) []byte {
 
 // decodeStarts decodes a start timestamp section into the samples that were already decoded.
 func (s *Samples) decodeStarts(p []byte) error {
-	d := encoding.Decbuf{B: p}
-	n, now, last := uint64(0), int64(0), int64(0)
+	d := startDecoder{Decbuf: encoding.Decbuf{B: p}}
+	if err := d.fill(s); err != nil {
+		return err
+	}
+	return d.done()
+}
+
+// startDecoder reads a start timestamp section.
+type startDecoder struct {
+	encoding.Decbuf
+	n         uint64 // Samples that the current run has left.
+	now, last int64
+}
+
+// fill gives the next start timestamps to the samples of s.
+func (d *startDecoder) fill(s *Samples) error {
 	for st := range s.starts {
-		if n == 0 {
+		if d.n == 0 {
 			run := d.Uvarint64()
-			if n, now = run/2, 0; run%2 == 1 {
-				last += d.Varint64()
-				now = last
+			d.n, d.now = run/2, 0
+			if run%2 == 1 {
+				d.last += d.Varint64()
+				d.now = d.last
 			}
-			if n == 0 || d.E != nil {
+			if d.n == 0 || d.E != nil {
 				return fmt.Errorf("%w: fewer start timestamps than samples", ErrFormat)
 			}
 		}
-		*st = now
-		n--
+		*st = d.now
+		d.n--
 	}
-	if n > 0 {
-		return fmt.Errorf("%w: %d more start timestamps than samples", ErrFormat, n)
+	return nil
+}
+
+// done returns an error if the section has further start timestamps.
+func (d *startDecoder) done() error {
+	if d.n > 0 {
+		return fmt.Errorf("%w: %d more start timestamps than samples", ErrFormat, d.n)
 	}
-	return Done(&d)
+	return Done(&d.Decbuf)
 }
