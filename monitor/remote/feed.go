@@ -58,6 +58,7 @@ type feed struct {
 	markedAt    time.Time
 	mayHandOver bool   // Whether a gap in the log is left to another voter. See log_gap.go.
 	resendUntil uint64 // An earlier queue may have sent the entries up to this index.
+	excessBytes int64  // See awaitRoom.
 	newest      newestSamples
 	outages     knownOutages
 	lastTrial   time.Time // When late samples were last sent in requests of their own.
@@ -281,22 +282,31 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 		f.enqueued.index = next
 		return
 	}
-	added, err := reader.Read(next, data)
-	if err != nil { // Only a bug can cause this, because the entry has been applied.
-		f.retryLater(ctx, "read", err)
+	for added, err := range reader.ReadPieces(next, data) {
+		if err != nil { // Only a bug can cause this, because the entry has been applied.
+			f.retryLater(ctx, "read", err)
+			return
+		}
+		f.reportLost(next, added.Lost)
+		f.awaitRoom(ctx, added)
+		accepted := f.enqueue(ctx, added)
+		if !accepted {
+			return
+		}
+	}
+	f.enqueued = logPosition{next, next}
+}
+
+// reportLost counts the samples of an entry whose series are no longer known.
+func (f *feed) reportLost(index uint64, count int) {
+	if count == 0 {
 		return
 	}
-	if added.Lost > 0 {
-		f.shipper.metrics.lost.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
-		f.shipper.metrics.dropped.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
-	}
-	if added.Lost > 0 && f.sender.limiter.Allow("lost") {
+	f.shipper.metrics.lost.WithLabelValues(f.endpoint.name).Add(float64(count))
+	f.shipper.metrics.dropped.WithLabelValues(f.endpoint.name).Add(float64(count))
+	if f.sender.limiter.Allow("lost") {
 		f.shipper.opts.Logger.Warn("Cannot send samples by remote write because their idle series were evicted before the samples were read",
-			"remote_name", f.endpoint.name, "index", next, "count", added.Lost)
-	}
-	accepted := f.enqueue(ctx, added)
-	if accepted {
-		f.enqueued = logPosition{next, next}
+			"remote_name", f.endpoint.name, "index", index, "count", count)
 	}
 }
 

@@ -107,17 +107,18 @@ func (s *outageSender) scanLog(ctx context.Context, offers []*remoteOffer) error
 		if err != nil || data == nil {
 			continue // The feed reports the error when it gets there.
 		}
-		added, err := reader.Read(index, data)
-		if err != nil {
-			continue
-		}
-		for _, series := range added.Series {
-			hashes[series.Ref] = series.Labels.Hash()
-		}
-		for ref, x := range added.All() {
-			first, seen := s.firstInLog[hashes[ref]]
-			if x.T < maxTime && (!seen || x.T < first) {
-				s.firstInLog[hashes[ref]] = x.T
+		for added, err := range reader.ReadPieces(index, data) {
+			if err != nil {
+				break
+			}
+			for _, series := range added.Series {
+				hashes[series.Ref] = series.Labels.Hash()
+			}
+			for ref, x := range added.All() {
+				first, seen := s.firstInLog[hashes[ref]]
+				if x.T < maxTime && (!seen || x.T < first) {
+					s.firstInLog[hashes[ref]] = x.T
+				}
 			}
 		}
 	}
