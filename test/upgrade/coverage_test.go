@@ -57,6 +57,7 @@ var openedBy = map[string]func(*testing.T){
 	marksRelease:             TestWrongMarks,
 	policyRelease:            TestPolicy,
 	pushedRelease:            TestPushedSeries,
+	receiverReleases + "*":   TestRecordedReceiver,
 	removalsRelease:          TestRemovals,
 	undoRelease:              TestUndoWindow,
 	unfinishedRelease:        TestRecordedUnfinishedBackup,
