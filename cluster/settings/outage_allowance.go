@@ -67,11 +67,16 @@ func (r outageRecord) recentOutages(now time.Time) (recent []outage) {
 }
 
 // allowance returns how far a sender may still be behind because of outages. It assumes that a sender
-// delivers its backlog at twice the rate at which it collects samples.
-func (r outageRecord) allowance(now time.Time) time.Duration {
+// delivers its backlog at twice the rate at which it collects samples. maxTime is the timestamp of the
+// cluster's newest sample.
+func (r outageRecord) allowance(now time.Time, maxTime int64) time.Duration {
 	var backlog time.Duration
 	var lastEnd time.Time
 	for _, o := range r.recentOutages(now) {
+		// A cluster that only had old samples, as from a backfill, had no sender that could fall behind.
+		if maxTime < o.From.Add(-maxAllowance).UnixMilli() {
+			break
+		}
 		delivered := min(o.From.Sub(lastEnd), backlog)
 		backlog = min(backlog-delivered+o.length(), maxAllowance)
 		lastEnd = o.To

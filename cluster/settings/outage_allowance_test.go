@@ -44,9 +44,10 @@ func TestAllowance(t *testing.T) {
 		for _, o := range c.outages {
 			r.Outages = append(r.Outages, outage{From: start.Add(o[0]), To: start.Add(o[1])})
 		}
-		require.Equal(t, c.want, r.allowance(start.Add(c.now)), name)
+		require.Equal(t, c.want, r.allowance(start.Add(c.now), start.UnixMilli()), name)
+		require.Zero(t, r.allowance(start.Add(c.now), start.Add(-30*day).UnixMilli()), "%s, with only old samples", name)
 	}
-	require.Zero(t, outageRecord{}.allowance(time.Now()), "a new cluster")
+	require.Zero(t, outageRecord{}.allowance(time.Now(), math.MinInt64), "a new cluster")
 }
 
 func TestWithAllowance(t *testing.T) {

@@ -58,7 +58,7 @@ func newOutageWindow(c Config) *outageWindow {
 func (w *outageWindow) allowance() time.Duration {
 	record, _, _ := outageRecordKey.Get(w.fsm) // The heartbeats report a record that cannot be decoded.
 	_, now, _ := w.clock.Now()
-	return record.allowance(now)
+	return record.allowance(now, w.fsm.MaxTime())
 }
 
 // adjust returns s with the window that should be in effect now. A disk shortage suspends the

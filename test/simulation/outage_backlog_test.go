@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -179,5 +180,20 @@ func TestZeroWindowIsNotWidened(t *testing.T) {
 		r.stopFor(backlogOutage, r.machines...)
 		require.Equal(r, 60, r.sendBacklog(time.Hour))
 		require.Zero(r, r.windowInEffect())
+	})
+}
+
+func TestUploadsWaitForTheBacklog(t *testing.T) {
+	runBacklog(t, 1, time.Hour, func(r *backlogRun) {
+		r.bucket = newFlakyBucket(r.rng(5, 0))
+		r.restart(0)
+		uploadedTo := func() int64 { return shipper.UploadPosition(r.machines[0].running.Load().fsm) }
+		r.stopFor(backlogOutage, r.machines...)
+		r.awaitHealthy()
+		time.Sleep(10 * time.Minute)
+		require.LessOrEqual(r, uploadedTo(), r.sentTo.UnixMilli())
+		require.Zero(r, r.sendBacklog(backlogOutage))
+		r.idle(backlogOutage)
+		require.Eventually(r, func() bool { return uploadedTo() >= r.sentTo.UnixMilli() }, 30*time.Minute, time.Second)
 	})
 }

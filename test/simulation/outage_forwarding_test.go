@@ -28,6 +28,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/kv"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
@@ -242,9 +243,16 @@ func TestCutOffNodeDelaysLiveSamplesOnce(t *testing.T) {
 				r.net.Cut(false, r.flowsAround(cut)...)
 				time.Sleep(15 * time.Second)
 				r.requireLag(45*time.Second, 0)
+				marked := cut.running.Load().fsm.Changed(kv.IslandReturns.Prefix())
 				r.repair()
 				r.requireLag(30*time.Second, wait)
 				r.requireLag(15*time.Second, 0)
+				select {
+				case <-marked:
+					require.Positive(r, wait, "a flapping node has marked its return")
+				default:
+					require.Zero(r, wait, "the node has not marked its return")
+				}
 			}
 			time.Sleep(3 * time.Minute)
 		}
