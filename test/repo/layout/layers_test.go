@@ -34,7 +34,7 @@ var tiers = []tier{
 	{1, []string{
 		"storage/blockfile storage/seriesutil",
 		"storage/querylimit storage/compaction storage/diskbudget storage/expiry storage/querystats",
-		"storage/memtable storage/querier storage/blockdedup",
+		"storage/memtable storage/querier storage/blockdedup storage/gaps",
 		"storage/blocks",
 		"storage",
 		"storage/samplefile",
