@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/query/usage"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -43,6 +44,8 @@ type Config struct {
 	Exact storage.SampleAndChunkQueryable
 	// Recent is the storage for federation.
 	Recent storage.SampleAndChunkQueryable
+	// Gaps lists the time ranges in which those three are incomplete. Source must warn of them.
+	Gaps *gaps.List
 	// Oldest returns the time of the oldest sample, in milliseconds. It includes long-term storage
 	// even if this node cannot read it.
 	Oldest func() int64
@@ -94,6 +97,8 @@ type Config struct {
 type API struct {
 	cfg     Config
 	cluster Cluster
+	// withGaps is Config.Exact for the Store API, which warns of gaps instead of failing.
+	withGaps storage.SampleAndChunkQueryable
 
 	id          string // ID of this node
 	logger      *slog.Logger
@@ -133,6 +138,7 @@ func newAPI(cfg Config) *API {
 		catalog:     bucket.NewCatalogReader(cfg.FSM),
 		local:       route.New(),
 	}
+	a.guardSources()
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
 	receiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })

@@ -77,8 +77,8 @@ func DefaultReadOptions() ReadOptions {
 // It sets a response header to the applied index before the read starts, so the response reflects
 // at least that index.
 //
-// canWarn is true if the response has a place for the warning that the storage adds in island mode.
-// Only then does the last pod serve a read from its local state without being asked to.
+// canWarn is true if the body of the response has a place for warnings. Only then does the last pod
+// serve a read from its local state without being asked to. Other responses warn in a header.
 func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerNode, a.id)
@@ -101,7 +101,20 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 		}
 		index, _ := a.cfg.FSM.Applied()
 		w.Header().Set(headerIndex, strconv.FormatUint(index, 10))
+		if !canWarn {
+			a.setOutageWarning(w)
+		}
+		if a.isImposed(r, level) && ignoresWarnings(r, canWarn) {
+			r = r.WithContext(withFallback(r.Context()))
+		}
 		next(w, r)
+	}
+}
+
+func (a *API) setOutageWarning(w http.ResponseWriter) {
+	warning := a.outageWarning()
+	if warning != "" {
+		w.Header().Set(headerWarning, warning)
 	}
 }
 

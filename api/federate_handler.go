@@ -8,6 +8,7 @@ package api
 // without its whole web server.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +85,8 @@ func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		h.failed.Inc()
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		classified, _ := errors.AsType[apiError](err)
+		http.Error(w, err.Error(), cmp.Or(classified.code, http.StatusInternalServerError))
 		return
 	}
 	format := federationFormat(r.Header)

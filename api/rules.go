@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize/english"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
 
@@ -28,6 +29,9 @@ type Ruler interface {
 	// Evaluation fails unless this node evaluates the rules, as confirmed by a quorum after the call
 	// began.
 	Evaluation(ctx context.Context) (rulestore.Evaluation, error)
+	// MissesReceived reports whether a selector depends on samples up to maxt that senders cannot have
+	// delivered to this node, provided that the node is not up to date.
+	MissesReceived(ctx context.Context, selector labels.Selector, maxt int64) (bool, error)
 }
 
 // ruleRoutes are the routes served by the node that evaluates rules.

@@ -35,7 +35,12 @@ type fakeRuler struct {
 	awaiting int
 	sentAt   time.Time
 	sendErr  error
-	hook     func() // Optional. Runs when the groups are listed.
+	hook     func()        // Optional. Runs when the groups are listed.
+	received labels.Labels // The series that MissesReceived looks for.
+}
+
+func (r *fakeRuler) MissesReceived(_ context.Context, selector labels.Selector, _ int64) (bool, error) {
+	return selector.Matches(r.received), nil
 }
 
 func (r *fakeRuler) RuleGroups() []*rules.Group {

@@ -14,12 +14,14 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 // stubServer sets the callbacks of c to those of a healthy node without a bucket, retention, rule
 // files or pushed configuration. c.Exact must be set.
 func stubServer(c *api.Config) {
 	none, never := func() string { return "" }, func() bool { return false }
+	c.Gaps = gaps.NewList()
 	c.Status.Island, c.Status.Disk = none, none
 	c.Status.NoConfiguration = func() (string, bool) { return "", false }
 	c.Status.ObserveCheck = func(*http.Request, bool) {}

@@ -158,6 +158,9 @@ func (s queryServer) serve(
 	if err := s.awaitReadable(ctx, level, minIndex); err != nil {
 		return err
 	}
+	if span.Step == 0 && s.isImposed(call.request, level) && s.outageWarning() != "" {
+		ctx = withFallback(ctx)
+	}
 	if err := s.refuseDenied(call.request, call.request.URL.Path, r.GetQuery()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
@@ -199,6 +202,8 @@ func queryStatus(err error, code codes.Code) error {
 	switch {
 	case errors.As(err, new(*querylimit.Error)):
 		return admissionStatus(err)
+	case errors.As(err, new(missedError)):
+		code = codes.Unavailable
 	case errors.As(err, new(promql.ErrQueryTimeout)), errors.Is(err, context.DeadlineExceeded):
 		code = codes.DeadlineExceeded
 	case errors.As(err, new(promql.ErrTooManySamples)):

@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -160,12 +161,17 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if r.GetSkipChunks() {
 		ctx, hints.Func = seriesutil.WithFlags(ctx, seriesutil.LabelsOnly), "series"
 	}
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, querylimit.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
+	q, warnings, err := s.open(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
 	}
 	q = querier.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
+	if s.outageWarning() != "" {
+		if err := s.findMissed(ctx, stored, hints.End); err != nil {
+			warnings = append(warnings, err.Error())
+		}
+	}
 	var all []relabeledSeries
 	s.cfg.Usage.RecordSelect(hints.Start, hints, stored)
 	set := q.Select(ctx, true, hints, stored...)
@@ -180,6 +186,11 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
 	querylimit.TaskFromContext(ctx).Release() // The client may be slow.
+	for _, warning := range warnings {
+		if err := out.Send(&storepb.SeriesResponse{Warning: warning}); err != nil {
+			return err
+		}
+	}
 	for _, x := range all {
 		if ctx.Err() != nil {
 			return admissionStatus(context.Cause(ctx))
@@ -195,6 +206,14 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 		}
 	}
 	return nil
+}
+
+// open returns a querier for a closed range, and the warnings about its gaps. Thanos Query turns those
+// into errors unless it allows partial responses.
+func (s *storeServer) open(mint, maxt int64) (_ storage.ChunkQuerier, warnings []string, _ error) {
+	source := s.cfg.Budget.Charge(s.withGaps, querylimit.StoreAPIFootprint)
+	q, found, err := gaps.Open(s.cfg.Gaps, gaps.ForPrograms, mint, maxt, source.ChunkQuerier)
+	return q, gaps.Texts(found), err
 }
 
 func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
@@ -220,7 +239,7 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 
 // LabelNames returns the label names of the matching series, including the external labels.
 func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
-	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(),
+	names, warnings, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(),
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
 			s.cfg.Usage.RecordLookup(ms)
 			hints := &storage.LabelHints{}
@@ -234,7 +253,7 @@ func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesReque
 			return names, err
 		})
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(r.GetWithoutReplicaLabels(), name) })
-	return &storepb.LabelNamesResponse{Names: applyLimit(names, r.GetLimit())}, err
+	return &storepb.LabelNamesResponse{Names: applyLimit(names, r.GetLimit()), Warnings: warnings}, err
 }
 
 // LabelValues returns the values of a label in the matching series.
@@ -242,7 +261,7 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 	if slices.Contains(r.GetWithoutReplicaLabels(), r.GetLabel()) {
 		return &storepb.LabelValuesResponse{}, nil
 	}
-	values, err := s.labels(ctx, "LabelValues", r.GetStart(), r.GetEnd(), r.GetMatchers(),
+	values, warnings, err := s.labels(ctx, "LabelValues", r.GetStart(), r.GetEnd(), r.GetMatchers(),
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
 			if r.GetLabel() != model.MetricNameLabel {
 				s.cfg.Usage.RecordLookup(ms)
@@ -258,7 +277,7 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 			}
 			return []string{v}, err
 		})
-	return &storepb.LabelValuesResponse{Values: applyLimit(values, r.GetLimit())}, err
+	return &storepb.LabelValuesResponse{Values: applyLimit(values, r.GetLimit()), Warnings: warnings}, err
 }
 
 // labels runs a label query and returns its result sorted and deduplicated. get receives the
@@ -266,26 +285,27 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 func (s *storeServer) labels(
 	ctx context.Context, method string, mint, maxt int64, matchers []*storepb.LabelMatcher,
 	get func(context.Context, storage.ChunkQuerier, []*labels.Matcher) ([]string, error),
-) (_ []string, err error) {
+) (result, warnings []string, err error) {
 	ms, err := parseStoreMatchers(matchers)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, done, err := s.beginRead(ctx, method, mint, maxt, ms)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer done(&err)
-	q, err := s.cfg.Budget.Charge(s.cfg.Exact, querylimit.StoreAPIFootprint).ChunkQuerier(mint, maxt)
+	stored, canMatch := thanos.Matchers(ms, s.externalLabels())
+	if !canMatch {
+		return nil, nil, nil
+	}
+	q, warnings, err := s.open(mint, maxt)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var out []string
-	if stored, canMatch := thanos.Matchers(ms, s.externalLabels()); canMatch {
-		out, err = get(ctx, q, stored)
-	}
-	slices.Sort(out)
-	return slices.Compact(out), errors.Join(admissionStatus(err), q.Close())
+	result, err = get(ctx, q, stored)
+	slices.Sort(result)
+	return slices.Compact(result), warnings, errors.Join(admissionStatus(err), q.Close())
 }
 
 func applyLimit(all []string, limit int64) []string {

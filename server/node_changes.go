@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blockdedup"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 // SampleChanges implements query.CacheSource for LongTerm.Queryable. Local storage records its own
@@ -50,8 +51,9 @@ type SampleChanges struct {
 // remote_read endpoints.
 func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
 	otherSources := func(mint, maxt int64) bool {
-		// A cached result would lack the warnings.
-		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || len(l.migrations.Warnings(mint, maxt)) > 0
+		// A cached result would keep its warnings. Only those about the bucket end with a recorded change.
+		hasGap := len(l.Gaps.In(gaps.Migration|gaps.Expired, mint, maxt)) > 0
+		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || hasGap
 	}
 	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, otherSources)
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
@@ -90,7 +91,7 @@ func newCacheModel(t *testing.T, seed uint64, withBucket bool) *cacheModel {
 			kv.HistoryKept.Set(changes, 0)
 		})
 	}
-	stored := shipper.NewQueryable(f, f, st, false)
+	stored := gaps.NewList(shipper.GapSource(f, st)).Warn(shipper.NewQueryable(f, f, st, false))
 	m.data = promstorage.QueryableFunc(func(mint, maxt int64) (promstorage.Querier, error) {
 		if m.island { // Any other samples will do.
 			return promstorage.NoopQuerier(), nil

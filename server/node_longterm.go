@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/migrate"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/history/store"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 // maintenanceCacheBytes is the size of the bucket cache if queries against the bucket are disabled.
@@ -39,40 +40,44 @@ type LongTermOptions struct {
 // LongTerm combines the local samples with those in long-term storage. A node without a bucket has
 // one too, which only serves local samples.
 type LongTerm struct {
-	// Queryable is the source for queries. It includes the samples written in island mode.
+	// Gaps lists the time ranges in which the queryables below are incomplete.
+	Gaps *gaps.List
+	// Queryable is the source for queries. It includes the samples written in island mode, and warns
+	// of the gaps.
 	Queryable promstorage.SampleAndChunkQueryable
 	// Exact returns every sample as it is stored, also on an island. See api.Config.Exact.
 	Exact promstorage.SampleAndChunkQueryable
 	// Stored is like Exact, but omits the islands, and includes the bucket even if queries against it
-	// are disabled.
+	// are disabled. It fails if the bucket has a gap.
 	Stored promstorage.Queryable
 	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
 	Admin *shipper.Admin
 
-	opts       LongTermOptions
-	repl       *Replication
-	catalog    *bucket.CatalogReader
-	migrations *migrate.Warner
-	bucket     *bucket.LazyBucket // nil without a bucket
-	samples    *store.Samples     // exact samples, local and in the bucket; nil without a bucket
-	hidden     atomic.Pointer[hiddenCount]
+	opts    LongTermOptions
+	repl    *Replication
+	catalog *bucket.CatalogReader
+	bucket  *bucket.LazyBucket // nil without a bucket
+	samples *store.Samples     // exact samples, local and in the bucket; nil without a bucket
+	hidden  atomic.Pointer[hiddenCount]
 }
 
 // OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
 // the bucket is unreachable.
 func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error) {
-	l := &LongTerm{opts: o, repl: r, catalog: bucket.NewCatalogReader(r.FSM), migrations: migrate.NewWarner(r.Cluster, r.FSM)}
+	l := &LongTerm{opts: o, repl: r, catalog: bucket.NewCatalogReader(r.FSM)}
 	if o.OpenBucket != nil {
 		if err := l.openCache(env); err != nil {
 			return nil, err
 		}
 	}
 	l.watchHiddenSamples(env)
+	l.Gaps = gaps.NewList(migrate.GapSource(r.Cluster, r.FSM), shipper.GapSource(r.FSM, r.bucketCache), r.Island.GapSource())
 	exact := shipper.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
-	shipper.IgnoreDownsampled(exact)
 	queryable := shipper.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
 	complete := shipper.NewQueryable(r.FSM, r.Island.Complete(r.FSM.ExactQueryable()), r.bucketCache, true)
-	l.Exact, l.Stored, l.Queryable = complete, exact, l.migrations.Wrap(queryable)
+	l.Queryable = l.Gaps.Warn(queryable)
+	l.Exact = complete
+	l.Stored = l.Gaps.Refuse(gaps.ForChanges, exact)
 	if l.bucket == nil {
 		return l, nil
 	}

@@ -66,6 +66,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 
 	c.Source, c.Budget, c.Engine, c.Parser = s.queries.source, s.queries.budget, s.queries.engine, s.parser
 	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.OldestStored
+	c.Gaps = s.longTerm.Gaps
 	c.Recent = repl.Island.Complete(repl.FSM)
 	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
 	c.Reads.Timeout = cfg.Query.Engine.Timeout

@@ -534,8 +534,10 @@ func (x *Series) GetChunks() []*AggrChunk {
 }
 
 type SeriesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Series        *Series                `protobuf:"bytes,1,opt,name=series,proto3" json:"series,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A response has either a series or a warning.
+	Series        *Series `protobuf:"bytes,1,opt,name=series,proto3" json:"series,omitempty"`
+	Warning       string  `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,6 +577,13 @@ func (x *SeriesResponse) GetSeries() *Series {
 		return x.Series
 	}
 	return nil
+}
+
+func (x *SeriesResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type LabelNamesRequest struct {
@@ -656,6 +665,7 @@ func (x *LabelNamesRequest) GetLimit() int64 {
 type LabelNamesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -693,6 +703,13 @@ func (*LabelNamesResponse) Descriptor() ([]byte, []int) {
 func (x *LabelNamesResponse) GetNames() []string {
 	if x != nil {
 		return x.Names
+	}
+	return nil
+}
+
+func (x *LabelNamesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -784,6 +801,7 @@ func (x *LabelValuesRequest) GetLimit() int64 {
 type LabelValuesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -821,6 +839,13 @@ func (*LabelValuesResponse) Descriptor() ([]byte, []int) {
 func (x *LabelValuesResponse) GetValues() []string {
 	if x != nil {
 		return x.Values
+	}
+	return nil
+}
+
+func (x *LabelValuesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -865,26 +890,29 @@ const file_api_storepb_store_proto_rawDesc = "" +
 	"\x03raw\x18\x03 \x01(\v2\r.thanos.ChunkR\x03raw\"Z\n" +
 	"\x06Series\x12%\n" +
 	"\x06labels\x18\x01 \x03(\v2\r.thanos.LabelR\x06labels\x12)\n" +
-	"\x06chunks\x18\x02 \x03(\v2\x11.thanos.AggrChunkR\x06chunks\"8\n" +
+	"\x06chunks\x18\x02 \x03(\v2\x11.thanos.AggrChunkR\x06chunks\"R\n" +
 	"\x0eSeriesResponse\x12&\n" +
-	"\x06series\x18\x01 \x01(\v2\x0e.thanos.SeriesR\x06series\"\xb9\x01\n" +
+	"\x06series\x18\x01 \x01(\v2\x0e.thanos.SeriesR\x06series\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\"\xb9\x01\n" +
 	"\x11LabelNamesRequest\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\x03R\x03end\x120\n" +
 	"\bmatchers\x18\x06 \x03(\v2\x14.thanos.LabelMatcherR\bmatchers\x124\n" +
 	"\x16without_replica_labels\x18\a \x03(\tR\x14withoutReplicaLabels\x12\x14\n" +
-	"\x05limit\x18\b \x01(\x03R\x05limit\"*\n" +
+	"\x05limit\x18\b \x01(\x03R\x05limit\"F\n" +
 	"\x12LabelNamesResponse\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"\xd0\x01\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xd0\x01\n" +
 	"\x12LabelValuesRequest\x12\x14\n" +
 	"\x05label\x18\x01 \x01(\tR\x05label\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x03R\x03end\x120\n" +
 	"\bmatchers\x18\a \x03(\v2\x14.thanos.LabelMatcherR\bmatchers\x124\n" +
 	"\x16without_replica_labels\x18\b \x03(\tR\x14withoutReplicaLabels\x12\x14\n" +
-	"\x05limit\x18\t \x01(\x03R\x05limit\"-\n" +
+	"\x05limit\x18\t \x01(\x03R\x05limit\"I\n" +
 	"\x13LabelValuesResponse\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\tR\x06values2\xcf\x01\n" +
+	"\x06values\x18\x01 \x03(\tR\x06values\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings2\xcf\x01\n" +
 	"\x05Store\x129\n" +
 	"\x06Series\x12\x15.thanos.SeriesRequest\x1a\x16.thanos.SeriesResponse0\x01\x12C\n" +
 	"\n" +

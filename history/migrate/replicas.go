@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -70,6 +71,7 @@ func (mg *Migrator) awaitPrimary(ctx context.Context) {
 		}
 		if p != last {
 			last, since = p, time.Now()
+			progress.Tick(ctx) // Otherwise rules would stop waiting just before this node continues.
 		}
 		if time.Since(since) > maxPrimaryWait {
 			mg.failures.Inc()

@@ -40,7 +40,7 @@ func TestInvalidMetaOfAnotherClusterAffectsNoQuery(t *testing.T) {
 				r := &review{edit: e, identity: self, seen: h.listing.seen, logger: h.opts.Logger}
 				r.run()
 			})
-			require.Equal(t, c.warns, len(warnings(h.get(), 0, hour)) > 0)
+			require.Equal(t, c.warns, len(catalogGaps(h.get(), 0, hour)) > 0)
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/compaction"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 var statusField = attribute.NewField[Status]("history")
@@ -90,7 +91,7 @@ func summary(c bucket.Catalog, scope bucket.Scope, until int64) Status {
 	if lost := slices.DeleteFunc(unhealthyBlocks(c), bucket.Block.Readable); len(lost) > 0 {
 		s.Missing = rangesOf(lost)
 	}
-	s.Warnings = warnings(c, math.MinInt64, math.MaxInt64)
+	s.Warnings = gaps.Texts(catalogGaps(c, math.MinInt64, math.MaxInt64))
 	if len(c.ExtraLabels) > 0 {
 		s.Warnings = append(s.Warnings, extraLabelsWarning(c.ExtraLabels))
 	}

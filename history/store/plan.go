@@ -33,13 +33,20 @@ type queryPlan struct {
 	// dedup reports that the blocks of HA replicas must be deduplicated. They are then not in blocks.
 	dedup bool
 	// omitted reports that the query needs blocks, but Samples.Disabled keeps it from reading them.
-	omitted  bool
-	warnings []string
+	omitted bool
+}
+
+// BucketRange returns the time up to which a query of the closed range [mint, maxt] reads object
+// storage. needed is false if the whole range is more recent than MinBlockAge.
+func BucketRange(mint, maxt int64) (end int64, needed bool) {
+	end = min(maxt, time.Now().Add(-MinBlockAge).UnixMilli())
+	return end, mint < end || end == maxt
 }
 
 func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
-	p.mint, p.maxt = mint, min(maxt, time.Now().Add(-MinBlockAge).UnixMilli())
-	if p.mint >= p.maxt && p.maxt < maxt {
+	end, needed := BucketRange(mint, maxt)
+	p.mint, p.maxt = mint, end
+	if !needed {
 		return p, nil
 	}
 	c, err := s.Catalog()
@@ -47,11 +54,6 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 		return p, err
 	}
 	p.catalog, p.disjoint = c, c.First <= c.Cutoff
-	if s.Warnings != nil {
-		if p.warnings = s.Warnings(c, p.mint, p.maxt); s.Exact && len(p.warnings) > 0 {
-			return p, errors.New(p.warnings[0])
-		}
-	}
 	if from, to := replicaRange(c.Blocks, p.mint, p.maxt); from <= to {
 		p.dedup = needsDedup(c.Blocks, from, to, s.localStart(c))
 	}
@@ -69,7 +71,7 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 	}
 	switch {
 	case s.Disabled != "" && (len(p.blocks) > 0 || p.dedup):
-		p.blocks, p.dedup, p.warnings = nil, false, append(p.warnings, s.Disabled)
+		p.blocks, p.dedup = nil, false
 		p.omitted = true
 	case p.disjoint:
 	case slices.ContainsFunc(p.blocks, func(b bucket.Block) bool { return b.Imported && b.MaxTime > c.Cutoff }):
@@ -131,6 +133,7 @@ func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 	}
 	if p.omitted {
 		q = omittingQuerier{Querier: q, reason: errors.New(s.Disabled), exact: s.Exact, beyondLocal: p.mint < s.localStart(p.catalog)}
+		q = seriesutil.WarnQuerier(q, []string{s.Disabled})
 	}
-	return seriesutil.WarnQuerier(q, p.warnings)
+	return q
 }

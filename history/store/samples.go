@@ -39,9 +39,6 @@ type Samples struct {
 	// Disabled, if it is not empty, is the warning that a query gets instead of the samples in
 	// object storage. For callers that cannot see a warning, it is an error.
 	Disabled string
-	// Warnings returns the reasons why a query for the closed range may lack samples. It may be
-	// nil.
-	Warnings func(c bucket.Catalog, mint, maxt int64) []string
 
 	// partial replaces the error for an unreadable block by a warning, whatever the time range.
 	partial bool
@@ -53,10 +50,9 @@ func (s *Samples) Owned() storage.Queryable {
 	return s.only(func(b bucket.Block) bool { return b.Owner == bucket.Own && b.Readable() })
 }
 
-// only returns a copy of s that reads only some blocks, and does not warn of the others.
+// only returns a copy of s that reads only some blocks.
 func (s *Samples) only(keep func(bucket.Block) bool) *Samples {
 	part := *s
-	part.Warnings = nil
 	part.Catalog = func() (bucket.Catalog, error) {
 		c, err := s.Catalog()
 		c.Blocks = slices.DeleteFunc(slices.Clone(c.Blocks), func(b bucket.Block) bool { return !keep(b) })
@@ -96,7 +92,7 @@ func (s *Samples) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 		return nil, err
 	}
 	p, err := s.plan(mint, maxt)
-	if err == nil && !p.dedup && len(p.blocks)+len(p.imports)+len(p.warnings) == 0 {
+	if err == nil && !p.dedup && !p.omitted && len(p.blocks)+len(p.imports) == 0 {
 		return local, nil
 	}
 	if err = errors.Join(err, local.Close()); err != nil {

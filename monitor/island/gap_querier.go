@@ -70,7 +70,7 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 	}
 	q.opened = append(q.opened, replicated)
 	set := replicated.Select(ctx, sorted, hints, matchers...)
-	return warningSeriesSet{fillGap(set, local, sorted), warnings}
+	return seriesutil.WarnSet(fillGap(set, local, sorted), warnings)
 }
 
 // judge returns the error of a read that has failed with err, or nil if a warning is enough.

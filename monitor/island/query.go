@@ -6,12 +6,15 @@ package island
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -24,8 +27,8 @@ type source struct {
 	strict     bool // See Complete.
 }
 
-// Source returns the storage for queries and rules. Results carry a warning in island mode, and if
-// they lack samples that a former island has not merged yet.
+// Source returns the storage for queries and rules. Results carry a warning if they lack samples
+// that a former island has not merged yet. GapSource has the warning of island mode.
 func (i *Island) Source() storage.SampleAndChunkQueryable { return source{i.opts.FSM, i, false} }
 
 // Complete is like Source for the readers that cannot pass on a warning, such as federation. A result
@@ -37,6 +40,25 @@ func (i *Island) Complete(replicated storage.SampleAndChunkQueryable) storage.Sa
 // HasUnmerged reports whether Source returns more than the replicated state in a closed range, or should.
 func (i *Island) HasUnmerged(mint, maxt int64) bool {
 	return i.active.Load() != nil || i.currentGap().overlaps(mint, maxt)
+}
+
+// GapSource returns the gap of island mode, and those of the outages that former islands have yet to
+// merge. It omits a node that was only cut off or has not returned. See unmerged.optional.
+func (i *Island) GapSource() gaps.Source {
+	find := func(_, _ int64) (found []gaps.Gap) {
+		notice := i.Notice()
+		if notice != "" {
+			found = append(found, gaps.Gap{Kind: gaps.Island, From: math.MinInt64, To: math.MaxInt64, Text: notice})
+		}
+		for _, u := range i.currentGap().islands {
+			if !u.optional && u.mint <= u.maxt {
+				text := fmt.Sprintf("node %s has not merged its samples of an outage yet", u.id)
+				found = append(found, gaps.Gap{Kind: gaps.Unmerged, From: u.mint, To: u.maxt, Text: text})
+			}
+		}
+		return found
+	}
+	return gaps.Source{Kinds: gaps.Island | gaps.Unmerged, Find: find}
 }
 
 func (s source) Querier(mint, maxt int64) (storage.Querier, error) {
@@ -64,11 +86,7 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 		e.release()
 		return nil, errors.Join(err, replicated.Close())
 	}
-	q := &warningQuerier{Querier: seriesutil.MergeQueriers(querier.Overlay, replicated, e.arrivals.Querier(local)), release: e.release}
-	if !s.strict {
-		q.warnings.Add(errors.New(e.notice()))
-	}
-	return q, nil
+	return &warningQuerier{Querier: seriesutil.MergeQueriers(querier.Overlay, replicated, e.arrivals.Querier(local)), release: e.release}, nil
 }
 
 // localQuerier omits the samples of an earlier outage that the merge would omit. Another island may have
@@ -99,7 +117,7 @@ func (q chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.Se
 	return storage.NewSeriesSetToChunkSet(q.Querier.Select(ctx, sorted, hints, matchers...))
 }
 
-// warningQuerier adds warnings to its results.
+// warningQuerier adds warnings to the results of label queries.
 type warningQuerier struct {
 	storage.Querier
 	release  func()
@@ -109,10 +127,6 @@ type warningQuerier struct {
 func join(a, b annotations.Annotations) (all annotations.Annotations) {
 	all.Merge(a)
 	return all.Merge(b)
-}
-
-func (q *warningQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	return warningSeriesSet{q.Querier.Select(ctx, sorted, hints, matchers...), q.warnings}
 }
 
 func (q *warningQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
@@ -141,13 +155,4 @@ func smallest(hints *storage.LabelHints) *storage.LabelHints {
 func (q *warningQuerier) Close() error {
 	defer q.release()
 	return q.Querier.Close()
-}
-
-type warningSeriesSet struct {
-	storage.SeriesSet
-	warnings annotations.Annotations
-}
-
-func (w warningSeriesSet) Warnings() annotations.Annotations {
-	return join(w.SeriesSet.Warnings(), w.warnings)
 }

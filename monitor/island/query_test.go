@@ -24,13 +24,11 @@ func TestLabelLimitKeepsLowest(t *testing.T) {
 	require.NoError(t, err)
 	defer q.Close()
 	for _, ms := range [][]*labels.Matcher{nil, {labels.MustNewMatcher(labels.MatchEqual, "job", "j")}} {
-		values, warnings, err := q.LabelValues(t.Context(), "pod", &storage.LabelHints{Limit: 2}, ms...)
+		values, _, err := q.LabelValues(t.Context(), "pod", &storage.LabelHints{Limit: 2}, ms...)
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b"}, values, ms)
-		require.Len(t, warnings, 1)
-		names, warnings, err := q.LabelNames(t.Context(), &storage.LabelHints{Limit: 2}, ms...)
+		names, _, err := q.LabelNames(t.Context(), &storage.LabelHints{Limit: 2}, ms...)
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b"}, names, ms)
-		require.Len(t, warnings, 1)
 	}
 }

@@ -68,7 +68,7 @@ func (p *process) newAPI() http.Handler {
 	parse := parser.NewParser(parser.Options{})
 	c := api.Config{
 		FSM: p.fsm, Cluster: api.ClusterOf(p.cluster, lacksNothing), Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
-		Recent: p.island.Complete(p.fsm),
+		Recent: p.island.Complete(p.fsm), Gaps: p.longTerm.Gaps,
 		Budget: p.budget, Parser: parse, Engine: newEngine(parse), LookbackDelta: lookbackDelta,
 		Scraping: &scrape.Manager{}, Ruler: p.rules,
 		PrometheusConfig: func() config.Config {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 // withLabels starts a node whose orders are only in the bucket, and which has the given region.
@@ -179,7 +180,7 @@ func TestBucketWithDownsampledBlocks(t *testing.T) {
 		}
 		require.Zero(w, w.gauge("deucalion_ship_missing_blocks"), "nothing is damaged")
 		w.must(func(ctx context.Context, p *process) error {
-			_, err := samplesOf(ctx, p.longTerm.Exact, 0, math.MaxInt64, named(refunds))
+			_, err := samplesOf(ctx, p.longTerm.Gaps.Refuse(gaps.ForPrograms, p.longTerm.Exact), 0, math.MaxInt64, named(refunds))
 			require.ErrorContains(w, err, "only downsampled blocks", "remote read cannot show a warning")
 			_, err = samplesOf(ctx, p.longTerm.Stored, 0, math.MaxInt64, named(refunds))
 			require.NoError(w, err, "the dry run of a delete")

@@ -38,6 +38,8 @@ export interface CallOptions {
 }
 
 const nodeHeader = 'X-Deucalion-Node';
+/** Without this header, a fallback refuses an instant query of received series, instead of warning. */
+const showsWarnings = { 'X-Deucalion-Shows-Warnings': 'true' };
 
 const sleep = (ms: number, signal?: AbortSignal) =>
   new Promise<void>((done, fail) => {
@@ -105,7 +107,7 @@ async function lacksQuorum(node: string, signal?: AbortSignal): Promise<boolean>
   }
 }
 
-async function attempt<T>(path: string, params: Params, o: CallOptions, headers?: HeadersInit): Promise<APIResponse<T>> {
+async function attempt<T>(path: string, params: Params, o: CallOptions, headers?: Record<string, string>): Promise<APIResponse<T>> {
   const timeoutSignal = o.timeout === Infinity ? new AbortController().signal : AbortSignal.timeout(o.timeout ?? 150_000);
   const signal = o.signal ? AbortSignal.any([o.signal, timeoutSignal]) : timeoutSignal;
   const method = o.method ?? 'GET';
@@ -115,7 +117,7 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
   let text: string;
   try {
     const sent = Date.now();
-    response = await fetch(url, { method, signal, headers, body: method === 'GET' ? undefined : query });
+    response = await fetch(url, { method, signal, headers: { ...showsWarnings, ...headers }, body: method === 'GET' ? undefined : query });
     if (response.headers.has(nodeHeader)) observeServerTime(response.headers.get('Date'), sent, Date.now());
     text = await response.text();
   } catch (e) {

@@ -6,8 +6,6 @@
 package sidebyside_test
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -53,11 +51,6 @@ func migrate(t *testing.T, stock *local.Stock, want client.Data) {
 	n := c.Nodes[0]
 	require.NoError(t, os.CopyFS(n.Dir, os.DirFS(stock.Dir)))
 	harness.Start(t, c)
-	harness.Await(t, waitTimeout, "all samples to be migrated", func(context.Context) error {
-		if got, _ := read(t, n, newReader); got.Len() < want.Len() {
-			return fmt.Errorf("%w: %d samples of %d", errDiffers, got.Len(), want.Len())
-		}
-		return nil
-	})
+	harness.ReadAll(t, n) // It waits for the migration.
 	requireData(t, want, n)
 }

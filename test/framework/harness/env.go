@@ -5,6 +5,7 @@ package harness
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -61,9 +62,12 @@ func ReadAll(t testing.TB, n *local.Server) client.Data {
 	defer cl.Close()
 	var data client.Data
 	var err error
-	// A new cluster is ready before it has listed its bucket, and rejects remote reads until then.
-	Await(t, readyTimeout, "the first listing of the bucket", func(context.Context) error {
-		if data, err = cl.ReadAll(t.Context()); err != nil && strings.Contains(err.Error(), "has not been listed yet") {
+	// A new cluster is ready before it has listed its bucket or migrated a Prometheus data directory,
+	// and rejects remote reads until then.
+	Await(t, readyTimeout, "the first listing of the bucket, and the migration", func(context.Context) error {
+		data, err = cl.ReadAll(t.Context())
+		text := fmt.Sprint(err)
+		if strings.Contains(text, "has not been listed yet") || strings.Contains(text, "has not finished migrating") {
 			return err
 		}
 		return nil
