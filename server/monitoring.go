@@ -62,6 +62,8 @@ func (m *monitoring) startScraper(o scrape.Options) (err error) {
 
 func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrate.Migrator, externalURL *url.URL) (err error) {
 	o.Source, o.Engine, o.Parser = q.source, q.usage.Engine(q.engine), m.parser
+	o.Gaps = q.gaps
+	o.LookbackDelta = q.lookback
 	o.ConcurrentEvals = m.features.has("concurrent-rule-eval")
 	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
 	if m.ruler, err = StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {

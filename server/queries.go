@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/query/usage"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -28,9 +29,12 @@ type queryPath struct {
 	budget *querylimit.Budget
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
-	engine *query.Engine
-	stats  *querystats.Recorder
-	usage  *usage.Tracker
+	// gaps lists the time ranges in which source is incomplete.
+	gaps     *gaps.List
+	engine   *query.Engine
+	lookback time.Duration // The lookback delta of engine.
+	stats    *querystats.Recorder
+	usage    *usage.Tracker
 }
 
 // unrecorded is set by the linker for the baseline of "make bench-recording", which records neither
@@ -55,7 +59,7 @@ func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *querylim
 func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *querylimit.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
 	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
 	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remote.CheckReadConfig, reader.ApplyConfig)})
-	q := &queryPath{budget: budget, source: budget.Charge(reader, querylimit.SeriesAPIFootprint)}
+	q := &queryPath{budget: budget, source: budget.Charge(reader, querylimit.SeriesAPIFootprint), gaps: stored.Gaps, lookback: cfg.Engine.LookbackDelta}
 
 	o := cfg.Engine
 	o.Logger = env.ComponentLogger("query engine")

@@ -77,8 +77,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on received series.'
-      description: 'Restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. They raise no new alerts, and their records have a gap. Their firing alerts expire in Alertmanager if a majority of the nodes is silent.'
+      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules.'
+      description: 'During a migration, wait: the rules resume when it has imported their time range. Otherwise restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. They raise no new alerts, and their records have a gap. Their firing alerts expire in Alertmanager if a majority of the nodes is silent.'
       #> See [held rules](senders.md#rules-on-received-series). A node that is cut off fires this
       #> alert about itself if it cannot scrape the leader.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld

@@ -15,6 +15,9 @@
 // and is evaluated twice if it reads those and others (outage.go). The identifiers of this package
 // call such series "pushed", and such rules "paused" and "compared".
 //
+// A rule is also held while a migration imports the time range that it reads. The identifiers call
+// such a rule "waiting" (wait.go).
+//
 // Groups come from the rule files and from the replicated state (stored.go).
 //
 // # Corner cases

@@ -58,6 +58,8 @@ type groupState struct {
 	inheritedLoaded bool
 	// paused is nil unless the latest evaluation has paused rules. Safe for concurrent use.
 	paused atomic.Pointer[pausedRules]
+	// waiting is nil unless rules have waited in the latest evaluation. Safe for concurrent use.
+	waiting atomic.Pointer[waitingRules]
 	// rechecked has the start of the latest outage after whose pause recheckAlerts has seen a rule.
 	rechecked map[*rules.AlertingRule]time.Time
 	// undecided has the undecided alerts of the latest evaluation, and withholds is set if that
@@ -244,6 +246,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
+	t.awaitGaps(ctx, e)
 	t.pauseRules(ctx, e)
 	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
 	// expire just before the next regular resend.
@@ -259,6 +262,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
+	t.finishWaits(e)
 	t.finishUndecided(e)
 	if t.precedesIsland(slot) {
 		markUnsent(g) // See islandWithholds.
@@ -363,6 +367,7 @@ type evaluation struct {
 	slot    time.Time
 	results *committer
 	skipped map[rules.Rule]bool // The rules that do not run. See pauseRules.
+	waiting map[rules.Rule]bool // The skipped rules that wait for a gap. See awaitGaps.
 	// compared has the compared rules, each with its duplicates. The next three fields are for them.
 	compared  map[comparedRule][]rules.Rule
 	readers   *pushedReaders

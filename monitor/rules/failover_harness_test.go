@@ -32,6 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -109,7 +110,7 @@ func newFailoverHarness(t *testing.T, content string) *failoverHarness {
 		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
 		OutageTolerance: 10 * time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: time.Minute,
 		QueueCapacity: 10, MaxBatchSize: 10, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
-		Suspects: testnode.NewQuarantine(t), Scraper: StalledScraper{},
+		Suspects: testnode.NewQuarantine(t), Scraper: StalledScraper{}, Gaps: gaps.NewList(), LookbackDelta: 5 * time.Minute,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { s.ruler.Stop(context.Background()) })

@@ -30,6 +30,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/rules"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -92,6 +93,7 @@ func (n *ruleNode) startRuler() {
 		Peers:           rules.LonePeers(),
 		LocalSource:     n.FSM,
 		Pushes:          n.FSM,
+		Gaps:            gaps.NewList(),
 		Watcher:         n.FSM,
 		State:           n.FSM,
 		Source:          n.FSM,

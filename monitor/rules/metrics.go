@@ -39,7 +39,7 @@ func newRulerMetrics(reg prometheus.Registerer, current func() *term) *rulerMetr
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_rules_held",
-		Help: "Number of rules on series from remote write or OTLP that this node holds, during an outage and for 30 seconds after it.",
+		Help: "Number of rules that this node holds, because an outage affects their series from remote write or OTLP, or a migration has yet to import their time range.",
 	}, func() float64 { return float64(len(current().listPaused())) })
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})

@@ -38,20 +38,20 @@ func (t *term) recentReaders() (*pushedReaders, outage) {
 	}
 	p, groups := t.pushed.Load(), t.ruleGroups.Load()
 	if p == nil || p.groups != groups || !p.since.Equal(o.From) {
-		next := newPushedReaders(t, groups, o.From, mayBeForgotten, p)
+		next := newPushedReaders(t, t.currentGraph(), o.From, mayBeForgotten, p)
 		t.pushed.CompareAndSwap(p, next) // Concurrent groups must share their estimates.
 		p = cmp.Or(t.pushed.Load(), next)
 	}
 	return p, o
 }
 
-// pauseRules chooses the rules that an evaluation skips or compares. If the slot was evaluated
-// before, only the rules that were paused then may run.
+// pauseRules chooses the rules that an evaluation compares, and those that it skips, which include
+// the waiting ones. If the slot was evaluated before, only the rules that were paused then may run.
 func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	s, g := e.state, e.state.group
 	previous := s.paused.Load()
 	pushed, o := t.recentReaders()
-	if pushed == nil && previous == nil {
+	if pushed == nil && previous == nil && len(e.waiting) == 0 {
 		return
 	}
 	e.readers, e.outage, e.stall = pushed, o, stallDuring(o)
@@ -68,7 +68,7 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 			pushed.resumeIfScraped(ctx, rule)
 		}
 		switch {
-		case s.isDue(e.slot) && !previous.rules[rule]:
+		case e.waiting[rule], s.isDue(e.slot) && !previous.rules[rule]:
 			e.skipped[rule] = true
 		case pauses && pushed.pauses(rule):
 			e.skipped[rule], paused.rules[rule] = true, true
@@ -150,22 +150,27 @@ func (c skippingController) SplitGroupIntoBatches(ctx context.Context, g *rules.
 	return split
 }
 
-// listPaused returns the rules that were paused in their latest evaluation. t may be nil.
+// listPaused returns the rules that were paused or have waited in their latest evaluation. t may be nil.
 func (t *term) listPaused() map[rulestore.HeldRule]rulestore.Hold {
 	if t == nil {
 		return nil
 	}
 	all := map[rulestore.HeldRule]rulestore.Hold{}
+	add := func(g *rules.Group, held map[rules.Rule]bool) {
+		for rule := range held {
+			id := rulestore.HeldRule{File: g.File(), Group: g.Name(), Name: rule.Name(), Query: rule.Query().String()}
+			all[id] = rulestore.FullyHeld
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.groups {
-		p := s.paused.Load()
-		if p == nil {
-			continue
+		paused, waiting := s.paused.Load(), s.waiting.Load()
+		if paused != nil {
+			add(paused.group, paused.rules)
 		}
-		for rule := range p.rules {
-			id := rulestore.HeldRule{File: p.group.File(), Group: p.group.Name(), Name: rule.Name(), Query: rule.Query().String()}
-			all[id] = rulestore.FullyHeld
+		if waiting != nil {
+			add(waiting.group, waiting.rules)
 		}
 	}
 	return all

@@ -37,35 +37,19 @@ type PushState interface {
 // reads each selector only when a rule needs it, so that no group waits for the others. A rule that
 // runs is never paused later. Safe for concurrent use.
 type pushedReaders struct {
-	term   *term
-	groups *[]*rules.Group
-	since  time.Time // The start of the outage.
+	*ruleGraph
+	term  *term
+	since time.Time // The start of the outage.
 	// earlier is the result of term.outagesJustBefore.
 	earlier   outage
 	createdAt time.Time
 	estimates *estimates
 	// forgottenArePushed is set if the outage was long enough to make pushed series idle.
 	forgottenArePushed bool
-	groupOf            map[rules.Rule]*rules.Group
-	writers            map[string][]ruleWriter // By the rule's name.
-	// patterns has what each rule writes, and readNames the metrics that rules read. Both are by
-	// metric name, and "" stands for any metric.
-	patterns  map[string][]rulePattern
-	readNames map[string]bool
 
 	origins  sync.Map // Maps the text of a selector to its origin.
 	decided  sync.Map // Maps a rule to whether it is paused.
 	affected sync.Map // Maps a rule to whether it is paused or compared.
-}
-
-type rulePattern struct {
-	rule rules.Rule
-	seriesPattern
-}
-
-type ruleWriter struct {
-	rule   rules.Rule
-	copied []*labels.Matcher // See seriesPattern.
 }
 
 // origin says who has written the series of a selector.
@@ -76,71 +60,16 @@ type origin struct {
 
 // newPushedReaders keeps the estimates of previous, which may be nil, if that is for the same
 // outage.
-func newPushedReaders(t *term, groups *[]*rules.Group, since time.Time, forgottenArePushed bool, previous *pushedReaders) *pushedReaders {
+func newPushedReaders(t *term, graph *ruleGraph, since time.Time, forgottenArePushed bool, previous *pushedReaders) *pushedReaders {
 	p := &pushedReaders{
-		term: t, groups: groups, since: since, earlier: t.outagesJustBefore(since), createdAt: time.Now(),
+		ruleGraph: graph, term: t, since: since, earlier: t.outagesJustBefore(since), createdAt: time.Now(),
 		forgottenArePushed: forgottenArePushed, estimates: &estimates{byRule: map[rules.Rule]*ruleEstimates{}},
-		groupOf: map[rules.Rule]*rules.Group{}, writers: map[string][]ruleWriter{},
-		patterns: map[string][]rulePattern{}, readNames: map[string]bool{},
-	}
-	for _, g := range *groups {
-		for _, rule := range g.Rules() {
-			p.groupOf[rule] = g
-			var access groupAccess
-			access.add(rule, selectorsOf(rule.Query()))
-			p.writers[rule.Name()] = append(p.writers[rule.Name()], ruleWriter{rule, access.writes[0].copied})
-			for _, written := range access.writes {
-				for _, name := range []string{written.name, ""} {
-					p.patterns[name] = append(p.patterns[name], rulePattern{rule, written})
-				}
-			}
-			for _, selector := range access.reads {
-				p.readNames[metricOf(orTargetInfo(selector))] = true
-			}
-		}
 	}
 	if previous != nil && previous.since.Equal(since) {
 		p.estimates = previous.estimates
 		p.estimates.retain(p.groupOf)
 	}
 	return p
-}
-
-// metricOf returns the name of the only metric that a selector can match, or "".
-func metricOf(selector labels.Selector) string {
-	for _, m := range selector {
-		if m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual {
-			return m.Value
-		}
-	}
-	return ""
-}
-
-// possibleWriters returns the rules whose results a selector may match, even if they have none yet.
-func (p *pushedReaders) possibleWriters(selector labels.Selector) (writers []rules.Rule) {
-	selector = orTargetInfo(selector)
-	for _, w := range p.patterns[metricOf(selector)] {
-		if !slices.ContainsFunc(selector, w.contradicts) {
-			writers = append(writers, w.rule)
-		}
-	}
-	return writers
-}
-
-// inputsOf returns the rules whose results a rule may read.
-func (p *pushedReaders) inputsOf(rule rules.Rule) (inputs []rules.Rule) {
-	for _, selector := range selectorsOf(rule.Query()) {
-		inputs = append(inputs, p.possibleWriters(selector)...)
-	}
-	return inputs
-}
-
-// isRead reports whether any rule may read the results of a rule.
-func (p *pushedReaders) isRead(rule rules.Rule) bool {
-	if _, ok := rule.(*rules.AlertingRule); ok {
-		return p.readNames[""] || p.readNames["ALERTS"] || p.readNames["ALERTS_FOR_STATE"]
-	}
-	return p.readNames[""] || p.readNames[rule.Name()]
 }
 
 // compares reports whether a rule reads pushed series, also indirectly, and is not paused.

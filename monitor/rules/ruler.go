@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 const (
@@ -55,6 +56,9 @@ type Options struct {
 	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
 	// that a term starts while those are down.
 	LocalSource storage.Queryable
+	// Gaps lists the time ranges in which Source is incomplete. LookbackDelta must be that of Engine.
+	Gaps          *gaps.List
+	LookbackDelta time.Duration
 	// Pushes tells which series are pushed, as *fsm.FSM does.
 	Pushes PushState
 	// Watcher signals changes of the rule groups that are stored in State.

@@ -87,20 +87,32 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
 }
 
-// renewHeld resends an island's firing alerts that are paused or undecided, so that Alertmanager
-// does not report them as resolved. It does not if a leader elsewhere may have resolved them, nor
-// once they have expired, because they would page again without evidence.
+// mayRenew reports whether an evaluation renews the alerts of held rules. A leader does so only for
+// the waiting rules. An island does not if a leader elsewhere may have resolved the alerts, nor once
+// they have expired, because they would page again without evidence.
+func (t *term) mayRenew(e *evaluation) bool {
+	hasWaiting := len(e.waiting) > 0
+	if !t.IslandMode || !hasWaiting && e.readers == nil {
+		return hasWaiting
+	}
+	hasExpired := e.slot.Sub(e.state.renewedAt) > t.alertLifetime(e.state.group)
+	return !hasExpired && !t.ruler.cluster.MayHaveLeader()
+}
+
+// renewHeld resends the firing alerts that are waiting, or on an island paused or undecided, so that
+// Alertmanager does not report them as resolved.
 func (t *term) renewHeld(ctx context.Context, e *evaluation) {
-	s, lifetime := e.state, t.alertLifetime(e.state.group)
-	if !t.IslandMode || e.readers == nil || e.slot.Sub(s.renewedAt) > lifetime || t.ruler.cluster.MayHaveLeader() {
+	if !t.mayRenew(e) {
 		return
 	}
+	s, lifetime := e.state, t.alertLifetime(e.state.group)
 	s.renewedAt = e.slot
 	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
 	for _, rule := range s.group.AlertingRules() {
 		var due []*rules.Alert
 		rule.ForEachActiveAlert(func(a *rules.Alert) {
-			isHeld := e.skipped[rule] || s.undecided[rule][a.Labels.Hash()] != nil
+			lacksPushed := e.skipped[rule] || s.undecided[rule][a.Labels.Hash()] != nil
+			isHeld := e.waiting[rule] || t.IslandMode && lacksPushed
 			isFiring := a.State == rules.StateFiring && !isUnresolved(rule, a)
 			if isHeld && isFiring && e.slot.Sub(a.LastSentAt) >= t.ruler.opts.ResendDelay {
 				// Nobody renews the alert during the pause that follows the outage.

@@ -39,6 +39,8 @@ type term struct {
 	timetable     timetable
 	ruleGroups    atomic.Pointer[[]*rules.Group] // The rule manager's lock is not available to an evaluation.
 	pushed        atomic.Pointer[pushedReaders]  // See recentReaders.
+	graph         atomic.Pointer[ruleGraph]      // See currentGraph.
+	gapSeenAt     atomic.Pointer[time.Time]      // When an evaluation last saw a closing gap.
 	downtime      downtime                       // Set by start.
 	islandAlerts  islandAlerts
 	resumed       map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.

@@ -97,9 +97,18 @@ func (t *term) setAside(ctx context.Context, e *evaluation, same []rules.Rule, c
 }
 
 // alertLabels returns the labels of the alert for one sample of a rule's result.
-func (t *term) alertLabels(ctx context.Context, rule *rules.AlertingRule, sample promql.Sample, at time.Time, cache queryCache) (_ labels.Labels, err error) {
+func (t *term) alertLabels(ctx context.Context, rule *rules.AlertingRule, sample promql.Sample, at time.Time, cache queryCache) (labels.Labels, error) {
+	cfg := t.config.Load()
+	twin := rules.NewAlertingRule(rule.Name(), rule.Query(), 0, 0, rule.Labels(), labels.EmptyLabels(),
+		cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), false, slog.New(slog.DiscardHandler))
+	a, err := t.alertFor(ctx, twin, sample, at, cache)
+	return a.Labels, err
+}
+
+// alertFor returns the alert that a new rule builds if its expression gives one sample.
+func (t *term) alertFor(ctx context.Context, rule *rules.AlertingRule, sample promql.Sample, at time.Time, cache queryCache) (_ rules.Alert, err error) {
 	defer recoverAlert(rule, &err)
-	cfg, started := t.config.Load(), false
+	started := false
 	query := func(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
 		if started {
 			return t.cachedQuery(ctx, cache, text, at)
@@ -107,12 +116,10 @@ func (t *term) alertLabels(ctx context.Context, rule *rules.AlertingRule, sample
 		started = true
 		return promql.Vector{sample}, nil
 	}
-	twin := rules.NewAlertingRule(rule.Name(), rule.Query(), 0, 0, rule.Labels(), labels.EmptyLabels(),
-		cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), false, slog.New(slog.DiscardHandler))
-	if _, err := twin.Eval(ctx, 0, at, query, cfg.externalURL, 0); err != nil {
-		return labels.EmptyLabels(), err
+	if _, err := rule.Eval(ctx, 0, at, query, t.config.Load().externalURL, 0); err != nil {
+		return rules.Alert{}, err
 	}
-	return twin.ActiveAlerts()[0].Labels, nil
+	return *rule.ActiveAlerts()[0], nil
 }
 
 // seriesOfAlert returns the series that Prometheus would record for an undecided alert.

@@ -90,6 +90,39 @@ func TestMigrationMovesOn(t *testing.T) {
 	})
 }
 
+// The upload of the older block takes ten minutes. Rules wait for it only while its node is working.
+func TestRulesWaitForMigration(t *testing.T) {
+	const ruleFile = `groups: [{name: g, interval: 5s, rules: [
+  {record: "orders:6d", expr: "count_over_time(orders[6d])"}, {record: "orders:6h", expr: "count_over_time(orders[6h])"}]}]`
+	for _, stalls := range []bool{false, true} {
+		withIdleNodes(t, 3, storageFlags{retention: day}, func(w *world) {
+			require.NoError(w, os.WriteFile(w.rulePath(), []byte(ruleFile), 0o644))
+			w.config += "\nrule_files: [" + w.rulePath() + "]"
+			w.bucket = newFlakyBucket(w.rng(5, 0))
+			w.restart(0)
+			w.bucket.indexUploadMinutes.Store(10)
+			old, local := hourly(5*day, 4*day), hourly(5*time.Hour, time.Hour)
+			w.startOn(w.machines[2], old, local)
+			time.Sleep(8 * time.Minute)
+			recorded := func(name string) []sample { return w.stored(labels.FromStrings("__name__", name)) }
+			require.Empty(w, recorded("orders:6d"))
+			require.NotEmpty(w, recorded("orders:6h"))
+
+			want := len(old) + len(local)
+			if stalls {
+				w.machines[2].stop()
+				want = len(local)
+			}
+			w.bucket.indexUploadMinutes.Store(0)
+			time.Sleep(4 * time.Minute)
+			require.NotEmpty(w, recorded("orders:6d"))
+			for _, s := range recorded("orders:6d") {
+				require.EqualValues(w, want, s.v)
+			}
+		})
+	}
+}
+
 // No node of a new cluster may serve a part of the history without a warning.
 func TestMigrationWarnsFromTheStart(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {

@@ -239,7 +239,7 @@ func (p *process) startMonitoring(env server.Env, repl *server.Replication) erro
 	repl.DeferLeadershipTransfer(env)
 	parse := parser.NewParser(parser.Options{})
 	rules, err := server.StartRuler(env, repl, p.suspects, server.StartMigration(env, repl), rules.Options{
-		Source: p.longTerm.Queryable, Parser: parse, SDMetrics: sd,
+		Source: p.longTerm.Queryable, Gaps: p.longTerm.Gaps, LookbackDelta: lookbackDelta, Parser: parse, SDMetrics: sd,
 		Engine:          newEngine(parse),
 		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: resendDelay,
 		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true, Transport: p.transport(),

@@ -4,10 +4,10 @@
 package rulestore
 
 // Hold is the field "held" of a rule in /api/v1/rules. It is empty unless the rule is paused, because
-// it reads pushed series during an outage.
+// it reads pushed series during an outage, or waits for a migration.
 type Hold string
 
-// FullyHeld means that the rule is neither evaluated nor sent.
+// FullyHeld means that the rule is not evaluated.
 const FullyHeld Hold = "full"
 
 // HeldRule identifies the rules of a group that have the same name and expression.

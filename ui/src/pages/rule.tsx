@@ -36,8 +36,8 @@ export function HeldNotice({ rules }: { rules: Rule[] }) {
   if (!n) return null;
   return (
     <Notice tone="warn" title={`${f.count(n)} ${n === 1 ? 'rule is' : 'rules are'} paused`}>
-      Series from remote write or OTLP lack samples because of an outage. Rules on them are not evaluated, and their alerts are not sent, until 30 seconds
-      after the cluster accepts writes again.
+      Their input is incomplete, so they are not evaluated. Rules on series from remote write or OTLP resume 30 seconds after an outage. Rules on the history of a
+      Prometheus server resume when the migration has imported it.
     </Notice>
   );
 }
@@ -45,7 +45,7 @@ export function HeldNotice({ rules }: { rules: Rule[] }) {
 export function HeldBadge({ rule }: { rule: Rule }) {
   if (!rule.held) return null;
   return (
-    <Badge tone="warn" title="This rule reads series from remote write or OTLP that lack samples">
+    <Badge tone="warn" title="This rule reads series that lack samples, because of an outage or a migration">
       paused
     </Badge>
   );
