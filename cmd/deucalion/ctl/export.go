@@ -13,6 +13,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,6 +31,7 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 	var start, end pastTime
 	app.Flag("start", "Time of the oldest sample, as "+pastTimeFormats+". The default is no limit.").SetValue(&start)
 	app.Flag("end", "Time of the newest sample, in the same formats. The default is no limit.").SetValue(&end)
+	consistency := addConsistencyFlag(app)
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "exporting", Work: func(ctx context.Context) error {
 		e := &export{
@@ -39,7 +41,11 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 			step:   progress.Begin(ctx, "Exporting", 0, progress.Bytes),
 		}
 		defer e.step.End()
+		if *consistency != "" {
+			e.params.Set("consistency", *consistency)
+		}
 		err := errors.Join(e.run(ctx, stderr), e.out.Flush())
+		cli.PrintWarnings(stderr, e.warnings)
 		switch {
 		case err != nil && e.lines > 0:
 			return fmt.Errorf("the output is incomplete: %w", err)
@@ -58,6 +64,7 @@ type export struct {
 	step     *progress.Step
 	lines    int
 	lastLine []byte
+	warnings []string // Those of all responses, each once.
 	ended    bool
 	failure  error // Ends the export without a retry.
 }
@@ -100,6 +107,11 @@ func (e *export) request(ctx context.Context) error {
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		return client.ResponseError(resp)
+	}
+	for _, warning := range resp.Header.Values("X-Deucalion-Warning") {
+		if !slices.Contains(e.warnings, warning) {
+			e.warnings = append(e.warnings, warning)
+		}
 	}
 	body := bufio.NewReaderSize(resp.Body, 256<<10)
 	for !e.ended && e.failure == nil {

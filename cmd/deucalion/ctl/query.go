@@ -22,6 +22,12 @@ import (
 // defaultQueryPoints is the number of steps of a range query without --step, as in promtool.
 const defaultQueryPoints = 250
 
+// addConsistencyFlag adds --consistency. Its value is empty unless the flag is given.
+func addConsistencyFlag(app *kingpin.Application) *string {
+	return app.Flag("consistency", "Consistency level: linearizable, bounded, or local, which needs no quorum. The default is that of the server.").
+		Enum("linearizable", "bounded", "local")
+}
+
 func queryCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion query", "Print the result of an instant query, or with --start of a range query.")
 	expr := app.Arg("expr", "PromQL expression. If it starts with a minus, put it last, after --.").Required().String()
@@ -31,8 +37,7 @@ func queryCommand(stdout, stderr io.Writer) cli.Job {
 	app.Flag("start", "Start of a range query, in the same formats.").SetValue(&start)
 	app.Flag("end", "End of a range query, in the same formats. The default is now.").SetValue(&end)
 	app.Flag("step", "Step of a range query. The default gives at most 250 steps.").PlaceHolder("DURATION").SetValue(&step)
-	consistency := app.Flag("consistency", "Consistency level: linearizable, bounded, or local, which needs no quorum. The default is that of the server.").
-		Enum("linearizable", "bounded", "local")
+	consistency := addConsistencyFlag(app)
 	output := app.Flag("output", "Output format: text, csv or json.").Short('o').Default("text").Enum("text", "csv", "json")
 	node := addNodeFlags(app)
 	app.Action(func(*kingpin.ParseContext) error {

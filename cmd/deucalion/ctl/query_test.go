@@ -4,7 +4,9 @@
 package ctl
 
 import (
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -49,6 +51,20 @@ func TestQueryRefusesFlagsOfBothKinds(t *testing.T) {
 		_, stderr, code := runCLI(t, append([]string{"query", "up"}, flags...)...)
 		require.Equal(t, 2, code, stderr)
 	}
+}
+
+func TestExportWithoutQuorum(t *testing.T) {
+	const line = `{"metric":{"__name__":"a"},"values":[1],"timestamps":[1]}` + "\n"
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/stream+json")
+		w.Header().Set("X-Deucalion-Warning", "level "+r.FormValue("consistency"))
+		_, _ = io.WriteString(w, line+"\n")
+	}))
+	defer node.Close()
+	stdout, stderr, code := runCLI(t, "export", "--match=a", "--consistency=local", "--url="+node.URL)
+	require.Zero(t, code, stderr)
+	require.Equal(t, line, stdout)
+	require.Equal(t, "warning: level local\n", stderr)
 }
 
 func TestExportFailsIfItIsCanceled(t *testing.T) {
