@@ -93,7 +93,8 @@ func TestVerifiedBatchRefusesAnotherHistory(t *testing.T) {
 	withIdleNodes(t, 1, storageFlags{retention: 15 * day}, func(w *world) {
 		scrapes := labels.FromStrings("__name__", "scrape_duration_seconds")
 		stored := hourly(12*time.Hour, time.Hour)
-		w.push(scrapes, stored)
+		_, err := w.importByAPI(apiclient.ImportOptions{}, w.blockOf(scrapes, stored))
+		require.NoError(w, err)
 		var shifted []sample
 		for _, x := range stored {
 			shifted = append(shifted, sample{x.t - 7, x.v})
@@ -104,7 +105,7 @@ func TestVerifiedBatchRefusesAnotherHistory(t *testing.T) {
 			require.ErrorContains(w, err, imports.ErrOtherHistory.Error())
 			w.requireSamples(scrapes, stored)
 		}
-		_, err := w.importByAPI(restore, w.blockOf(scrapes, stored), w.blockOf(refunds, hourly(40*day, 40*day-time.Hour)))
+		_, err = w.importByAPI(restore, w.blockOf(scrapes, stored), w.blockOf(refunds, hourly(40*day, 40*day-time.Hour)))
 		require.NoError(w, err, "equal samples are no conflict, and the caller applies the retention")
 	})
 }
