@@ -12,8 +12,8 @@
 // node monitors the retention, and imports the older samples if the retention is raised.
 //
 // A source that keeps failing is skipped and retried later (retry.go). While the cluster lacks
-// samples of a source, the state has their time range (missing.go), and the queries of all nodes
-// warn about them (warner.go).
+// samples of a source, the state has their time range (missing.go), and the readers of all nodes
+// learn of them as gaps (gaps.go).
 //
 // Blocks that are put into the directory of a running node are migrated in the same way (watch.go).
 // No source undoes a delete: the samples that match the cluster's deletes are left out, and so is a
@@ -96,6 +96,9 @@ type Migrator struct {
 
 	known    chan struct{}            // Closed once it is known whether there is anything to migrate.
 	progress atomic.Pointer[Progress] // Nil while nothing is being migrated.
+	// failing is set while a step keeps failing. Rules would wait for ever if its attempts counted as
+	// progress.
+	failing atomic.Bool
 
 	*runState // A pointer keeps Migrator comparable, as it is in released versions.
 }
@@ -111,7 +114,7 @@ type runState struct {
 	unsaved      bool // Whether state has changed since it was saved.
 
 	earlyHead      *Head // Options.Head, until it is used.
-	warner         *Warner
+	gaps           *gapFinder
 	watcher        *watcher
 	arrived        []string // Sources that have settled and await acceptArrivals.
 	releaseDeletes func()   // Nil unless the deletes are held.
@@ -127,7 +130,7 @@ func Start(o Options) *Migrator {
 		opts: o, logger: o.Logger, known: make(chan struct{}),
 		runState: &runState{
 			failed: map[string]bool{}, skipped: map[string]skip{}, earlyHead: o.Head,
-			warner: NewWarner(o.Cluster, o.FSM), watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
+			gaps: newGapFinder(o.Cluster, o.FSM), watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
 		},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to migrate the Prometheus data in the data directory.",
@@ -147,16 +150,18 @@ func Start(o Options) *Migrator {
 			return Progress{}, false
 		}
 		p := *running
-		p.Ticks = tracker.Status().Ticks
+		if !a.failing.Load() {
+			p.Ticks = tracker.Status().Ticks
+		}
 		return p, true
 	})
 	d := a.watcher.directory()
 	a.holdDeletes(!d.empty())
-	_, hasState := a.warner.recorded()[o.Cluster.ID()]
+	_, hasState := a.gaps.recorded()[o.Cluster.ID()]
 	if d.empty() {
 		close(a.known)
 	} else if !hasState {
-		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See Warner.Warnings.
+		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See gapFinder.find.
 	}
 	o.Cluster.Life.Go(func(ctx context.Context) { a.run(progress.With(ctx, tracker), d) })
 	o.Cluster.Life.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
@@ -203,7 +208,7 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 		d = mg.refresh(d)
 		mg.warnAboutMisplaced()
 		// The files may have been deleted while the node was down, which must end the warnings.
-		causesWarnings := len(mg.warner.recorded()[mg.opts.Cluster.ID()]) > 0
+		causesWarnings := len(mg.gaps.recorded()[mg.opts.Cluster.ID()]) > 0
 		if !active && (!d.empty() || causesWarnings) {
 			mg.begin(ctx, d)
 		}

@@ -27,10 +27,10 @@ var gapFormats = map[string]string{
 	reasonRetention: "the result may be incomplete, because the retention is too short for the Prometheus data on node %s; see its log",
 }
 
-// Warner finds the samples that the migration of any node has not imported. It reads the
+// gapFinder finds the samples that the migration of any node has not imported. It reads the
 // replicated state, so it also knows the migration of a node that is down. It is safe for
 // concurrent use.
-type Warner struct {
+type gapFinder struct {
 	cluster *cluster.Node
 	fsm     *fsm.FSM
 
@@ -51,22 +51,22 @@ type advance struct {
 
 // GapSource returns the gaps of all migrations in the cluster of n.
 func GapSource(n *cluster.Node, f *fsm.FSM) gaps.Source {
-	return gaps.Source{Kinds: gaps.Migration | gaps.Expired, Find: NewWarner(n, f).find}
+	return gaps.Source{Kinds: gaps.Migration | gaps.Expired, Find: newGapFinder(n, f).find}
 }
 
-func NewWarner(n *cluster.Node, f *fsm.FSM) *Warner {
-	return &Warner{cluster: n, fsm: f}
+func newGapFinder(n *cluster.Node, f *fsm.FSM) *gapFinder {
+	return &gapFinder{cluster: n, fsm: f}
 }
 
 // recorded returns the missing ranges of each node that has saved a state.
-func (g *Warner) recorded() map[string][]missingRange {
+func (g *gapFinder) recorded() map[string][]missingRange {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.refreshLocked()
 	return g.byNode
 }
 
-func (g *Warner) refreshLocked() {
+func (g *gapFinder) refreshLocked() {
 	if isOpen(g.outdated) {
 		return
 	}
@@ -92,7 +92,7 @@ func isOpen(c <-chan struct{}) bool {
 }
 
 // find implements gaps.Source.Find. It returns the gaps of all times.
-func (g *Warner) find(_, _ int64) (found []gaps.Gap) {
+func (g *gapFinder) find(_, _ int64) (found []gaps.Gap) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.refreshLocked()

@@ -28,7 +28,8 @@ var errPostponed = errors.New("skipped for now after repeated failures")
 
 // retry calls try until it succeeds, its error wraps imports.ErrRejected, or ctx is done.
 func (mg *Migrator) retry(ctx context.Context, name string, try func() error) error {
-	for {
+	defer mg.failing.Store(false)
+	for failures := 0; ; {
 		err := try()
 		switch {
 		case err == nil, errors.Is(err, imports.ErrRejected), errors.Is(err, errPostponed):
@@ -36,6 +37,8 @@ func (mg *Migrator) retry(ctx context.Context, name string, try func() error) er
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case !errors.Is(err, imports.ErrBusy):
+			failures++
+			mg.failing.Store(failures >= maxAttempts)
 			mg.failures.Inc()
 			mg.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
 		}
