@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -27,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
@@ -57,6 +59,8 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		return adminResult{}, err
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
+	// Before the index, because a gap ends only after its samples have been applied.
+	h.Gaps = gaps.Texts(a.cfg.Gaps.In(gaps.ForBackups, math.MinInt64, math.MaxInt64))
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms, h.LastDelete = a.cfg.FSM.Terms(), new(a.cfg.FSM.LastDelete())
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()

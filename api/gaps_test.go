@@ -72,6 +72,9 @@ func TestEveryReaderReportsGaps(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"m"}, values.GetValues())
 		require.Equal(t, want, values.GetWarnings())
+
+		backup := i.get("/api/v1/admin/tsdb/partitions").json(t)["data"].(map[string]any)
+		require.Equal(t, isGap, backup["gaps"] != nil)
 	}
 }
 

@@ -24,7 +24,7 @@ var stockTSDBStatus = regexp.MustCompile(`\n {4}/status/tsdb:(\n {5}.*)+`)
 const (
 	stockRule    = "\n                        description: Rule definition.\n"
 	heldProperty = `                        properties:
-                            held: {type: string, enum: [full], description: 'Set to full while the rule is paused, because it reads series from remote write or OTLP during or just after an outage.'}
+                            held: {type: string, enum: [full], description: 'Set to full while the rule is paused, because it reads series from remote write or OTLP during or just after an outage, or history that a migration has yet to import.'}
 `
 )
 
