@@ -27,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
@@ -42,7 +43,8 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 			defer a.recoverCall(info.FullMethod, &err)
 			call, ok := stream.Context().Value(queryCallKey{}).(queryCall)
-			if ok {
+			// Thanos pauses a stream of series while it waits for other stores.
+			if ok && info.FullMethod != storepb.Store_Series_FullMethodName {
 				stream = guardedStream{stream, call.disconnect}
 			}
 			err = next(srv, stream)
@@ -86,6 +88,39 @@ func (s guardedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
+// abortGrace is the time in which a client that keeps reading gets the status of its aborted read.
+const abortGrace = 100 * time.Millisecond
+
+// readStream is the response of a read. It reports the waits for the client to the read.
+type readStream[M any] struct {
+	grpc.ServerStreamingServer[M]
+	read *querylimit.Read
+}
+
+// newReadStream returns out as the response of the read in ctx. Until stop is called, an abort of
+// the read disconnects the client, because nothing else ends a blocked Send.
+func newReadStream[M any](ctx context.Context, out grpc.ServerStreamingServer[M]) (_ grpc.ServerStreamingServer[M], stop func()) {
+	call := ctx.Value(queryCallKey{}).(queryCall)
+	stopped := make(chan struct{})
+	stopWatching := context.AfterFunc(ctx, func() {
+		select {
+		case <-stopped:
+		case <-time.After(abortGrace):
+			call.disconnect()
+		}
+	})
+	return readStream[M]{out, querylimit.FromContext(ctx)}, func() {
+		stopWatching()
+		close(stopped)
+	}
+}
+
+func (s readStream[M]) Send(m *M) error {
+	s.read.BeginWrite()
+	defer s.read.EndWrite()
+	return s.ServerStreamingServer.Send(m)
+}
+
 // recoverCall is the gRPC equivalent of recoverPanics. It is needed because gRPC runs handlers on
 // separate goroutines.
 func (a *API) recoverCall(method string, err *error) {
@@ -103,7 +138,7 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, web.SenderOf(r))))
 	}
-	calls := a.metrics.instrument("/prometheus.Admin", serve)
+	calls := a.metrics.instrument("/prometheus.Admin", withQueryCall(serve))
 	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))
 	lists := withQueryCall(serve) // The metrics count these calls under their routes in /api/v1.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

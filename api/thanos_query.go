@@ -185,15 +185,15 @@ func (s queryServer) serve(
 	if t := expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
 	}
-	response := queryResponse{out: out, batchSize: r.GetResponseBatchSize()}
-	response.postponed = view.Postpone(expr)
+	postponed := view.Postpone(expr)
 	result := qry.Exec(query.WithCacheable(ctx))
 	if result.Err != nil {
 		return queryStatus(result.Err, codes.Aborted)
 	}
 	// The result's memory stays reserved while it is sent, so a slow client must not delay an abort.
-	stop := context.AfterFunc(ctx, call.disconnect)
+	out, stop := newReadStream(ctx, out)
 	defer stop()
+	response := queryResponse{out: out, batchSize: r.GetResponseBatchSize(), postponed: postponed}
 	return response.sendResult(qry, result)
 }
 

@@ -64,7 +64,10 @@ func (s *storeServer) beginRead(
 		}
 	}
 	recorded.SetQueued(true)
-	if err := s.gate.Start(ctx); err != nil {
+	dequeue := read.QueueBehind(storepb.Store_Series_FullMethodName)
+	err = s.gate.Start(ctx)
+	dequeue()
+	if err != nil {
 		err = cmp.Or(admissionStatus(read.Err()), status.FromContextError(err).Err())
 		end(&err)
 		return nil, nil, err
@@ -186,6 +189,8 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
 	querylimit.TaskFromContext(ctx).Release() // The client may be slow.
+	out, stop := newReadStream(ctx, out)
+	defer stop()
 	for _, warning := range warnings {
 		if err := out.Send(&storepb.SeriesResponse{Warning: warning}); err != nil {
 			return err
@@ -299,7 +304,7 @@ func (s *storeServer) labels(
 	if !canMatch {
 		return nil, nil, nil
 	}
-	q, warnings, err := s.open(mint, maxt)
+	q, warnings, err := s.open(s.labelStart(mint), maxt)
 	if err != nil {
 		return nil, nil, err
 	}

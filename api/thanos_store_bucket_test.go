@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -71,7 +72,7 @@ func TestStoreAPILabelsIncludeBucket(t *testing.T) {
 	}
 	require.Equal(t, []string{"archived", "recent"}, metrics(0, 0))
 	require.Equal(t, []string{"archived"}, metrics(0, 1))
-	require.Equal(t, []string{"recent"}, metrics(uploaded.Cutoff, 0))
+	require.Equal(t, []string{"recent"}, metrics(uploaded.Cutoff+(5*time.Minute).Milliseconds(), 0))
 
 	_, err = connect(objstore.NewInMemBucket()).LabelNames(ctx, &storepb.LabelNamesRequest{End: math.MaxInt64})
 	require.Error(t, err, "an unreadable block must not give a partial result")

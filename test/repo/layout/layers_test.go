@@ -26,7 +26,7 @@ type tier struct {
 // tiers must list every package outside test/.
 var tiers = []tier{
 	{0, []string{
-		"internal/durable internal/failpoint internal/fileutil internal/logging internal/progress",
+		"internal/durable internal/failpoint internal/fileutil internal/logging internal/panics internal/progress",
 		"internal/libmetrics internal/prompatch internal/redact internal/timeutil",
 		"internal/memory internal/textfile",
 	}},
