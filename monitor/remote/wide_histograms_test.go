@@ -25,6 +25,7 @@ func TestQueueHoldsFewWideHistograms(t *testing.T) {
 	to.setStatus(http.StatusServiceUnavailable)
 	s := newSolo(t, to.conf(t, "send_native_histograms: true"))
 	s.awaitPositions(1)
+	s.resign() // A feed without a backlog drains its queue anyway.
 	ls := labels.FromStrings("__name__", "h")
 	var want []string
 	for at := range int64(count) {
@@ -40,8 +41,8 @@ func TestQueueHoldsFewWideHistograms(t *testing.T) {
 		require.NoError(t, err)
 		want = append(want, fmt.Sprintf("%s %d histogram 0", ls, 1000+at))
 	}
-	attempts := to.attempts()
-	require.Eventually(t, func() bool { return to.attempts() > attempts+3 }, testnode.Timeout, 5*time.Millisecond)
+	s.lead()
+	require.Eventually(t, func() bool { return to.attempts() > 10 }, testnode.Timeout, 5*time.Millisecond)
 	pending := s.metric("prometheus_remote_storage_histograms_pending")
 	require.Positive(t, pending)
 	require.LessOrEqual(t, pending*buckets*8, float64(maxExcessBytes))
