@@ -435,6 +435,7 @@
                                                 position: {type: string, description: Hash of the key under which the node records the position of the endpoint.}
                                                 timeout_ns: {type: integer, description: The remote_timeout of the endpoint.}
                                                 relabeling: {type: string, description: Hash of the write_relabel_configs of the endpoint.}
+                                                loaded_at: {type: string, format: date-time, description: When the node first loaded the endpoint. A new endpoint gets the samples from then on.}
                                                 kept: {type: boolean, description: Set for an agreed endpoint that the node has kept from before a reload. It is listed only while endpoints are probed.}
                                                 in_doubt: {type: boolean, description: Set while the node asks all nodes to probe their endpoints.}
                                                 probe: {type: string, description: "Outcome of the node's latest empty request: passed, rejected or failed. Absent unless an endpoint is in doubt."}
