@@ -4,8 +4,9 @@
 package api
 
 // A load balancer's fallback and the last pod answer from the local state, although the client has
-// not asked for that. In an outage, that state has no new samples of received series. Programs ignore
-// the warning, and an autoscaler takes an empty result for zero, so their reads of such series fail.
+// not asked for that. In an outage, that state has no new samples of received series. Programs
+// ignore the warning, and an autoscaler takes an empty result for zero, so their reads of such
+// series fail.
 
 import (
 	"cmp"
@@ -24,8 +25,8 @@ import (
 // headerShowsWarnings marks the requests of the web UI, which shows the warnings to a person.
 const headerShowsWarnings = "X-Deucalion-Shows-Warnings"
 
-// ignoresWarnings reports whether a program may act on the response to r without seeing its warnings.
-// Range queries and lookups of labels serve graphs and lists.
+// ignoresWarnings reports whether a program may act on the response to r without seeing its
+// warnings. Range queries and lookups of labels serve graphs and lists.
 func ignoresWarnings(r *http.Request, canWarn bool) bool {
 	isInstantQuery := r.URL.Path == "/query" // The prefix has been stripped.
 	return !canWarn || isInstantQuery && r.Header.Get(headerShowsWarnings) == ""
@@ -38,9 +39,11 @@ func withFallback(ctx context.Context) context.Context {
 	return context.WithValue(ctx, fallbackKey{}, true)
 }
 
-// isImposed reports whether a fallback has chosen the level of r, instead of the client or the operator.
+// isImposed reports whether a fallback has chosen the level of r, instead of the client or the
+// operator.
 func (a *API) isImposed(r *http.Request, level ConsistencyLevel) bool {
-	// A balancer that sets headerFallback also sets headerConsistency, so its client's value is unknown.
+	// A balancer that sets headerFallback also sets headerConsistency, so its client's value is
+	// unknown.
 	hasOwnHeader := r.Header.Get(headerConsistency) != "" && r.Header.Get(headerFallback) == ""
 	clientChose := hasOwnHeader || form(r).Get(paramConsistency) != ""
 	return level == Local && a.cfg.Reads.Level != Local && !clientChose
@@ -61,12 +64,14 @@ func (e missedError) Error() string {
 }
 
 // Unwrap gives the error the status 503, in this package's handlers and in Prometheus's. It has no
-// Retry-After, because a load balancer would try all nodes, and then respond with a status of its own.
+// Retry-After, because a load balancer would try all nodes, and then respond with a status of its
+// own.
 func (missedError) Unwrap() error {
 	return apiError{error: promql.ErrQueryTimeout("waiting for a quorum"), code: http.StatusServiceUnavailable}
 }
 
-// findMissed returns a missedError if a selector depends on samples up to maxt that this node has missed.
+// findMissed returns a missedError if a selector depends on samples up to maxt that this node has
+// missed.
 func (a *API) findMissed(ctx context.Context, selector labels.Selector, maxt int64) error {
 	missed, err := a.cfg.Ruler.MissesReceived(ctx, selector, maxt)
 	if missed {
@@ -84,7 +89,8 @@ func (a *API) guardSources() {
 	c.Recent = fallbackQueryable{c.Gaps.Refuse(gaps.ForPrograms, c.Recent), a}
 }
 
-// fallbackQueryable fails each Select with a context from withFallback that depends on missed samples.
+// fallbackQueryable fails each Select with a context from withFallback that depends on missed
+// samples.
 type fallbackQueryable struct {
 	source storage.SampleAndChunkQueryable
 	api    *API

@@ -213,8 +213,8 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	return nil
 }
 
-// open returns a querier for a closed range, and the warnings about its gaps. Thanos Query turns those
-// into errors unless it allows partial responses.
+// open returns a querier for a closed range, and the warnings about its gaps. Thanos Query turns
+// those into errors unless it allows partial responses.
 func (s *storeServer) open(mint, maxt int64) (_ storage.ChunkQuerier, warnings []string, _ error) {
 	source := s.cfg.Budget.Charge(s.withGaps, querylimit.StoreAPIFootprint)
 	q, found, err := gaps.Open(s.cfg.Gaps, gaps.ForPrograms, mint, maxt, source.ChunkQuerier)

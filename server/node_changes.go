@@ -51,7 +51,8 @@ type SampleChanges struct {
 // remote_read endpoints.
 func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
 	otherSources := func(mint, maxt int64) bool {
-		// A cached result would keep its warnings. Only those about the bucket end with a recorded change.
+		// A cached result would keep its warnings. Only those about the bucket end with a recorded
+		// change.
 		hasGap := len(l.Gaps.In(gaps.Migration|gaps.Expired, mint, maxt)) > 0
 		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || hasGap
 	}

@@ -42,8 +42,8 @@ func (i *Island) HasUnmerged(mint, maxt int64) bool {
 	return i.active.Load() != nil || i.currentGap().overlaps(mint, maxt)
 }
 
-// GapSource returns the gap of island mode, and those of the outages that former islands have yet to
-// merge. It omits a node that was only cut off or has not returned. See unmerged.optional.
+// GapSource returns the gap of island mode, and those of the outages that former islands have yet
+// to merge. It omits a node that was only cut off or has not returned. See unmerged.optional.
 func (i *Island) GapSource() gaps.Source {
 	find := func(_, _ int64) (found []gaps.Gap) {
 		notice := i.Notice()

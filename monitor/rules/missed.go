@@ -19,8 +19,9 @@ import (
 // MissesReceived reports whether a selector depends on samples up to maxt that senders cannot have
 // delivered to this node. It is only meaningful while the node is not up to date.
 //
-// That is the case for pushed series and, on an island, for the results of the rules that read them.
-// As for held rules, a series counts if it had a sample within seriesLifetime before the outage.
+// That is the case for pushed series and, on an island, for the results of the rules that read
+// them. As for held rules, a series counts if it had a sample within seriesLifetime before the
+// outage.
 func (r *Ruler) MissesReceived(ctx context.Context, selector labels.Selector, maxt int64) (_ bool, err error) {
 	record, _, _ := outageRecord.Get(r.opts.State) // monitor/island reports the error.
 	if maxt < record.Alive.UnixMilli() {

@@ -150,7 +150,8 @@ func (c skippingController) SplitGroupIntoBatches(ctx context.Context, g *rules.
 	return split
 }
 
-// listPaused returns the rules that were paused or have waited in their latest evaluation. t may be nil.
+// listPaused returns the rules that were paused or have waited in their latest evaluation. t may be
+// nil.
 func (t *term) listPaused() map[rulestore.HeldRule]rulestore.Hold {
 	if t == nil {
 		return nil

@@ -88,8 +88,8 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 }
 
 // mayRenew reports whether an evaluation renews the alerts of held rules. A leader does so only for
-// the waiting rules. An island does not if a leader elsewhere may have resolved the alerts, nor once
-// they have expired, because they would page again without evidence.
+// the waiting rules. An island does not if a leader elsewhere may have resolved the alerts, nor
+// once they have expired, because they would page again without evidence.
 func (t *term) mayRenew(e *evaluation) bool {
 	hasWaiting := len(e.waiting) > 0
 	if !t.IslandMode || !hasWaiting && e.readers == nil {
@@ -99,8 +99,8 @@ func (t *term) mayRenew(e *evaluation) bool {
 	return !hasExpired && !t.ruler.cluster.MayHaveLeader()
 }
 
-// renewHeld resends the firing alerts that are waiting, or on an island paused or undecided, so that
-// Alertmanager does not report them as resolved.
+// renewHeld resends the firing alerts that are waiting, or on an island paused or undecided, so
+// that Alertmanager does not report them as resolved.
 func (t *term) renewHeld(ctx context.Context, e *evaluation) {
 	if !t.mayRenew(e) {
 		return

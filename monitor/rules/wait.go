@@ -22,8 +22,9 @@ import (
 // does a rule that reads the results of a waiting recording rule. A waiting rule is not evaluated,
 // and its firing alerts are renewed (send.go). A gap that has stopped closing delays no rule.
 
-// resumeTime is how long after the last closing gap a rule may wait for the first new results of its
-// inputs. It ends the wait for a group with a long interval, and that of rules which read each other.
+// resumeTime is how long after the last closing gap a rule may wait for the first new results of
+// its inputs. It ends the wait for a group with a long interval, and that of rules which read each
+// other.
 const resumeTime = 5 * time.Minute
 
 // waitingRules has the rules of a group that have waited in an evaluation.
@@ -67,8 +68,8 @@ func (t *term) awaitGaps(ctx context.Context, e *evaluation) {
 	}
 }
 
-// finishWaits publishes e.waiting. It must follow the commit, so that a rule of another group resumes
-// only when it can read the new results.
+// finishWaits publishes e.waiting. It must follow the commit, so that a rule of another group
+// resumes only when it can read the new results.
 func (t *term) finishWaits(e *evaluation) {
 	g := e.state.group
 	var current *waitingRules
@@ -136,8 +137,8 @@ func (w *waitSearch) readsGap(rule rules.Rule, at time.Time) bool {
 	return slices.ContainsFunc(w.closing, func(g gaps.Gap) bool { return g.Overlaps(mint, maxt) })
 }
 
-// recordedInputsOf returns the recording rules whose results a rule selects by their name. A rule that
-// reads ALERTS or all series of a job must not wait, because most of its input is complete.
+// recordedInputsOf returns the recording rules whose results a rule selects by their name. A rule
+// that reads ALERTS or all series of a job must not wait, because most of its input is complete.
 func (w *waitSearch) recordedInputsOf(rule rules.Rule) (inputs []rules.Rule) {
 	isName := func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel }
 	for _, selector := range selectorsOf(rule.Query()) {

@@ -21,9 +21,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
-// Prometheus restores only the alerts that the first evaluation after a start has found. A rule that
-// waits for the migration has no evaluation, so this file takes its alerts from the migrated series
-// ALERTS_FOR_STATE. They would otherwise expire in Alertmanager, and page again after the migration.
+// Prometheus restores only the alerts that the first evaluation after a start has found. A rule
+// that waits for the migration has no evaluation, so this file takes its alerts from the migrated
+// series ALERTS_FOR_STATE. They would otherwise expire in Alertmanager, and page again after the
+// migration.
 
 // adoptMigratedAlerts continues the alerts of the migrated server, if the rule is an alerting rule
 // that the cluster has never evaluated.
@@ -66,8 +67,8 @@ func (t *term) adoptAlertsOf(ctx context.Context, e *evaluation, rule alertingRu
 	})
 }
 
-// readMigratedAlerts returns the alerts of a rule whose series ALERTS_FOR_STATE have not ended. They
-// have no annotations, and their value is unknown.
+// readMigratedAlerts returns the alerts of a rule whose series ALERTS_FOR_STATE have not ended.
+// They have no annotations, and their value is unknown.
 func (t *term) readMigratedAlerts(ctx context.Context, e *evaluation, rule *rules.AlertingRule) (alerts []*rules.Alert, err error) {
 	at := e.slot.Add(-e.state.group.QueryOffset())
 	q, err := t.ruler.opts.LocalSource.Querier(at.Add(-t.ruler.opts.OutageTolerance).UnixMilli(), at.UnixMilli())

@@ -14,8 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
-// migrate gives the ruler a gap that ends a day ago, and returns a function that changes the gap. It
-// must precede the first evaluation.
+// migrate gives the ruler a gap that ends a day ago, and returns a function that changes the gap.
+// It must precede the first evaluation.
 func (h *outageHarness) migrate() (change func(age time.Duration, closing bool)) {
 	var gap atomic.Pointer[gaps.Gap]
 	change = func(age time.Duration, closing bool) {

@@ -6,11 +6,11 @@
 //
 // The packages that know of gaps each provide a Source, and package server joins those in one List.
 // A reader never asks a source directly, so it cannot overlook a kind of gap. The sets ForQueries,
-// ForPrograms, ForBackups and ForChanges say which gaps concern which reader. A rule waits for a gap
-// that is Closing, and ignores the others.
+// ForPrograms, ForBackups and ForChanges say which gaps concern which reader. A rule waits for a
+// gap that is Closing, and ignores the others.
 //
-// A failure that shows only during a read, such as an unreachable bucket or former island, is not in
-// the list. The querier that meets it returns the warning or the error.
+// A failure that shows only during a read, such as an unreachable bucket or former island, is not
+// in the list. The querier that meets it returns the warning or the error.
 package gaps
 
 import (
@@ -31,7 +31,8 @@ const (
 	// Downsampled means that object storage has only downsampled blocks, which the cluster never
 	// reads or changes.
 	Downsampled
-	// Expired means that the retention has kept a migration from importing samples, perhaps on purpose.
+	// Expired means that the retention has kept a migration from importing samples, perhaps on
+	// purpose.
 	Expired
 	// Inherited means that the deletes of an earlier cluster hide samples, and are not confirmed.
 	Inherited
@@ -111,8 +112,8 @@ func (l *List) Closing() []Gap {
 	return slices.DeleteFunc(all, func(g Gap) bool { return !g.Closing })
 }
 
-// Open calls open for the closed range [mint, maxt], and also returns the gaps of the given kinds in
-// the querier that it has opened.
+// Open calls open for the closed range [mint, maxt], and also returns the gaps of the given kinds
+// in the querier that it has opened.
 func Open[Q any](l *List, kinds Kind, mint, maxt int64, open func(mint, maxt int64) (Q, error)) (Q, []Gap, error) {
 	// A gap that closes during the call is in the list only before it, and a new one only after it.
 	found := l.In(kinds, mint, maxt)

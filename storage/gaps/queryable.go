@@ -17,7 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// Warn returns source with a warning for each gap of ForQueries in the results of its sample queriers.
+// Warn returns source with a warning for each gap of ForQueries in the results of its sample
+// queriers.
 func (l *List) Warn(source storage.SampleAndChunkQueryable) storage.SampleAndChunkQueryable {
 	return warningQueryable{source, l}
 }
@@ -66,8 +67,8 @@ func (s refusingQueryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier,
 	return refusingChunkQuerier{refusal{found[0]}}, q.Close()
 }
 
-// refusal is a storage.LabelQuerier whose calls fail. Only a call has the context of the read, through
-// which the error gets its HTTP status.
+// refusal is a storage.LabelQuerier whose calls fail. Only a call has the context of the read,
+// through which the error gets its HTTP status.
 type refusal struct{ gap Gap }
 
 func (r refusal) abort(ctx context.Context) error {

@@ -90,7 +90,8 @@ func TestMigrationMovesOn(t *testing.T) {
 	})
 }
 
-// The upload of the older block takes ten minutes. Rules wait for it only while its node is working.
+// The upload of the older block takes ten minutes. Rules wait for it only while its node is
+// working.
 func TestRulesWaitForMigration(t *testing.T) {
 	const ruleFile = `groups: [{name: g, interval: 5s, rules: [
   {record: "orders:6d", expr: "count_over_time(orders[6d])"}, {record: "orders:6h", expr: "count_over_time(orders[6h])"}]}]`

@@ -36,8 +36,8 @@ export function HeldNotice({ rules }: { rules: Rule[] }) {
   if (!n) return null;
   return (
     <Notice tone="warn" title={`${f.count(n)} ${n === 1 ? 'rule is' : 'rules are'} paused`}>
-      Their input is incomplete, so they are not evaluated. Rules on series from remote write or OTLP resume 30 seconds after an outage. Rules on the history of a
-      Prometheus server resume when the migration has imported it.
+      Their input is incomplete, so they are not evaluated. Rules on series from remote write or OTLP resume 30 seconds after an outage. Rules on the history of
+      a Prometheus server resume when the migration has imported it.
     </Notice>
   );
 }
