@@ -51,6 +51,7 @@ var openedBy = map[string]func(*testing.T){
 	graceRelease:             TestGracePeriod,
 	histogramsRelease:        TestRecordedHistograms,
 	historyRelease:           TestRecordedHistory,
+	incompleteRelease:        TestRecordedIncompleteBackup,
 	jobsRelease:              TestRecordedJobs,
 	laggingRelease:           TestRecordedLaggingNodes,
 	lineageRelease:           TestLineage,
@@ -59,6 +60,7 @@ var openedBy = map[string]func(*testing.T){
 	pushedRelease:            TestPushedSeries,
 	receiverReleases + "*":   TestRecordedReceiver,
 	removalsRelease:          TestRemovals,
+	requirementsRelease:      TestRecordedRequirements,
 	undoRelease:              TestUndoWindow,
 	unfinishedRelease:        TestRecordedUnfinishedBackup,
 

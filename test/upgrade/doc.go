@@ -70,6 +70,9 @@
 // testdata/v0.8-level21/definitions holds series that were defined before their samples, and a request
 // that spans three hours. TestMakeDefinitions recorded it.
 //
+// testdata/v0.9-gaps holds a node with required features and a widened out-of-order window, and an
+// incomplete backup. Their recorders are in record_gaps_test.go.
+//
 // TestSurface compares this version with the surface.json of the last release, which lists its
 // flags, commands, routes, metrics, alerts and JSON fields.
 //

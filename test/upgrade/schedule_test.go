@@ -23,9 +23,7 @@ const scheduleRelease = "testdata/v0.6-level19/schedule"
 // scheduleFlags returns the flags of a node with roles, whose next backup is never due.
 func scheduleFlags(t *testing.T) []string {
 	t.Helper()
-	roles := filepath.Join(t.TempDir(), "roles.yml")
-	require.NoError(t, os.WriteFile(roles, []byte("anonymous: [admin]\n"), 0o600))
-	return []string{"--backup.interval=100y", "--web.roles.file=" + roles}
+	return []string{"--backup.interval=100y", rolesFlag(t)}
 }
 
 // backupTimes returns when the node's schedule and the last backup began.
