@@ -54,7 +54,8 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 		return p, err
 	}
 	p.catalog, p.disjoint = c, c.First <= c.Cutoff
-	if from, to := replicaRange(c.Blocks, p.mint, p.maxt); from <= to {
+	from, to := replicaRange(c.Blocks, p.mint, p.maxt)
+	if from <= to {
 		p.dedup = needsDedup(c.Blocks, from, to, s.localStart(c))
 	}
 	mixed := mixedBlocks(c, p.mint, p.maxt)

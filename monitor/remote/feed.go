@@ -238,7 +238,8 @@ func (f *feed) fillQueue(ctx context.Context) {
 			f.advance(ctx)
 		}
 		if time.Since(lastPrune) >= pruneInterval {
-			if remaining := reader.Forget(f.enqueued.index); remaining != nil {
+			remaining := reader.Forget(f.enqueued.index)
+			if remaining != nil {
 				f.queue.pruneSeries(remaining)
 				f.newest = f.newest.only(remaining)
 			}

@@ -28,7 +28,8 @@ func (r *Ruler) MissesReceived(ctx context.Context, selector labels.Selector, ma
 		return false, nil
 	}
 	var readers *pushedReaders
-	if t := r.current.Load(); t != nil {
+	t := r.current.Load()
+	if t != nil {
 		readers, _ = t.recentReaders()
 	}
 	if readers == nil && !r.opts.Pushes.HasPushedSeries() {

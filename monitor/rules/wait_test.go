@@ -29,7 +29,8 @@ func (h *outageHarness) migrate() (change func(age time.Duration, closing bool))
 }
 
 func TestRulesWaitOnlyForTheirRange(t *testing.T) {
-	groups := []string{`
+	groups := []string{
+		`
 		{alert: NoBackup, expr: 'absent_over_time(backup_done[8d])'},
 		{record: "orders:2d", expr: 'sum_over_time(orders[2d])'},
 		{record: shifted, expr: 'orders offset 25h'},
