@@ -43,9 +43,9 @@ jobs:
       volumes: [/var/tmp]
     timeout-minutes: 120 # A group has 20 minutes, after the installation and a build without a cache.
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
       - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO, Traefik and Kubernetes from conda-forge.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -57,8 +57,8 @@ jobs:
       options: --privileged --init # The fault injection suite creates network namespaces.
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6 # "make deps" checks for it.
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7 # "make deps" checks for it.
         with: {node-version: 26}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make deps explore

@@ -11,7 +11,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - run: make check-tag TAG="$GITHUB_REF_NAME"
   ci:
@@ -23,9 +23,9 @@ jobs:
     container: golang:1.27-trixie
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with: {node-version: 26, package-manager-cache: false}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The names of images must be in lower case.
@@ -40,7 +40,7 @@ jobs:
     timeout-minutes: 30
     permissions: {contents: write, packages: write}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/download-artifact@v8
         with: {name: dist, path: dist}

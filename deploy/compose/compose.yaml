@@ -147,14 +147,14 @@ services:
     ports: ["${DEUCALION_BIND:-127.0.0.1}:9090:9090", "${DEUCALION_BIND:-127.0.0.1}:8404:8404"]
 
   node-exporter:
-    image: prom/node-exporter:v1.8.2
+    image: prom/node-exporter:v1.13.1
     command: [--path.rootfs=/host]
     restart: unless-stopped
     volumes: ["/:/host:ro"] # Docker Desktop and WSL reject the option rslave
     networks: [client]
 
   alertmanager:
-    image: prom/alertmanager:v0.27.0
+    image: prom/alertmanager:v0.35.1
     command: [--config.file=/etc/alertmanager/alertmanager.yml, --storage.path=/alertmanager, "--web.external-url=http://localhost:9094/"]
     restart: unless-stopped
     volumes: ["alertmanager:/alertmanager", "./alertmanager:/etc/alertmanager:ro"]
