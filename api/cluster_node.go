@@ -190,6 +190,7 @@ type (
 		Position    string        `json:"position"`
 		Timeout     time.Duration `json:"timeout_ns"`
 		Relabeling  string        `json:"relabeling,omitempty"`
+		LoadedAt    time.Time     `json:"loaded_at,omitzero"`
 		Kept        bool          `json:"kept,omitempty"`
 		InDoubt     bool          `json:"in_doubt,omitempty"`
 		Probe       string        `json:"probe,omitempty"`
