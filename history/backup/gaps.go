@@ -57,7 +57,7 @@ const maxNamedBlocks = 10
 
 // String describes the gap in one line.
 func (g Gap) String() string {
-	if g.MinTime == 0 && g.MaxTime == 0 {
+	if g.MinTime == 0 && g.MaxTime == 0 && len(g.Blocks) == 0 && g.Cause != "" { // It has no time range.
 		return g.Cause
 	}
 	text := fmt.Sprintf("samples from %s to %s", timeutil.FormatMillis(g.MinTime), timeutil.FormatMillis(g.MaxTime))
