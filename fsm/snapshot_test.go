@@ -404,6 +404,7 @@ func stateText(t *testing.T, f *FSM) string {
 		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requestIDs.order)
 	// Older versions do not have these fields.
 	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1)
+	settings = strings.Replace(settings, " WindowWidenedFrom:0s", "", 1)
 	fmt.Fprintf(&sb, "settings %s\n", settings)
 	all, _ := tab.Copy().List()
 	for _, s := range all {
