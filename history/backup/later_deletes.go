@@ -50,7 +50,7 @@ func (s *restoreSource) findLaterDeletes(ctx context.Context) error {
 // may have forgotten one, as it does in order to erase a value.
 func (s *restoreSource) addDeletesOfTarget(ctx context.Context) error {
 	b, state := s.backup, s.target.state
-	position := &bucket.Origin{Cluster: state.ClusterID, Index: state.Index, Terms: state.Terms}
+	position := s.target.position()
 	since, isSource := b.sharedWith(position)
 	h, err := s.target.node.readHistory(ctx, url.Values{
 		"deletes": {"true"}, "since": {strconv.FormatUint(since, 10)}, "partitions": {"false"}, "start": {"0"}, "end": {"0"},
@@ -73,6 +73,11 @@ func (s *restoreSource) addDeletesOfTarget(ctx context.Context) error {
 	}
 	s.addDeletesAt(position, deletes)
 	return nil
+}
+
+// position returns the end of the target's log.
+func (t *restoreTarget) position() *bucket.Origin {
+	return &bucket.Origin{Cluster: t.state.ClusterID, Index: t.state.Index, Terms: t.state.Terms}
 }
 
 // masksAreComplete reports whether the catalog of the source cluster, whose state is h, must still have
@@ -200,7 +205,13 @@ func (s *restoreSource) addDeletesOfNewerBackups(ctx context.Context) error {
 	}
 	for _, listed := range l.Backups {
 		isNewer := listed.follows(s.backup) && !s.backup.follows(listed)
-		if !isNewer || !listed.Retention.Bucket {
+		if !isNewer {
+			continue
+		}
+		if !listed.Retention.Bucket {
+			if err := s.checkUnlistedDeletes(listed); err != nil {
+				return err
+			}
 			continue
 		}
 		newer, err := readManifest(ctx, s.repo.objects, listed.Name()) // List omits the deletes.
@@ -216,6 +227,16 @@ func (s *restoreSource) addDeletesOfNewerBackups(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkUnlistedDeletes fails if a newer backup proves a later delete that the target cannot know.
+func (s *restoreSource) checkUnlistedDeletes(newer *Backup) error {
+	knownToTarget, _ := newer.sharedWith(s.target.position())
+	if newer.LastDelete <= max(s.backup.Index, knownToTarget) {
+		return nil
+	}
+	return fmt.Errorf("%w: samples were deleted between this backup and backup %s, "+
+		"so the restore could bring them back; choose a newer backup, or %s", errRefused, newer.Name(), orIgnoreDeletes)
 }
 
 // findInheritedDeletes adds the deletes that the target has inherited from its bucket, which this

@@ -189,6 +189,24 @@ func TestRestoreRefusesIfLaterDeletesAreUnknown(t *testing.T) {
 	}
 }
 
+// Without a bucket, a newer backup proves a delete, but does not say what was deleted.
+func TestRestoreRefusesIfNewerBackupFollowsDelete(t *testing.T) {
+	all := samples{"erased": {1}}
+	for lastDelete, isLater := range map[uint64]bool{90: false, 120: true} {
+		s := newSource(t, all)
+		older := s.backUp(s.bucket)
+		s.Index = 200
+		s.LastDelete = &lastDelete
+		s.backUp(s.bucket)
+		target := newCluster(t, "new", "eu")
+		if isLater {
+			require.ErrorContains(t, target.restore(s.bucket, Restore{Name: older.Name()}), "--ignore-later-deletes")
+			require.Zero(t, target.imports)
+		}
+		s.requireRestoredInto(target, all, Restore{Name: older.Name(), IgnoreLaterDeletes: isLater})
+	}
+}
+
 func TestResumedRestoreNamesAndUndoesLaterDeletes(t *testing.T) {
 	lowerLimit(t, &importLimit, BatchSize{Count: 1, Bytes: imports.BatchBytes})
 	s, target := newSource(t, samples{"erased": {1}, "kept": {2}}, samples{"kept": {121}}), newCluster(t, "new", "eu")

@@ -76,6 +76,9 @@ type Backup struct {
 	Preliminary bool `json:"preliminary,omitempty"`
 	// Gaps say which samples the cluster knew that it lacked. See incomplete.go.
 	Gaps []string `json:"gaps,omitempty"`
+	// LastDelete is the log index of the cluster's latest delete. Without a bucket, the manifest has no
+	// selectors, because they could hold a value that is being erased.
+	LastDelete uint64 `json:"last_delete,omitempty"`
 	// Copied has a fingerprint of the long-term storage that went into a block, by its MinTime.
 	Copied map[int64]string `json:"copied,omitempty"`
 

@@ -165,6 +165,7 @@ func (t *backupRun) readCluster(ctx context.Context) error {
 	t.backup.LongTerm, t.backup.RetentionPolicy, t.backup.RuleGroups = h.LongTerm, h.RetentionPolicy, h.RuleGroups
 	t.backup.Retention = h.Retention
 	t.backup.Gaps = gapsOf(h)
+	t.backup.LastDelete = *h.LastDelete
 	t.local = h.Partitions
 	t.backup.Config, err = t.node.readConfig(ctx)
 	return err
