@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
@@ -38,6 +39,12 @@ func ReceiversWarning(members []peers.Status) string {
 	for _, m := range members {
 		names := receiversField.Get(m).Or(nil)
 		if names == nil { // The node is unreachable or still starting.
+			continue
+		}
+		refusesWrites := slices.ContainsFunc(health.DegradedField.Get(m).Or(nil), func(c health.Condition) bool {
+			return c.Reason == health.MissingFeature
+		})
+		if refusesWrites { // Its status 503 makes senders retry.
 			continue
 		}
 		text := cmp.Or(strings.Join(names, " and "), "none")

@@ -25,4 +25,8 @@ func TestReceiversWarning(t *testing.T) {
 	require.Empty(t, api.ReceiversWarning([]peers.Status{both, member("b", `["otlp","v1"]`), starting}))
 	require.Contains(t, api.ReceiversWarning([]peers.Status{both, member("b", `["v1"]`), starting}), "(a: otlp and v1, b: v1)")
 	require.Contains(t, api.ReceiversWarning([]peers.Status{both, member("b", `[]`)}), "b: none")
+
+	refusing := member("b", `[]`)
+	refusing.Told["degraded"] = []byte(`[{"reason":"missing_feature"}]`)
+	require.Empty(t, api.ReceiversWarning([]peers.Status{both, refusing}))
 }
