@@ -5,6 +5,7 @@ package raftlog
 
 import (
 	"bytes"
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -33,4 +34,26 @@ func TestReleasePreallocated(t *testing.T) {
 	_, err = f.ReadAt(got, 0)
 	require.NoError(t, err)
 	require.Equal(t, 2*len(data), bytes.Count(got, data[:1]))
+}
+
+// A segment that ends early must not keep its space beside that of the next one.
+func TestEndedSegmentFreesItsSpace(t *testing.T) {
+	o := testOptions(t, t.TempDir(), WAL)
+	o.SegmentBytes = 16 << 20
+	s, err := Open(o)
+	require.NoError(t, err)
+	defer s.Close()
+	fillStores(t, s, 1)
+	if !s.tail.inPlace {
+		t.Skip("the file system may not support preallocation")
+	}
+	ended, err := os.Open(s.tail.file.Name())
+	require.NoError(t, err)
+	defer ended.Close()
+
+	s.EndSegment()
+	require.NoError(t, s.Log.StoreLog(newEntry(2)))
+	require.NoError(t, s.Log.StoreLog(newEntry(3)))
+	_, allocated, _ := inspectAllocation(ended)
+	require.InDelta(t, 2*aheadBytes, allocated, 64<<10)
 }

@@ -41,6 +41,7 @@ func (s *Stores) EraseTruncated() (err error) {
 type endingFiler struct {
 	types.SegmentFiler
 	requested *atomic.Bool
+	tail      *allocation
 }
 
 func (f endingFiler) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
@@ -55,12 +56,13 @@ func (f endingFiler) wrap(w types.SegmentWriter, err error) (types.SegmentWriter
 	if err != nil {
 		return nil, err
 	}
-	return endingSegment{w, f.requested}, nil
+	return endingSegment{w, f.requested, f.tail}, nil
 }
 
 type endingSegment struct {
 	types.SegmentWriter
 	requested *atomic.Bool
+	tail      *allocation
 }
 
 // Append seals the segment on request. raft-wal then starts the next one, as it does for a full
@@ -69,6 +71,9 @@ func (s endingSegment) Append(entries []types.LogEntry) error {
 	err := s.SegmentWriter.Append(entries)
 	if err == nil && s.requested.Swap(false) {
 		_, err = s.ForceSeal()
+		// A sealed segment stays until a snapshot covers it, so its unused space could keep the disk
+		// low. A failure costs only that space, whereas an error would stop the node.
+		_ = s.tail.release()
 	}
 	return err
 }

@@ -226,7 +226,7 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	defer files.opened.Store(true)
 	err = catchPanic(func() error {
 		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(logging.New(o.Logger, "raft-wal")),
-			wal.WithSegmentFiler(endingFiler{segment.NewFiler(path, files), &s.endSegment}))
+			wal.WithSegmentFiler(endingFiler{segment.NewFiler(path, files), &s.endSegment, &s.tail}))
 		if err != nil {
 			return err
 		}
