@@ -19,9 +19,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestRequirementsSurviveDowngrade checks that the previous release replays the records of the
+// TestUndoUpgradeKeepsRequirements checks that the previous release replays the records of the
 // required features, and keeps them in its snapshots.
-func TestRequirementsSurviveDowngrade(t *testing.T) {
+func TestUndoUpgradeKeepsRequirements(t *testing.T) {
 	previous := lastRelease(t)
 	n := harness.Prepare(t, local.ClusterOptions{Bin: previous, Nodes: 1, Flags: []string{"--config.file=" + os.DevNull}}).Nodes[0]
 	start(t, n)

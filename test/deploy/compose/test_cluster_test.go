@@ -126,7 +126,11 @@ func requireFlags(t *testing.T, s *shell) {
 func requireNoQuorum(t *testing.T, s *shell) {
 	t.Helper()
 	await(t, "a query with a warning", func(ctx context.Context) error {
-		_, err := s.try(ctx, get("query?query=queue_length")+" | grep 'no quorum'")
+		_, err := s.try(ctx, get("query?query=queue_length&consistency=local")+" | grep 'no quorum'")
+		return err
+	})
+	await(t, "the refusal of a query that does not ask for local", func(ctx context.Context) error {
+		_, err := s.try(ctx, "{ "+get("query?query=queue_length")+" || true; } | grep 'consistency=local'")
 		return err
 	})
 	// HAProxy drops a request that is in flight when it takes the last node out of rotation.
