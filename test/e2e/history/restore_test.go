@@ -98,7 +98,8 @@ func TestRestoreBeyondTheNodes(t *testing.T) {
 	})
 	require.NoError(t, n.Kill())
 	n = p.cluster(t, 1, flags...).Nodes[0]
-	require.Regexp(t, "180 samples; .* --ignore-later-deletes", runCommand(t, "restore", "--from="+backups, "--url="+n.Addr))
+	// The second delete covers three hours in the bucket, and four in the backup.
+	require.Regexp(t, "420 samples; .* --ignore-later-deletes", runCommand(t, "restore", "--from="+backups, "--url="+n.Addr))
 	runCommand(t, "restore", "--from="+backups, "--url="+n.Addr, "--ignore-later-deletes")
 	require.Empty(t, client.Diff(want, harness.ReadAll(t, n), 5))
 
