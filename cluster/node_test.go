@@ -203,6 +203,20 @@ func TestProposeAfterItsDeadline(t *testing.T) {
 	})
 }
 
+// A load balancer must notice that two nodes have crashed before it gives up the last one.
+func TestLastNodeStaysReadyBriefly(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, rest := leaderOf(t, startCluster(t, nil))
+		last := rest[0]
+		time.Sleep(30 * time.Second)
+		leader.crash()
+		rest[1].crash()
+		crashed := time.Now()
+		require.Eventually(t, func() bool { return last.Ready() != nil }, 30*time.Second, 10*time.Millisecond)
+		require.WithinRange(t, time.Now(), crashed.Add(time.Second), crashed.Add(1500*time.Millisecond))
+	})
+}
+
 // A node without a quorum becomes unready long before it exceeds MaxStaleness.
 func TestReadyNeedsQuorum(t *testing.T) {
 	simulate(t, func(t *sim) {

@@ -6,6 +6,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
@@ -19,12 +20,18 @@ var ErrLagging = errors.New("catching up")
 // removed node, the node is still a member, and can commit and read.
 var ErrDraining = fmt.Errorf("%w", ErrStopped)
 
+// crashGrace is how long a node stays ready after a crash has cost it the quorum. A load balancer
+// moves the waiting reads of an unready node to the other nodes, so it must first have noticed the
+// crash. The checks of the shipped HAProxy are at most this far apart.
+const crashGrace = time.Second
+
 // Ready returns nil if this node may serve requests. That requires all of the following:
 //
 //   - It has caught up at least once with a commit index that the leader had after this node
 //     started.
 //   - The cluster has a log format level at which it serves.
-//   - A quorum of the voters responds, and its Staleness is at most Config.MaxStaleness.
+//   - A quorum of the voters responds, or a voter has crashed within crashGrace.
+//   - Its Staleness is at most Config.MaxStaleness.
 //   - Its FSM is running, and its clock is correct.
 //   - It has enough free disk space, or no quorum of the other voters has.
 //   - It is not shutting down and has not been removed from the cluster.
@@ -95,7 +102,7 @@ func (n *Node) checkReady() error {
 		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
 	}
 	q := n.Roster.quorum()
-	if q.Lost() {
+	if q.Lost() && !n.voterJustCrashed() {
 		return errors.New(n.network.Explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
@@ -106,4 +113,10 @@ func (n *Node) checkReady() error {
 		return err
 	}
 	return n.Failover.LeaderPathErr()
+}
+
+func (n *Node) voterJustCrashed() bool {
+	return slices.ContainsFunc(n.raft.Voters(), func(id string) bool {
+		return time.Since(n.peers.CrashedAt(id)) < crashGrace
+	})
 }

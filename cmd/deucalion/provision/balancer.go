@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -83,6 +84,9 @@ func haproxyConfig(cluster record, prefix string) (string, error) {
 	return derive("haproxy.cfg",
 		edit{`(?s)# Load balancer for three nodes.*?\n#\n`, "# Load balancer for HAProxy 2.6 or newer. Variables in /etc/default/haproxy override presetenv.\n#\n"},
 		edit{`(?m)^global\n`, "global\n" + settings},
+		edit{`(?m)^.* srv_conn\(node[23]\).*\n`, ""},
+		edit{`(?m)^(.* srv_conn)\(node1\)(.*)\(0\)\n`, cluster.forEachNode("${1}(ID)${2}(POSITION)\n")},
+		edit{`nbsrv\(admin\) eq 3`, fmt.Sprintf("nbsrv(admin) eq %d", len(cluster.Nodes))},
 		edit{`(?m)^  server (fallback:)?node[23] .*\n`, ""},
 		edit{`(?m)^  server fallback:node1 .*\n`, cluster.forEachNode("  server fallback:ID ADDRESS backup no-check track islands/ID\n")},
 		edit{`(?m)^  server node1 \S+ track .*\n`, cluster.forEachNode("  server ID ADDRESS track nodes/ID\n")},
@@ -108,11 +112,13 @@ func nginxConfig(cluster record, prefix, nameOfAllNodes string) (string, error) 
 	)
 }
 
-// forEachNode repeats line for each node, with the node's values in place of ID and ADDRESS.
+// forEachNode repeats line for each node, with the node's values in place of ID, ADDRESS and
+// POSITION, which counts from 0.
 func (r record) forEachNode(line string) string {
 	var lines strings.Builder
-	for _, node := range r.Nodes {
-		lines.WriteString(strings.NewReplacer("ID", NodeID(node), "ADDRESS", httpAddress(r.fullName(node))).Replace(line))
+	for i, node := range r.Nodes {
+		values := strings.NewReplacer("ID", NodeID(node), "ADDRESS", httpAddress(r.fullName(node)), "POSITION", strconv.Itoa(i))
+		lines.WriteString(values.Replace(line))
 	}
 	return lines.String()
 }
