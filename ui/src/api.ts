@@ -67,7 +67,7 @@ export async function call<T>(path: string, params: Params = {}, o: CallOptions 
   const admin = path.startsWith('/admin/');
   for (;;) {
     try {
-      return await (admin ? attempt<T>(path, params, o) : read<T>(path, params, o));
+      return await (admin ? attempt<T>(path, params, o) : read<T>(path, params, o).then(markLocal));
     } catch (e) {
       const unsafe = admin && !o.idempotent;
       if (!(e instanceof APIError) || e.status !== 503 || unsafe || Date.now() > deadline) throw e;
@@ -94,6 +94,18 @@ async function read<T>(path: string, params: Params, o: CallOptions): Promise<AP
   const headers = { 'X-Deucalion-Fallback': 'island' };
   const response = await attempt<T>(path, { ...params, consistency: 'local' }, o, headers);
   return { ...response, local: true };
+}
+
+/** The warnings with which a node says that it has answered without a quorum. */
+const noQuorumWarning = /^Node \S+ has no quorum|^This node has reached no majority since/;
+
+/**
+ * Replaces those warnings by the field local. Behind a load balancer that falls back to such a node,
+ * they are the only sign of a local answer.
+ */
+function markLocal<T>(response: APIResponse<T>): APIResponse<T> {
+  const warnings = response.warnings.filter((w) => !noQuorumWarning.test(w));
+  return warnings.length < response.warnings.length ? { ...response, warnings, local: true } : response;
 }
 
 /** Reports whether the node itself says that it cannot reach a quorum. */
@@ -134,7 +146,7 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
   }
   const node = response.headers.get(nodeHeader) ?? '';
   if (!response.ok || body.status !== 'success') {
-    const reason = response.status === 401 ? 'Authentication required. Reload the page to sign in.' : body.error;
+    const reason = response.status === 401 ? 'Authentication required.' : body.error;
     const status = `${response.status} ${response.statusText}`.trim();
     const unexplained = `${node ? `Node ${node}` : 'A proxy or load balancer'} responded with status ${status}.`;
     const evaluated = response.headers.has('X-Deucalion-Index');
@@ -153,4 +165,6 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
 export const isAbort = (e: unknown) => e instanceof DOMException && e.name === 'AbortError';
 /** Reports whether a request failed because of a missing password or role. */
 export const isDenied = (e: unknown) => e instanceof APIError && (e.status === 401 || e.status === 403);
+/** Reports whether the user has canceled the browser's password prompt, or has no valid password. */
+export const needsSignIn = (e: unknown) => e instanceof APIError && e.status === 401;
 export const message = (e: unknown) => (e instanceof Error ? e.message : String(e));

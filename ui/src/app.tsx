@@ -4,6 +4,7 @@
 import { Component, type ComponentChildren, type ComponentType } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import icon from './icon.svg';
+import { DetachedActions } from './action';
 import { isDenied, message } from './api';
 import { clockOffset } from './clock';
 import { OtherNodes } from './cluster/other-nodes';
@@ -12,7 +13,8 @@ import { healthSummary, nodeTone } from './cluster/health';
 import { DenyNotice } from './deny';
 import * as f from './format';
 import { shortcuts, useData, useShortcut } from './hooks';
-import { Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
+import { AccessDenied, Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
+import { PageNotices } from './notices';
 import { base, followLinks, go, href, useRoute } from './router';
 import * as settings from './settings';
 import type { Notice as ServerNotice } from './types';
@@ -104,7 +106,9 @@ export function App() {
         <Settings onHelp={() => setHelp(true)} />
       </header>
       <main id="main" class="page" tabIndex={-1}>
+        <DetachedActions />
         <ConnectionError />
+        <PageNotices />
         <ClockWarning />
         {path !== 'deny-rules' && <DenyNotice />}
         {group && group.pages.length > 1 && (
@@ -159,13 +163,7 @@ function ClusterIndicator() {
 function ConnectionError() {
   const p = clusterStatus.use();
   if (!p.error) return null;
-  if (isDenied(p.error)) {
-    return (
-      <Notice tone="bad" title="Access denied." stale>
-        {message(p.error)}
-      </Notice>
-    );
-  }
+  if (isDenied(p.error)) return <AccessDenied error={p.error} />;
   return (
     <Notice tone="bad" title={`${p.node || 'This node'} is unreachable.`} stale>
       {message(p.error)} {p.data && 'The data below is stale. '}Retrying automatically. <OtherNodes />

@@ -3,10 +3,13 @@
 
 // Components and helpers that several pages share.
 import type { ComponentChildren } from 'preact';
-import { useEffect, useId, useMemo, useRef, useState } from 'preact/hooks';
-import { APIError, message } from './api';
+import { useEffect, useId, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { APIError, message, needsSignIn } from './api';
+import { clusterStatus } from './cluster/status';
 import * as f from './format';
 import { useNow, type Loaded } from './hooks';
+import { ErrorMessage, Message, summarize } from './message';
+import { newNoticeBoard, NoticeBoard, PageNotice, PageNotices, useIsInDialog } from './notices';
 import { downloadCSV, type Cell } from './query/csv';
 import { href } from './router';
 import { localTime } from './settings';
@@ -117,44 +120,67 @@ export function commonLabels(sets: Labels[]): Labels {
  * showing the previous data below it. subject names the data in the error message.
  */
 export function RequestStatus({ of, subject }: { of: Loaded<unknown>; subject: string }) {
-  if (of.error) {
-    const e = of.error;
-    const notReady = e instanceof APIError && e.status === 503;
-    return (
-      <Notice
-        tone={of.data ? 'warn' : 'bad'}
-        stale={!!of.data}
-        title={`Error fetching ${subject}${of.data ? '. The data below is stale.' : ''}`}
-      >
-        {message(e)}{' '}
-        {!!of.data && <>The data is from <Time at={of.at} />. </>}
-        {notReady && 'See the Cluster page for the cause. '}
-        <button type="button" class="link" onClick={of.reload}>
-          Retry
-        </button>
-      </Notice>
-    );
-  }
+  if (of.error) return <RequestError of={of} subject={subject} />;
   if (!of.data) return of.loading ? <Loading /> : null;
   return (
     <>
       <LocalAnswer of={of} />
-      {of.warnings?.map((w) => (
-        <Notice key={w} tone="warn">
-          {w}
-        </Notice>
-      ))}
+      <Warnings of={of.warnings} />
     </>
   );
 }
 
-/** Says that a response came from a node without a quorum. */
+function RequestError({ of, subject }: { of: Loaded<unknown>; subject: string }) {
+  const e = of.error;
+  const connectionError = clusterStatus.use().error;
+  const inDialog = useIsInDialog();
+  if (needsSignIn(e)) return <AccessDenied error={e} />;
+  // The banner of the page explains an error that every request has.
+  if (connectionError && !inDialog && message(e) === message(connectionError)) return null;
+  const notReady = e instanceof APIError && e.status === 503;
+  return (
+    <Notice tone={of.data ? 'warn' : 'bad'} stale={!!of.data} title={`Error fetching ${subject}${of.data ? '. The data below is stale.' : ''}`}>
+      <ErrorMessage of={e} />
+      {!!of.data && <>The data is from <Time at={of.at} />. </>}
+      {notReady && 'See the Cluster page for the cause. '}
+      <button type="button" class="link" onClick={of.reload}>
+        Retry
+      </button>
+    </Notice>
+  );
+}
+
+/** Says, once per page, that the user lacks a password or a role. */
+export function AccessDenied({ error }: { error: unknown }) {
+  return (
+    <PageNotice id="access">
+      <Notice tone="bad" title="Access denied." stale>
+        <ErrorMessage of={error} />
+      </Notice>
+    </PageNotice>
+  );
+}
+
+/** Shows the server's warnings, each once per page. */
+export function Warnings({ of }: { of?: string[] }) {
+  return of?.map((text) => (
+    <PageNotice key={text} id={summarize(text)}>
+      <Notice tone="warn">
+        <Message text={text} />
+      </Notice>
+    </PageNotice>
+  ));
+}
+
+/** Says, once per page, that a response came from a node without a quorum. */
 export function LocalAnswer({ of }: { of?: { node?: string; local?: boolean } }) {
   if (!of?.local) return null;
   return (
-    <Notice tone="warn" title={`No quorum: this is the local data of ${of.node}.`}>
-      It may lack recent samples. The <a href={href('cluster')}>Cluster page</a> shows how to restore the quorum.
-    </Notice>
+    <PageNotice id="quorum">
+      <Notice tone="warn" title={`No quorum: this is the local data of ${of.node}.`}>
+        It may lack recent samples. The <a href={href('cluster')}>Cluster page</a> shows how to restore the quorum.
+      </Notice>
+    </PageNotice>
   );
 }
 
@@ -362,20 +388,38 @@ export function Menu(p: { label: ComponentChildren; title: string; class?: strin
   );
 }
 
-/** A modal dialog. */
+/** Shows a dialog and keeps the focus in it. The returned function closes it and returns the focus. */
+function openModal(dialog: HTMLDialogElement): () => void {
+  dialog.showModal();
+  // The browser drops the focus when its element is disabled or removed, as a pressed button often is.
+  const observer = new MutationObserver(() => {
+    const focused = document.activeElement;
+    if (!dialog.contains(focused) || focused?.matches(':disabled')) dialog.focus();
+  });
+  observer.observe(dialog, { subtree: true, childList: true, attributeFilter: ['disabled'] });
+  return () => {
+    observer.disconnect();
+    dialog.close();
+  };
+}
+
+/** A modal dialog. Escape closes it, and so does a click that both begins and ends outside. */
 export function Dialog({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }) {
   const box = useRef<HTMLDialogElement>(null);
   const id = useId();
-  useEffect(() => {
-    box.current?.showModal();
-  }, []);
-  const outside = (e: MouseEvent) => e.target === box.current && onClose();
+  const board = useMemo(newNoticeBoard, []);
+  useLayoutEffect(() => openModal(box.current!), []);
+  // The event also follows the removal of this dialog, when onClose could close the next one.
+  const closed = (e: Event) => (e.target as Element).isConnected && onClose();
   return (
-    <dialog ref={box} aria-labelledby={id} onClose={onClose} onClick={outside}>
-      <div class="inside">
-        <h2 id={id}>{title}</h2>
-        {children}
-      </div>
+    <dialog ref={box} aria-labelledby={id} closedby="any" onClose={closed}>
+      <NoticeBoard value={board}>
+        <div class="inside">
+          <h2 id={id}>{title}</h2>
+          <PageNotices />
+          {children}
+        </div>
+      </NoticeBoard>
     </dialog>
   );
 }

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
-import { call, type APIResponse, type Params } from './api';
+import { call, needsSignIn, type APIResponse, type Params } from './api';
 import { clockOffset, serverNow } from './clock';
 import { poll } from './poll';
 import { store } from './store';
@@ -15,6 +15,30 @@ export interface Loaded<T> extends Partial<APIResponse<T>> {
   reload(): void;
 }
 
+const refreshCount = store(0);
+
+/** Fetches all data on the page again, and resumes the polling that a refused sign-in has stopped. */
+export const refreshAll = () => refreshCount.set(refreshCount.get() + 1);
+
+/**
+ * Polls the API with request, and starts over when one of inputs changes. It stops after a refused
+ * sign-in, because each further request would make the browser ask for the password again.
+ */
+export function usePolling(request: (signal: AbortSignal) => Promise<void>, onError: (error: unknown) => void, every: number, inputs: unknown[] = []) {
+  const refreshes = refreshCount.use();
+  useEffect(() => {
+    const stop = poll(async (signal) => {
+      try {
+        await request(signal);
+      } catch (error) {
+        if (!signal.aborted) onError(error);
+        if (needsSignIn(error)) stop();
+      }
+    }, every);
+    return stop;
+  }, [...inputs, every, refreshes]);
+}
+
 /**
  * Fetches an API path, and keeps the previous response while a refresh is in flight. If every is
  * not 0, it refreshes at that interval, in milliseconds, while the tab is visible. A null path
@@ -25,18 +49,15 @@ export function useData<T>(path: string | null, params: Params = {}, every = 0):
   // The state names its request, so that it is never shown as the response to another one.
   const [state, setState] = useState<Omit<Loaded<T>, 'reload'> & { key?: string | null }>({ loading: false });
   const [runCount, setRunCount] = useState(0);
-  useEffect(() => {
+  const request = async (signal: AbortSignal) => {
     if (path === null) return;
-    setState((s) => (s.key === key ? { ...s, loading: true } : { key, loading: true }));
-    return poll(async (signal) => {
-      try {
-        const response = await call<T>(path, params, { signal });
-        if (!signal.aborted) setState({ ...response, key, loading: false, at: serverNow() });
-      } catch (error) {
-        if (!signal.aborted) setState((s) => ({ ...s, error, loading: false }));
-      }
-    }, every);
-  }, [key, every, runCount]);
+    const response = await call<T>(path, params, { signal });
+    if (!signal.aborted) setState({ ...response, key, loading: false, at: serverNow() });
+  };
+  useEffect(() => {
+    if (path !== null) setState((s) => (s.key === key ? { ...s, loading: true } : { key, loading: true }));
+  }, [key, runCount]);
+  usePolling(request, (error) => setState((s) => ({ ...s, error, loading: false })), every, [key, runCount]);
   const reload = useCallback(() => setRunCount((t) => t + 1), []);
   return state.key === key ? { ...state, reload } : { loading: path !== null, reload };
 }

@@ -2,37 +2,46 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useState } from 'preact/hooks';
+import { ActionStatus, NeedsQuorum, useAction } from '../action';
 import { call } from '../api';
 import { Dialog, Notice, RequestStatus, Time } from '../components';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { outcomeOf, OutcomeNotice, type Outcome } from '../outcome';
+import { failure, outcomeOf, type Outcome } from '../outcome';
+import { useAdmin } from '../role';
 import type { RetentionStatus } from '../types';
-import { Failure, post, useRequest } from './request';
+import { post } from './request';
 
-export function CleanTombstones({ onChange }: { onChange: () => void }) {
+const undoWindowOpened: Outcome = { tone: 'warn', title: 'Nothing was cleaned', text: 'A change of the retention has opened an undo window meanwhile.' };
+
+export function CleanTombstones() {
   const [asking, setAsking] = useState(false);
-  const [outcome, setOutcome] = useState<Outcome>();
-  const request = useRequest();
-  const clean = (acceptedWindow?: number) =>
-    request.run(async () => {
-      setAsking(false);
-      setOutcome(undefined);
+  const action = useAction();
+  const checkAndClean = async (acceptedWindow?: number) => {
+    try {
       const { hidden } = (await call<RetentionStatus>('/status/retention')).data;
-      if (hidden && hidden.until !== acceptedWindow) return setAsking(true);
-      setOutcome(await outcomeOf(post('clean_tombstones', {}, Infinity), () => 'The blocks of all live nodes were cleaned.'));
-      onChange();
-    });
+      if (hidden && hidden.until !== acceptedWindow) {
+        setAsking(true);
+        return undoWindowOpened;
+      }
+    } catch (e) {
+      return failure('Cannot check whether the retention hides samples, so nothing was cleaned', e);
+    }
+    return outcomeOf(post('clean_tombstones', {}, Infinity), () => 'The blocks of all live nodes were cleaned.');
+  };
+  const clean = (acceptedWindow?: number) => {
+    setAsking(false);
+    void action.run('Cleaning tombstones', () => checkAndClean(acceptedWindow));
+  };
   return (
     <>
-      <p>Deleted samples use disk space until their blocks are compacted. Cleaning frees that space now.</p>
+      <p>Deleted samples use disk space until their blocks are compacted. Cleaning frees that space now, unless a snapshot holds the samples.</p>
       <div class="row">
-        <button type="button" class="btn" disabled={request.busy} onClick={() => setAsking(true)}>
-          {request.busy ? 'Cleaning…' : 'Clean tombstones'}
+        <button type="button" class="btn" aria-disabled={action.busy} onClick={() => setAsking(!action.busy)}>
+          Clean tombstones
         </button>
       </div>
-      <OutcomeNotice of={outcome} />
-      <Failure title="Cannot check whether the retention hides samples, so nothing was cleaned" error={request.error} />
+      <ActionStatus of={action} />
       {asking && <Confirmation onConfirm={clean} onClose={() => setAsking(false)} />}
     </>
   );
@@ -46,11 +55,14 @@ function Confirmation({ onConfirm, onClose }: { onConfirm: (acceptedWindow?: num
   const status = useData<RetentionStatus>('/status/retention', {}, 2000);
   const [accepted, setAccepted] = useState<number>();
   const hidden = status.data?.hidden;
+  const { enabled, hasLeader } = useAdmin();
+  const ready = enabled && hasLeader && !!status.data && !status.error;
   const samples = hidden?.rules.reduce((sum, r) => sum + r.samples, 0) ?? 0;
   return (
     <Dialog title="Clean tombstones?" onClose={onClose}>
       <p>Every node rewrites the blocks that contain deleted samples. This can take several minutes and adds disk load.</p>
       <RequestStatus of={status} subject="the retention policy" />
+      {!hasLeader && <NeedsQuorum />}
       {hidden && (
         <Notice tone="bad" title="This ends the undo window">
           A recent change of the retention hides {hidden.incomplete ? 'an unknown number of samples' : `about ${f.plural(samples, 'sample')}`}, and can
@@ -67,7 +79,7 @@ function Confirmation({ onConfirm, onClose }: { onConfirm: (acceptedWindow?: num
         <button type="button" class="btn" onClick={onClose}>
           Cancel
         </button>
-        <button type="button" class="btn danger" disabled={!status.data || !!status.error || (hidden && accepted !== hidden.until)} onClick={() => onConfirm(accepted)}>
+        <button type="button" class="btn danger" disabled={!ready || (hidden && accepted !== hidden.until)} onClick={() => onConfirm(accepted)}>
           Clean
         </button>
       </div>

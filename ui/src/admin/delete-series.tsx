@@ -2,15 +2,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { Params } from '../api';
-import { DescriptionList, Dialog, Notice, Series, Time } from '../components';
+import { ActionStatus, NeedsQuorum, useAction } from '../action';
+import { isAbort, type Params } from '../api';
+import { DescriptionList, Dialog, Notice, Series, Time, Warnings } from '../components';
 import * as f from '../format';
-import { outcomeOf, OutcomeNotice, type Outcome } from '../outcome';
+import { failure, outcomeOf, type Outcome } from '../outcome';
 import { TimeField } from '../query/picker';
+import { useAdmin } from '../role';
 import { localTime } from '../settings';
 import { Truncated } from '../truncated';
 import type { Labels } from '../types';
-import { Failure, post, useRequest } from './request';
+import { post } from './request';
 
 /** The response of a dry run. */
 interface Preview {
@@ -25,14 +27,22 @@ interface Preview {
   warnings: string[];
 }
 
+/** What the user has entered. The times are in Unix seconds. */
+interface Selection extends Params {
+  'match[]': string[];
+  start?: string;
+  end?: string;
+}
+
 /** A delete that awaits confirmation. */
 interface Plan {
+  selection: Selection;
   params: Params;
   preview: Preview;
   grown?: boolean; // The user has confirmed a smaller preview.
 }
 
-const dryRun = async (params: Params, signal: AbortSignal) => (await post<Preview>('delete_series/preview', params, Infinity, signal)).data;
+const dryRun = async (params: Params, signal?: AbortSignal) => (await post<Preview>('delete_series/preview', params, Infinity, signal)).data;
 
 /** The rule of dryrun.Result.Exceeds: only one scrape in flight per series is tolerated. */
 const exceeds = (recount: Preview, confirmed: Preview) =>
@@ -49,42 +59,53 @@ const describeDelete = (p: Preview) =>
   `Deleted ${p.more_samples ? 'more than ' : ''}${f.plural(p.samples, 'sample')} of ${f.count(p.series)} series.` +
   (mayMatchHidden(p) ? ' Any matching hidden samples were deleted too.' : '');
 
-function parseForm(form: FormData): Params {
+function parseForm(form: FormData): Selection {
   const text = (name: string) => String(form.get(name)).trim();
   const selectors = text('selectors').split('\n');
   return { 'match[]': selectors.filter((s) => s.trim()), start: text('start') || undefined, end: text('end') || undefined };
 }
 
-export function DeleteSeries({ onChange }: { onChange: () => void }) {
+const grown: Outcome = { tone: 'warn', title: 'Nothing was deleted', text: 'More samples matched than were confirmed.' };
+
+export function DeleteSeries() {
   const local = localTime.use();
   const [plan, setPlan] = useState<Plan>();
-  const [outcome, setOutcome] = useState<Outcome>();
-  const [deleting, setDeleting] = useState(false);
-  const request = useRequest();
-  // Leaving the page stops a dry run, and thus a delete that has not been sent yet.
+  const action = useAction();
+  // Leaving the page stops a preview, but not a delete that the user has confirmed.
   const mounted = useMemo(() => new AbortController(), []);
   useEffect(() => () => mounted.abort(), []);
 
-  const showPreview = async (form: FormData) => {
-    setOutcome(undefined);
-    setDeleting(false);
-    const params = parseForm(form);
-    const preview = await dryRun(params, mounted.signal);
-    // Samples that are newer than the preview must survive.
-    setPlan({ params: { ...params, end: endOf(preview) / 1000 }, preview });
+  const showPreview = async (selection: Selection) => {
+    try {
+      const preview = await dryRun(selection, mounted.signal);
+      // Samples that are newer than the preview must survive.
+      setPlan({ selection, params: { ...selection, end: endOf(preview) / 1000 }, preview });
+    } catch (e) {
+      if (!isAbort(e)) return failure('The preview failed', e);
+    }
   };
-  const commit = async ({ params, preview }: Plan) => {
+  const recountAndDelete = async (confirmed: Plan): Promise<Outcome> => {
+    let recount: Preview;
+    try {
+      recount = await dryRun(confirmed.params);
+    } catch (e) {
+      return failure('Cannot count the samples again, so nothing was deleted', e);
+    }
+    if (exceeds(recount, confirmed.preview)) {
+      setPlan({ ...confirmed, preview: recount, grown: true });
+      return grown;
+    }
+    const outcome = await outcomeOf(post('delete_series', confirmed.params, 1), () => describeDelete(recount));
+    return outcome.retryable ? { ...outcome, warnings: ['A preview shows whether the delete has taken effect.'] } : outcome;
+  };
+  const commit = (confirmed: Plan) => {
     setPlan(undefined);
-    const recount = await dryRun(params, mounted.signal);
-    if (exceeds(recount, preview)) return setPlan({ params, preview: recount, grown: true });
-    setDeleting(true);
-    setOutcome(await outcomeOf(post('delete_series', params, 1), () => describeDelete(recount)));
-    onChange();
+    void action.run('Deleting series', () => recountAndDelete(confirmed));
   };
   const submit = (e: Event) => {
     e.preventDefault();
-    const form = new FormData(e.currentTarget as HTMLFormElement);
-    void request.run(() => showPreview(form));
+    const selection = parseForm(new FormData(e.currentTarget as HTMLFormElement));
+    void action.run('Counting the samples', () => showPreview(selection));
   };
   const zone = local ? 'local time' : 'UTC';
   return (
@@ -99,18 +120,14 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
           <TimeField label={`End (${zone})`} local={local} name="end" placeholder="Newest sample" />
         </div>
         <div class="row">
-          <button type="submit" class="btn" disabled={request.busy}>
+          <button type="submit" class="btn" aria-disabled={action.busy}>
             Preview
           </button>
-          <span class="dim" role="status">
-            {!request.busy ? 'Nothing is deleted until you confirm.' : deleting ? 'Deleting…' : 'Counting the samples…'}
-          </span>
+          {!action.busy && <span class="dim">Nothing is deleted until you confirm.</span>}
         </div>
       </form>
-      <OutcomeNotice of={outcome} />
-      {outcome?.failed && <p class="dim">A preview shows whether the delete has taken effect.</p>}
-      <Failure title="The preview failed" error={request.error} />
-      {plan && <Confirmation plan={plan} onConfirm={() => request.run(() => commit(plan))} onClose={() => setPlan(undefined)} />}
+      <ActionStatus of={action} />
+      {plan && <Confirmation plan={plan} onConfirm={() => commit(plan)} onClose={() => setPlan(undefined)} />}
     </>
   );
 }
@@ -121,6 +138,8 @@ function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () 
   const [typed, setTyped] = useState('');
   const p = plan.preview;
   const empty = !p.samples && !mayMatchHidden(p);
+  const { enabled, hasLeader } = useAdmin();
+  const confirmed = !p.matches_everything || typed.trim() === phrase;
   return (
     <Dialog title={p.samples ? `Delete ${f.count(p.series)} series?` : mayMatchHidden(p) ? 'Delete hidden samples?' : 'No samples match'} onClose={onClose}>
       {plan.grown && <Notice tone="warn">More samples match than before, so nothing was deleted yet.</Notice>}
@@ -129,11 +148,9 @@ function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () 
           Every series would lose all of its samples in the time range.
         </Notice>
       )}
-      {p.warnings.map((text, i) => (
-        <Notice key={i} tone="warn">
-          {text}
-        </Notice>
-      ))}
+      {!hasLeader && <NeedsQuorum />}
+      <Warnings of={p.warnings} />
+      <Selected of={plan.selection} />
       {p.samples > 0 && <Summary of={p} />}
       {p.matches_everything && (
         <label class="labelled">
@@ -145,11 +162,31 @@ function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () 
         <button type="button" class="btn" onClick={onClose}>
           Cancel
         </button>
-        <button type="button" class="btn danger" disabled={empty || (p.matches_everything && typed.trim() !== phrase)} onClick={onConfirm}>
+        <button type="button" class="btn danger" disabled={empty || !confirmed || !enabled || !hasLeader} onClick={onConfirm}>
           Delete
         </button>
       </div>
     </Dialog>
+  );
+}
+
+/** Repeats the form, which the dialog covers. */
+function Selected({ of }: { of: Selection }) {
+  const zone = localTime.use() ? 'local time' : 'UTC';
+  const bound = (seconds: string | undefined, unbounded: string) => (seconds ? <Time at={Number(seconds) * 1000} /> : unbounded);
+  const selectors = of['match[]'].map((selector, i) => (
+    <div key={i} class="series">
+      {selector}
+    </div>
+  ));
+  return (
+    <DescriptionList
+      of={[
+        [selectors.length > 1 ? 'Selectors' : 'Selector', selectors],
+        [`Start (${zone})`, bound(of.start, 'The oldest sample')],
+        [`End (${zone})`, bound(of.end, 'The newest sample')],
+      ]}
+    />
   );
 }
 

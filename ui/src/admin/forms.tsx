@@ -5,8 +5,8 @@ import { AdminRequirement, useAdmin } from '../role';
 import { CleanTombstones } from './clean-tombstones';
 import { DeleteSeries } from './delete-series';
 
-/** The forms that remove data. onChange is called after either may have changed it. */
-export function AdminForms({ onChange }: { onChange: () => void }) {
+/** The forms that remove data. */
+export function AdminForms() {
   const { shown, enabled } = useAdmin();
   const card = (title: string, form: preact.ComponentChildren) => (
     <section class="card" aria-label={title}>
@@ -23,8 +23,8 @@ export function AdminForms({ onChange }: { onChange: () => void }) {
   );
   return (
     <div class="grid">
-      {card('Delete series', <DeleteSeries onChange={onChange} />)}
-      {card('Clean tombstones', <CleanTombstones onChange={onChange} />)}
+      {card('Delete series', <DeleteSeries />)}
+      {card('Clean tombstones', <CleanTombstones />)}
     </div>
   );
 }

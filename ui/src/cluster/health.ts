@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Tone } from '../components';
+import { sentence } from '../message';
 import type { Cluster, ClusterNode, Severity } from '../types';
 
 /** One line of the health summary. */
@@ -12,9 +13,6 @@ export interface Finding {
 }
 
 const tones: Record<Severity, Tone> = { critical: 'bad', warning: 'warn', info: 'info' };
-
-/** Turns the server's text into a sentence. A leading flag or metric name keeps its case. */
-export const sentence = (text: string) => text.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, '.');
 
 /** Returns the health of one node, which sets the color of its status dot. */
 export function nodeTone(c: Cluster, n: ClusterNode): Tone {

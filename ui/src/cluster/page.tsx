@@ -1,16 +1,17 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from 'preact/hooks';
+import { useConfirmation, type Action } from '../action';
 import { hasQuorum } from '../api';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, ServedBy, Time, Loading, type Tone } from '../components';
+import { Message } from '../message';
 import { useAdmin } from '../role';
 import type { Cluster, ClusterNode, Role, RolloutState } from '../types';
-import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
+import { consistencyCheck, remove, snapshot, transfer } from './actions';
 import { DegradedConditions } from './degraded';
-import { ConfigurationDifferences, rolloutOf, SettingsDifferences, heldOnlyBy } from './differences';
+import { ConfigurationDifferences, rolloutOf, SettingsDifferences } from './differences';
 import { healthSummary, nodeTone, type Finding } from './health';
 import { OtherNodes } from './other-nodes';
 import { clusterStatus } from './status';
@@ -37,13 +38,13 @@ export default function ClusterPage() {
   const { data, node, error, at } = clusterStatus.use();
   const admin = useAdmin();
   const snapshots = useData<Snapshot[]>(admin.permitted ? '/admin/tsdb/snapshots' : null, {}, 10_000);
-  const [pending, setPending] = useState<Action | null>(null);
+  const { confirm, dialog } = useConfirmation();
   if (!data) return error ? null : <Loading />; // The ConnectionError banner shows the error.
   if (data.removed && !error) return <Removed cluster={data} />;
   const commitIndex = Math.max(...data.nodes.map((n) => n.commit_index), 1);
   const button = (action: Action, text: string, size = 'small') =>
     admin.shown && (
-      <button type="button" class={size} disabled={!admin.enabled || !data.leader} onClick={() => setPending(action)}>
+      <button type="button" class={size} disabled={!admin.enabled || !admin.hasLeader} onClick={() => confirm(action)}>
         {text}
       </button>
     );
@@ -67,8 +68,8 @@ export default function ClusterPage() {
       </div>
       <Timeline nodes={data.nodes} until={error ? at : undefined} />
       <Replicas all={data.senders ?? []} />
-      <Snapshots list={snapshots} onAction={setPending} />
-      {pending && <ConfirmDialog action={pending} onClose={() => setPending(null)} onEnd={snapshots.reload} />}
+      <Snapshots list={snapshots} onAction={confirm} />
+      {dialog}
     </>
   );
 }
@@ -184,7 +185,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, button }: CardProps)
         </p>
       </div>
       <dl class="facts body">
-        {n.err && <Field name="Error" value={n.err} tone="bad" />}
+        {n.err && <Field name="Error" value={<Message text={n.err} />} tone="bad" />}
         {!down && n.island?.since && (
           <Field
             name="Island mode"
@@ -243,7 +244,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, button }: CardProps)
         )}
         {n.role === 'leader' && all.length > 1 && button(transfer(), 'Transfer leadership')}
         {n.role === 'follower' && button(transfer(n.id), 'Make leader')}
-        {down && button(remove(n.id, heldOnlyBy(cluster, n.id)), 'Remove node')}
+        {down && button(remove(cluster, n), 'Remove node')}
       </footer>
     </article>
   );

@@ -1,10 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Action } from '../action';
 import { Badge, Empty, RequestStatus, Table, type Tone } from '../components';
 import type { Loaded } from '../hooks';
 import { AdminRequirement, useAdmin } from '../role';
-import { deleteSnapshot, type Action } from './actions';
+import { deleteSnapshot } from './actions';
 
 /** A user snapshot, and the nodes that have a copy of it. */
 export interface Snapshot {

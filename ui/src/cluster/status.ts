@@ -1,10 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useEffect } from 'preact/hooks';
-import { call, isAbort } from '../api';
+import { call } from '../api';
 import { serverNow } from '../clock';
-import { poll } from '../poll';
+import { usePolling } from '../hooks';
 import { store } from '../store';
 import type { Cluster } from '../types';
 
@@ -18,17 +17,12 @@ export interface ClusterStatus {
 /** The latest response of /api/v1/cluster, shared by all pages. */
 export const clusterStatus = store<ClusterStatus>({ node: '', at: 0 });
 
-/** Fetches clusterStatus now. */
-export async function refreshClusterStatus(signal?: AbortSignal) {
-  try {
-    const { data, node } = await call<Cluster>('/cluster', {}, { signal, timeout: 8000, retryFor: 0 });
-    clusterStatus.set({ data, node, at: serverNow() });
-  } catch (error) {
-    if (!isAbort(error)) clusterStatus.set({ ...clusterStatus.get(), error });
-  }
+async function fetchStatus(signal: AbortSignal) {
+  const { data, node } = await call<Cluster>('/cluster', {}, { signal, timeout: 8000, retryFor: 0 });
+  clusterStatus.set({ data, node, at: serverNow() });
 }
 
 /** Keeps clusterStatus up to date. interval is in milliseconds. */
 export function useClusterPolling(interval: number) {
-  useEffect(() => poll(refreshClusterStatus, interval), [interval]);
+  usePolling(fetchStatus, (error) => clusterStatus.set({ ...clusterStatus.get(), error }), interval);
 }

@@ -2,11 +2,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useState } from 'preact/hooks';
+import { useConfirmation, type Action } from '../action';
 import { call, isDenied, message } from '../api';
-import { ConfirmDialog, type Action } from '../cluster/actions';
 import { Badge, Empty, ExportCSV, Notice, RequestStatus, SegmentedControl, ServedBy, Table } from '../components';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
+import { ErrorMessage } from '../message';
 import { outcomeOf } from '../outcome';
 import { AdminRequirement, useAdmin } from '../role';
 import { setQuery, useRoute } from '../router';
@@ -57,7 +58,7 @@ export default function QueriesPage() {
       </div>
       {isDenied(active.error) ? (
         <Notice tone="warn" title="This page needs the role admin, because it shows other users' queries.">
-          {message(active.error)}
+          <ErrorMessage of={active.error} />
         </Notice>
       ) : isAdminDisabled(active.error) ? (
         <Notice tone="warn" title="This page needs --web.enable-admin-api or roles, because it shows other users' queries.">
@@ -66,7 +67,8 @@ export default function QueriesPage() {
       ) : (
         <>
           <ActiveQueries response={active} />
-          <TopQueries />
+          {/* Two refused requests at once would make the browser ask for the password twice. */}
+          {(active.data || !!active.error) && <TopQueries />}
         </>
       )}
     </>
@@ -76,14 +78,15 @@ export default function QueriesPage() {
 const cancel = (q: Active): Action => ({
   title: `Cancel this query on ${q.node}?`,
   description: `${q.kind === 'rule' ? 'This evaluation of the rule will fail.' : 'The client will get an error.'} Query: ${shorten(q.query || q.kind)}`,
+  name: 'Canceling a query',
   button: 'Cancel query',
   dismiss: 'Keep running',
   danger: true,
-  run: () => outcomeOf(call('/admin/queries/cancel', { id: q.id }, { method: 'POST' }), () => 'The query was canceled.'),
+  run: () => outcomeOf(call('/admin/queries/cancel', { id: q.id }, { method: 'POST' }), () => 'The query was canceled.', 'The query has ended.'),
 });
 
 function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
-  const [action, setAction] = useState<Action>();
+  const { confirm, dialog } = useConfirmation();
   const disabled = !useAdmin().enabled || !!response.error;
   const rows = response.data ?? [];
   const csv = () => [
@@ -91,7 +94,7 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
     ...rows.map((q) => [q.id, q.state, q.age_seconds, q.memory_bytes, q.kind, callerText(q), q.query]),
   ];
   const cancelButton = (q: Active) => (
-    <button type="button" class="small" disabled={disabled || q.state === 'canceling'} onClick={() => setAction(cancel(q))}>
+    <button type="button" class="small" disabled={disabled || q.state === 'canceling'} onClick={() => confirm(cancel(q))}>
       Cancel
     </button>
   );
@@ -124,7 +127,7 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
           />
         )}
       </section>
-      {action && <ConfirmDialog action={action} onClose={() => setAction(undefined)} />}
+      {dialog}
     </>
   );
 }

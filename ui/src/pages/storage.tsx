@@ -69,7 +69,7 @@ export default function StoragePage() {
           </div>
         </>
       )}
-      <AdminForms onChange={() => (status.reload(), blocks.reload())} />
+      <AdminForms />
       <RequestStatus of={blocks} subject="blocks" />
       {blocks.data && (
         <section class="card">

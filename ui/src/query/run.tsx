@@ -2,9 +2,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { call, isAbort, message, type APIResponse, type Params } from '../api';
+import { call, isAbort, type APIResponse, type Params } from '../api';
 import * as f from '../format';
 import { LocalAnswer, Notice, ServedBy } from '../components';
+import { ErrorMessage, Message } from '../message';
 import { showNotices } from '../settings';
 import { isTruncated, otherWarnings, Truncated } from '../truncated';
 
@@ -51,7 +52,8 @@ export function QueryStatus({ run, series, read }: { run: Run<unknown>; series?:
   if (run.error) {
     return (
       <Notice tone="bad" title="Error executing query">
-        {message(run.error)} <ServedBy of={run} />
+        <ErrorMessage of={run.error} />
+        <ServedBy of={run} />
       </Notice>
     );
   }
@@ -60,7 +62,7 @@ export function QueryStatus({ run, series, read }: { run: Run<unknown>; series?:
     <>
       <LocalAnswer of={response} />
       {series !== undefined && isTruncated(response) && <Truncated shown={series} noun="series" unexpected>Narrow or aggregate the query.</Truncated>}
-      {notices && otherWarnings(response).map((w) => <Notice key={w} tone="warn">{w}</Notice>)}
+      {notices && otherWarnings(response).map((w) => <Notice key={w} tone="warn"><Message text={w} /></Notice>)}
       {notices && response?.infos.map((w) => <Notice key={w} tone="info">{w}</Notice>)}
       <p class="cost" aria-live="polite">
         {run.loading ? (
