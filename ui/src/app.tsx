@@ -14,6 +14,7 @@ import { DenyNotice } from './deny';
 import * as f from './format';
 import { shortcuts, useData, useShortcut } from './hooks';
 import { AccessDenied, Check, Dialog, Empty, Menu, Notice, Time, Loading } from './components';
+import { LoadError, useLazy } from './lazy';
 import { PageNotices } from './notices';
 import { base, followLinks, go, href, useRoute } from './router';
 import * as settings from './settings';
@@ -278,21 +279,9 @@ function Help({ onClose }: { onClose: () => void }) {
 
 /** Loads the code of a page on demand and renders the page. */
 function Lazy({ load }: { load: Load }) {
-  const [state, setState] = useState<{ Page?: ComponentType; error?: unknown }>({});
-  useEffect(() => {
-    load().then(
-      (m) => setState({ Page: m.default }),
-      (error) => setState({ error }),
-    );
-  }, []);
-  if (state.error) {
-    return (
-      <Notice tone="bad" title="Error loading page">
-        The server may have been upgraded. <a href={location.href}>Reload the page</a>.
-      </Notice>
-    );
-  }
-  return state.Page ? <state.Page /> : <Loading />;
+  const { module, failed } = useLazy(load);
+  if (failed) return <LoadError subject="the page" />;
+  return module ? <module.default /> : <Loading />;
 }
 
 /** Catches a rendering error in a page, so that the header and the navigation keep working. */

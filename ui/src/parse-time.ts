@@ -1,10 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Parses the times that users type, in every form and in URLs.
+// Parses the times and durations that users type, in every form and in URLs.
 import * as f from './format';
 
-/** Unix milliseconds, or an error that reads as the end of a sentence about the text. */
+/** Milliseconds, or an error that reads as the end of a sentence about the text. */
 export type ParsedTime = { ms: number; error?: undefined } | { ms?: undefined; error: string };
 
 // A shorter number is more likely an age without its unit, or a date without dashes, than a time
@@ -37,6 +37,12 @@ export function parseTime(text: string, local: boolean): ParsedTime {
   if (!instants.length) return { error: 'does not exist in your time zone, because the clocks skip it' };
   if (instants.length > 1) return { error: `occurs twice in your time zone. Type it with ${instants.map(formatOffset).join(' or ')} at the end` };
   return { ms: instants[0] };
+}
+
+/** Parses a range or a step, such as "1h30m", into whole milliseconds. */
+export function parseInterval(text: string): ParsedTime {
+  const ms = Math.round(f.parseDuration(text) ?? 0);
+  return ms ? { ms } : { error: 'is not a positive duration such as 90s, 1h30m or 2w' };
 }
 
 /** Formats a time for a text field. A local time that occurs twice gets its offset. */

@@ -19,6 +19,12 @@ export function useRoute(): Route {
   return { page: url.pathname.slice(base.pathname.length), query: url.searchParams };
 }
 
+/**
+ * Returns the query parameters as they are now. An update must start from these, because another
+ * update may have changed the URL since the caller's last render.
+ */
+export const currentQuery = () => new URLSearchParams(location.search);
+
 export function href(page: string, query?: Record<string, string> | URLSearchParams): string {
   const text = new URLSearchParams(query).toString();
   return base.pathname + page + (text && `?${text}`);

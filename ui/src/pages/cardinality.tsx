@@ -6,6 +6,8 @@ import { Empty, ExportCSV, Figure, RequestStatus, ServedBy, Table, Time } from '
 import { clockOffset, serverNow } from '../clock';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { TimeInput } from '../query/time';
 import { href, setQuery, useRoute } from '../router';
 import { Truncated } from '../truncated';
@@ -40,11 +42,12 @@ function link(query: URLSearchParams, set: Record<string, string>, remove: strin
 export default function CardinalityPage() {
   const { query } = useRoute();
   const [job, metric, label] = steps.map((name) => query.get(name));
-  const range = f.parseDuration(query.get('range') ?? '') || hour;
-  const end = Number(query.get('end')) || null;
+  const given = new LinkReader(query);
+  const range = given.duration('range') ?? hour;
+  const end = given.number('end') ?? null;
   const offsetMinutes = Math.round(clockOffset.use() / 60_000);
   const start = useMemo(() => (range === hour ? undefined : ((end ?? serverNow()) - range) / 1000), [range, end, offsetMinutes]);
-  const limit = Number(query.get('limit')) || 20;
+  const limit = given.number('limit') ?? 20;
   const typed = query.get('match') ?? '';
   const matchers = Object.entries({ job, __name__: metric }).flatMap(([name, value]) => (value === null ? [] : f.label(name, value)));
   const status = useData<Status>('/status/tsdb', {
@@ -60,6 +63,7 @@ export default function CardinalityPage() {
   return (
     <>
       <Controls range={range} end={end} limit={limit} status={status} />
+      <LinkProblems of={given.problems} />
       <Breadcrumbs />
       <RequestStatus of={status} subject="cardinality" />
       {s && <Totals of={s} />}

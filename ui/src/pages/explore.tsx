@@ -7,9 +7,11 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, Empty, IncrementalList, ServedBy, RequestStatus, Loading } from '../components';
 import { matcher, Search, useSearch } from '../filter';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { GraphTab } from '../query/graph';
-import { emptyPanel, queryFor, type Panel } from '../query/panels';
-import { href, setQuery, useRoute } from '../router';
+import { decodeView, emptyPanel, encodeView, queryFor, type View } from '../query/panels';
+import { currentQuery, href, setQuery, useRoute } from '../router';
 import { Expandable, isTruncated, otherWarnings, Truncated } from '../truncated';
 import type { Labels, Metadata, TSDBStatus } from '../types';
 
@@ -40,13 +42,33 @@ function metadataOf(name: string, all: Metadata = {}) {
   return find(name).at(0) ?? find(family).find((m) => suffixes[m.type]?.includes(name.slice(family.length)));
 }
 
+/** Ranks how well a name fits a filter. The whole name is best, and a match in the help text worst. */
+function rank(name: string, search: string): number {
+  const text = search.trim().toLowerCase();
+  const lower = name.toLowerCase();
+  if (lower === text) return 0;
+  if (lower.startsWith(text)) return 1;
+  return lower.includes(text) ? 2 : 3;
+}
+
+/** Returns the link to a metric. It keeps the filter and the time range, but not the display mode. */
+function metricLink(query: URLSearchParams, metric: string): string {
+  const next = new URLSearchParams(query);
+  next.set('metric', metric);
+  next.delete('display_mode');
+  return href('explore', next);
+}
+
 export default function ExplorePage() {
   const names = useData<string[]>('/label/__name__/values');
   const metadata = useData<Metadata>('/metadata');
   const sizes = useData<TSDBStatus>('/status/tsdb', { limit });
   const search = useSearch();
-  const chosen = useRoute().query.get('metric') ?? '';
-  const [bySize, setBySize] = useState(false);
+  const { query } = useRoute();
+  const link = new LinkReader(query);
+  const chosen = link.text('metric');
+  const bySize = link.choice('sort', ['series']) === 'series';
+  const view = decodeView(link);
   const all = useMemo<Metric[]>(() => {
     const series = new Map(sizes.data?.seriesCountByMetricName.map((c) => [c.name, c.value]));
     return (names.data ?? []).map((name) => {
@@ -57,7 +79,7 @@ export default function ExplorePage() {
   const found = useMemo(() => {
     const has = matcher(search);
     const some = all.filter((m) => has(`${m.name} ${m.help} ${m.type}`));
-    return bySize ? some.sort((a, b) => (b.series ?? 0) - (a.series ?? 0)) : some;
+    return some.sort((a, b) => (bySize ? (b.series ?? 0) - (a.series ?? 0) : rank(a.name, search) - rank(b.name, search)));
   }, [all, search, bySize]);
   const metric = all.find((m) => m.name === chosen);
   return (
@@ -66,23 +88,24 @@ export default function ExplorePage() {
         <h1>Metrics</h1>
         <Search hint="Filter by name or help" />
         <label class="check">
-          <input type="checkbox" checked={bySize} onChange={(e) => setBySize(e.currentTarget.checked)} />
+          <input type="checkbox" checked={bySize} onChange={(e) => setQuery({ sort: e.currentTarget.checked ? 'series' : '' })} />
           Sort by series count
         </label>
         <span class="dim end">{names.data && f.plural(found.length, 'metric')}</span>
         <ServedBy of={names} />
       </div>
+      <LinkProblems of={link.problems} />
       <RequestStatus of={names} subject="metrics" />
       {names.data && !!metadata.error && <RequestStatus of={metadata} subject="the types of the metrics" />}
       {sizes.data?.seriesCountByMetricName.length === limit && <Truncated shown={limit} total={all.length} noun="series counts" />}
       {names.data && !names.data.length && <Empty title="No metrics found">Metrics come from scrapes, recording rules and remote write.</Empty>}
       {all.length > 0 && (
-        <div class={`explore ${metric ? 'open' : ''}`}>
+        <div class={`explore ${chosen ? 'open' : ''}`}>
           <div class="card metrics">
             {!found.length && <Empty title="No matching metrics" />}
             <IncrementalList items={found} step={150}>
               {(m) => (
-                <a key={m.name} href={href('explore', { ...(search && { search }), metric: m.name })} aria-current={m === metric ? 'true' : undefined}>
+                <a key={m.name} href={metricLink(query, m.name)} aria-current={m === metric ? 'true' : undefined}>
                   <span class="mono name">{m.name}</span>
                   <span class="dim type">{m.type}</span>
                   <span class="num">{m.series !== undefined && f.plural(m.series, 'series', 'series')}</span>
@@ -91,8 +114,13 @@ export default function ExplorePage() {
               )}
             </IncrementalList>
           </div>
-          {!metric && <Empty title="No metric selected">Select a metric to see its graph and labels.</Empty>}
-          {metric && (metadata.loading ? <Loading /> : <Details key={metric.name} metric={metric} />)}
+          {chosen && !metric && (
+            <Empty title="No such metric">
+              No metric has the name <code>{chosen}</code>. <a href={href('explore', { search: chosen })}>Search for it</a>
+            </Empty>
+          )}
+          {!chosen && <Empty title="No metric selected">Select a metric to see its graph and labels.</Empty>}
+          {metric && (metadata.loading ? <Loading /> : <Details key={metric.name} metric={metric} view={view} />)}
         </div>
       )}
     </>
@@ -114,11 +142,11 @@ function defaultQuery(metric: Metric, selector: string): string {
   return buckets ? `sum by (le) (${values})` : values;
 }
 
-function Details({ metric }: { metric: Metric }) {
+function Details({ metric, view }: { metric: Metric; view: View }) {
   const selector = f.selector({ __name__: metric.name });
   const preview = f.asPreview(selector);
   const expr = defaultQuery(metric, selector);
-  const [view, setView] = useState<Partial<Panel>>({ tab: 'graph' });
+  const graphLink = (of: string) => href('query', queryFor(defaultQuery(metric, of), { ...view, tab: 'graph' }));
   const [runCount, setRunCount] = useState(0);
   const series = useData<Labels[]>('/series', { 'match[]': preview, limit, start: Math.floor(serverNow() / 6e5) * 600 - 3600 });
   const labels = useMemo(() => {
@@ -138,7 +166,7 @@ function Details({ metric }: { metric: Metric }) {
         <h2 class="mono">{metric.name}</h2>
         {metric.type && <Badge>{metric.type}</Badge>}
         {metric.unit && <Badge>{metric.unit}</Badge>}
-        <a class="end" href={href('query', queryFor(expr, view))}>
+        <a class="end" href={graphLink(selector)}>
           Open in Query page
         </a>
         <button type="button" class="link" onClick={() => setQuery({ metric: '' })}>
@@ -152,8 +180,9 @@ function Details({ metric }: { metric: Metric }) {
           panel={{ ...emptyPanel, ...view, expr: defaultQuery(metric, preview) }}
           runCount={runCount}
           onChange={(change) => {
-            setView({ ...view, ...change });
-            setRunCount(runCount + 1);
+            const current = decodeView(new LinkReader(currentQuery()));
+            setQuery(encodeView({ ...current, ...change }));
+            setRunCount((n) => n + 1);
           }}
         />
       </div>
@@ -172,7 +201,7 @@ function Details({ metric }: { metric: Metric }) {
                 <ul>
                   {shown.map(([v, n]) => (
                     <li key={v}>
-                      <a class="mono" href={href('query', queryFor(f.narrow(selector, [f.label(name, v)])))}>
+                      <a class="mono" href={graphLink(f.narrow(selector, [f.label(name, v)]))}>
                         {v || '""'}
                       </a>{' '}
                       <span class="dim">{f.count(n)}</span>

@@ -3,7 +3,7 @@
 
 // The CodeMirror expression editor. Its libraries are the largest part of the UI, so this module is
 // loaded lazily.
-import { autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion } from '@codemirror/autocomplete';
+import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion, moveCompletionSelection, selectedCompletion } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, insertNewlineAndIndent } from '@codemirror/commands';
 import { bracketMatching, forceParsing, HighlightStyle, syntaxHighlighting, syntaxTree } from '@codemirror/language';
 import { lintKeymap } from '@codemirror/lint';
@@ -73,6 +73,12 @@ const signatures = StateField.define<Tooltip | null>({
   provide: (f) => showTooltip.from(f),
 });
 
+/** Inserts the chosen completion, or else the best one. Without a list, the key moves the focus. */
+function complete(view: EditorView): boolean {
+  if (!selectedCompletion(view.state)) moveCompletionSelection(true)(view);
+  return acceptCompletion(view);
+}
+
 export function open(parent: HTMLElement, o: Options): Handle {
   const promql = new PromQLExtension()
     .activateCompletion(o.completion)
@@ -103,6 +109,7 @@ export function open(parent: HTMLElement, o: Options): Handle {
         { key: 'Enter', run },
         { key: 'Mod-Enter', run },
         { key: 'Shift-Enter', run: insertNewlineAndIndent },
+        { key: 'Tab', run: complete },
         { key: 'Escape', run: (view) => (view.contentDOM.blur(), true) },
       ]),
     ),

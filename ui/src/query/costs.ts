@@ -7,7 +7,7 @@ import { call, isAbort, message } from '../api';
 import type { InstantSeries, QueryData } from '../types';
 import { children, serialize, valueType, type Node } from './ast';
 
-interface Row {
+export interface Row {
   node: Node;
   depth: number;
   expr: string;

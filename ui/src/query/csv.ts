@@ -14,7 +14,8 @@ const converted = [
   /^\s*[=+\-@]|^[\t\r\n]/, // Formulas (CSV injection).
   /^(?=\D*\d)[\d\s.,:/()%$€£¥+-]+(e[+-]?\d+|[ap]m?)?$/i, // Numbers, amounts, dates and times.
   new RegExp(String.raw`^(?=\D*\d)[\d\s./-]*${month}[\d\s.,/-]*$`, 'i'),
-  /^\s*(true|false|#n\/a)\s*$/i,
+  /^\s*(true|false)\s*$/i,
+  /^\s*#(\S+[!?]|n[/.]?[abdv]|getting_data)\s*$/i, // Errors, such as #REF! and #N/A.
 ];
 
 /** Texts that match converted, but that a spreadsheet shows as they are: 200 and 10.0.0.1:9100. */
@@ -49,12 +50,16 @@ function uniqueNames(header: Cell[]): string[] {
   return names;
 }
 
-/** Saves a table as a file. The first row is the header, in which columns of labels come first. */
+/** Formats a table. The first row is the header, in which columns of labels come first. */
+export function formatCSV(rows: Iterable<Cell[]>): string {
+  return Array.from(rows, (row, i) => `${(i ? row : uniqueNames(row)).map(formatCell).join(',')}\r\n`).join('');
+}
+
+/** Saves a table as a file. */
 export function downloadCSV(file: string, rows: Iterable<Cell[]>) {
-  const lines = Array.from(rows, (row, i) => `${(i ? row : uniqueNames(row)).map(formatCell).join(',')}\r\n`);
   const a = document.createElement('a');
   // The byte order mark makes Excel read the file as UTF-8.
-  a.href = URL.createObjectURL(new Blob(['\uFEFF', lines.join('')], { type: 'text/csv' }));
+  a.href = URL.createObjectURL(new Blob(['\uFEFF', formatCSV(rows)], { type: 'text/csv' }));
   a.download = file;
   a.click();
   setTimeout(() => URL.revokeObjectURL(a.href), 10_000);

@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { LoadError, useLazy } from '../lazy';
 import { completion, highlighting, linting } from '../settings';
 import type { Handle } from './codemirror';
 
@@ -12,6 +13,8 @@ interface Props {
   autofocus: boolean; // Whether to take the focus when the editor appears.
   label: string;
 }
+
+const loadCodeMirror = () => import('./codemirror');
 
 /**
  * The expression input. It starts as a plain textarea, and switches to CodeMirror once that has
@@ -24,33 +27,30 @@ export function Editor(p: Props) {
   const latest = useRef(p);
   latest.current = p;
   const options = [completion.use(), highlighting.use(), linting.use()];
+  const { module: codeMirror, failed } = useLazy(loadCodeMirror);
 
   useEffect(() => {
-    let unmounted = false;
-    void import('./codemirror').then(({ open }) => {
-      if (unmounted || !box.current) return;
-      const plain = field.current;
-      const focused = plain !== null && document.activeElement === plain;
-      handle.current = open(box.current, {
-        text: plain?.value ?? latest.current.content.text,
-        label: latest.current.label,
-        onChange: (text) => latest.current.onChange(text),
-        onRun: () => latest.current.onRun(),
-        completion: options[0],
-        highlighting: options[1],
-        linting: options[2],
-      });
-      if (plain) plain.hidden = true;
-      if (focused) handle.current.focus(plain.selectionStart);
-    }, () => undefined); // If CodeMirror fails to load, keep the textarea.
+    if (!codeMirror || !box.current) return;
+    const plain = field.current;
+    const focused = plain !== null && document.activeElement === plain;
+    handle.current = codeMirror.open(box.current, {
+      text: plain?.value ?? latest.current.content.text,
+      label: latest.current.label,
+      onChange: (text) => latest.current.onChange(text),
+      onRun: () => latest.current.onRun(),
+      completion: options[0],
+      highlighting: options[1],
+      linting: options[2],
+    });
+    if (plain) plain.hidden = true;
+    if (focused) handle.current.focus(plain.selectionStart);
     return () => {
-      unmounted = true;
       if (handle.current && field.current) field.current.value = handle.current.text();
       handle.current?.close();
       handle.current = null;
       if (field.current) field.current.hidden = false;
     };
-  }, options);
+  }, [codeMirror, ...options]);
   // These effects must run before the next key arrives, which would otherwise be overwritten or
   // taken for a shortcut.
   useLayoutEffect(() => {
@@ -76,6 +76,7 @@ export function Editor(p: Props) {
           p.onRun();
         }}
       />
+      {failed && <LoadError subject="autocomplete and highlighting" />}
     </div>
   );
 }

@@ -2,31 +2,87 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ComponentChildren } from 'preact';
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import { message } from '../api';
 import { serverNow } from '../clock';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Empty, LocalAnswer, Notice, Loading, ServedBy } from '../components';
+import { Empty, LocalAnswer, Notice, Loading, ServedBy, Time } from '../components';
+import { LoadError, useLazy } from '../lazy';
+import { Message } from '../message';
 import { isTruncated, Truncated } from '../truncated';
 import type { InstantSeries, Metadata } from '../types';
 import { head, preview, valueType, serialize, type Node, type Selector } from './ast';
 import { AboutBinary } from './binary';
-import { causeOfFailure, countQuery, flatten, useCosts, type Cost } from './costs';
-import type { Signature } from './functions';
+import { causeOfFailure, countQuery, flatten, useCosts, type Cost, type Row } from './costs';
+import { useGraphFailure, type GraphFailure } from './graph-failure';
+import { rangeStep, type Panel } from './panels';
 import { QueryStatus, useRun } from './run';
 import { maxSeries, type TabProps } from './table';
+import { TimeInput } from './time';
 
-export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (change: { expr: string; tab?: 'table' }) => void }) {
+/**
+ * Explains an expression at the panel's end time. If the expression fails only at an earlier step
+ * of the graph, it is explained at that step, until the user chooses a time.
+ */
+export function Explain({ panel, runCount, onChange, onCopy }: TabProps & { onCopy: (change: Partial<Panel>) => void }) {
   const tree = useRun<Node>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr, panel.end, runCount]);
   const rows = useMemo(() => tree.response && flatten(tree.response.data), [tree.response]);
   // The first response may correct the server's time.
-  const time = useMemo(() => panel.end ?? serverNow(), [tree.response]);
+  const end = useMemo(() => panel.end ?? serverNow(), [tree.response]);
+  const hasGraph = !!rows && !tree.loading && panel.tab !== 'table' && ['vector', 'scalar'].includes(valueType(rows[0].node));
+  const { failure, searching } = useGraphFailure(hasGraph ? panel.expr : null, { end: Math.round(end), range: panel.range, step: rangeStep(panel) });
+  const [followsFailure, setFollowsFailure] = useState(true);
+  const failedStep = followsFailure ? failure?.time : undefined;
+  const time = failedStep ?? end;
   const costs = useCosts(tree.loading ? undefined : rows, time);
-  const [chosen, setChosen] = useState<number>();
+  const chooseTime = (chosen: number | null) => {
+    setFollowsFailure(false);
+    onChange({ end: chosen });
+  };
   if (!panel.expr) return <Empty title="Enter an expression to explain" />;
   if (tree.error) return <QueryStatus run={tree} />;
   if (!rows) return <Loading />;
+  return (
+    <>
+      <div class="controls">
+        <span class="dim">Evaluated at</span>
+        {/* Above another tab, the tree view has that tab's time input. */}
+        {panel.tab === 'explain' ? (
+          <TimeInput label="Evaluation time" value={failedStep ?? panel.end} step={panel.range / 2} onChange={chooseTime} />
+        ) : (
+          <Time at={time} />
+        )}
+        {searching && <span class="dim">Checking the range of the graph…</span>}
+        {failure && <FailureNotice failure={failure} follows={followsFailure} onFollow={setFollowsFailure} />}
+      </div>
+      <Tree rows={rows} costs={costs} time={time} parsedBy={tree.response?.node} onCopy={(expr) => onCopy({ expr, tab: 'table', end: failedStep ?? panel.end })} />
+    </>
+  );
+}
+
+function FailureNotice(p: { failure: GraphFailure; follows: boolean; onFollow: (follows: boolean) => void }) {
+  const { time, error } = p.failure;
+  if (time === undefined) return <Notice tone="warn" title="The query fails as a graph."><Message text={error} /></Notice>;
+  return (
+    <Notice tone="warn" title={<>The graph of this query first fails at <Time at={time} />.</>}>
+      <button type="button" class="link" onClick={() => p.onFollow(!p.follows)}>
+        {p.follows ? 'Explain the end of the range instead' : 'Explain that time'}
+      </button>
+    </Notice>
+  );
+}
+
+interface TreeProps {
+  rows: Row[];
+  costs: Cost[];
+  time: number;
+  parsedBy?: string;
+  onCopy: (expr: string) => void;
+}
+
+function Tree({ rows, costs, time, parsedBy, onCopy }: TreeProps) {
+  const [chosen, setChosen] = useState<number>();
   const slowest = Math.max(...costs.map((c) => c?.seconds ?? 0));
   const nodes = [...new Set(costs.flatMap((c) => c?.node || []))];
   const cause = causeOfFailure(rows, costs);
@@ -42,7 +98,7 @@ export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (chang
           </Notice>
         )}
         <LocalAnswer of={costs.find((c) => c?.local)} />
-        <ServedBy of={{ node: nodes.join(' and ') || tree.response?.node }} />
+        <ServedBy of={{ node: nodes.join(' and ') || parsedBy }} />
       </div>
       <ul class="tree" aria-label="Query tree">
         {rows.map((r, i) => (
@@ -58,7 +114,7 @@ export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (chang
         <pre class="code wrap">{row.expr}</pre>
         <Subexpression node={row.node} time={time} failed={!!costs[selected]?.error} />
         <div class="row">
-          <button type="button" class="btn" onClick={() => onCopy({ expr: row.expr, tab: 'table' })}>
+          <button type="button" class="btn" onClick={() => onCopy(row.expr)}>
             Query this subexpression
           </button>
         </div>
@@ -159,9 +215,12 @@ function About({ node, time, failed }: { node: Node; time: number; failed: boole
   }
 }
 
+const loadFunctions = () => import('./functions');
+
 function Function({ name }: { name: string }) {
-  const [text, setText] = useState<Signature>();
-  useEffect(() => void import('./functions').then((m) => setText(m.signature(name))), [name]);
+  const { module: functions, failed } = useLazy(loadFunctions);
+  if (failed) return <LoadError subject="the description of the function" />;
+  const text = functions?.signature(name);
   if (!text) return null;
   return (
     <p>

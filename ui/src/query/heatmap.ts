@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+import { selector } from '../format';
 import type { Labels, RangeSeries } from '../types';
 import { compareValues, parseBuckets, parseValue, type ParsedBucket } from '../value';
-import { indexOf, type Steps } from './range';
+import { indexOf, type Steps } from './steps';
 
 /**
  * Observation counts by time and value. The rows are the intervals between all bucket boundaries
@@ -28,6 +29,13 @@ interface HeatCell {
 /** Returns the number of observations per row of a cell, without its sign. */
 export const density = (c: HeatCell) => Math.abs(c.count) / (c.to - c.from);
 
+/** Returns the color of a density that is the given share of the highest one. */
+export function heatColor(share: number, dark: boolean): string {
+  const level = Math.sqrt(Math.min(share, 1)); // The root keeps rare values visible.
+  if (dark) return `oklch(${0.3 + 0.55 * level} ${0.05 + 0.1 * level} ${230 - 130 * level})`;
+  return `oklch(${0.93 - 0.55 * level} ${0.04 + 0.1 * level} ${215 + 60 * level})`;
+}
+
 type TimedBucket = Omit<ParsedBucket, 'brackets'> & { x: number };
 
 function heat(buckets: TimedBucket[]): Heatmap {
@@ -46,7 +54,7 @@ function heat(buckets: TimedBucket[]): Heatmap {
   return { bounds, cells, max: densities.reduce((a, b) => Math.max(a, b), 0) };
 }
 
-export function fromNative(s: RangeSeries, steps: Steps): Heatmap {
+function fromNative(s: RangeSeries, steps: Steps): Heatmap {
   return heat((s.histograms ?? []).flatMap(([t, h]) => parseBuckets(h).map((b) => ({ ...b, x: indexOf(steps, t) }))));
 }
 
@@ -55,7 +63,7 @@ const upperBound = (s: RangeSeries) => parseValue(s.metric.le ?? '');
 export const isClassic = (series: RangeSeries[]) => series.length > 1 && series.every((s) => s.values && !isNaN(upperBound(s)));
 
 /** Groups classic histogram buckets into histograms by all labels except le. */
-export function classicGroups(series: RangeSeries[]): { metric: Labels; buckets: RangeSeries[] }[] {
+function classicGroups(series: RangeSeries[]): { metric: Labels; buckets: RangeSeries[] }[] {
   const groups = new Map<string, { metric: Labels; buckets: RangeSeries[] }>();
   for (const s of series) {
     const metric = { ...s.metric };
@@ -68,7 +76,7 @@ export function classicGroups(series: RangeSeries[]): { metric: Labels; buckets:
   return [...groups.values()];
 }
 
-export function fromClassic(series: RangeSeries[], steps: Steps): Heatmap {
+function fromClassic(series: RangeSeries[], steps: Steps): Heatmap {
   const buckets: TimedBucket[] = [];
   // The previous bucket at each step. Buckets are cumulative, so its total is subtracted. It can
   // differ between steps, because a new version of an application can have other buckets.
@@ -84,4 +92,18 @@ export function fromClassic(series: RangeSeries[], steps: Steps): Heatmap {
     }
   }
   return heat(buckets);
+}
+
+/** A histogram in a result. */
+export interface HeatSource {
+  id: string;
+  series: RangeSeries[];
+  heatmap(steps: Steps): Heatmap;
+}
+
+/** Lists the native histograms of a result, or its classic ones if it has no native ones. */
+export function heatSources(result: RangeSeries[]): HeatSource[] {
+  const native = result.filter((s) => s.histograms);
+  if (native.length) return native.map((s) => ({ id: selector(s.metric), series: [s], heatmap: (steps) => fromNative(s, steps) }));
+  return classicGroups(result).map((g) => ({ id: selector(g.metric), series: g.buckets, heatmap: (steps) => fromClassic(g.buckets, steps) }));
 }

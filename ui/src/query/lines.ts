@@ -5,7 +5,7 @@ import { label, metricName, selector } from '../format';
 import { commonLabels } from '../components';
 import type { Labels, RangeSeries } from '../types';
 import { parseValue } from '../value';
-import { indexOf, type Steps } from './range';
+import { indexOf, type Steps } from './steps';
 
 /** One series of a range query, with a value or null for each step. */
 export interface Line {

@@ -11,6 +11,7 @@ import type { SyntaxNode } from '@lezer/common';
 import { analyzeCompletion, ContextKind, type HybridComplete } from '@prometheus-io/codemirror-promql/dist/esm/complete/hybrid';
 import { numberTerms } from '@prometheus-io/codemirror-promql/dist/esm/complete/promql.terms';
 import { isPlainName, labelName, quote } from '../format';
+import { escapeRegexp, escapeString } from './promql-text';
 
 /** The position of a name in the editor, and the lengths of the quotes around it. */
 interface Name {
@@ -33,7 +34,7 @@ export async function completeWithQuoting(library: HybridComplete, typed: Comple
     insert(view, name?.opening ? quote(label) : labelName(label), from - (name?.opening ?? 0), to + (name?.closing ?? 0));
   const options = isLabel
     ? (await namesInList(library, state, node, found.options)).map((o) => ({ ...o, apply: applyLabel }))
-    : found.options.map(quoted);
+    : found.options.map((o) => (o.type === 'text' ? quotedValue(o, state, node) : quotedMetric(o)));
   if (name) return { from: name.from, to: name.to, options };
   // The library ends the range before a closing bracket, even if the bracket is missing.
   // CodeMirror throws on a range that ends before it begins.
@@ -82,10 +83,17 @@ async function namesInList(library: HybridComplete, state: EditorState, node: Sy
   return [...labels, ...metrics.map((label) => ({ label, detail: 'metric' }))];
 }
 
-/** Adds the quoting to a metric name or a label value. */
-function quoted(option: Completion): Completion {
-  const isLabelValue = option.type === 'text';
-  if (isLabelValue) return { ...option, apply: quote(option.label).slice(1, -1) };
+/** Escapes a label value for the string literal at node, and for the operator of its matcher. */
+function quotedValue(option: Completion, state: EditorState, node: SyntaxNode): Completion {
+  const operator = node.parent?.getChild('MatchOp');
+  const isRegexp = !!operator && textOf(state, operator).endsWith('~');
+  const value = isRegexp ? escapeRegexp(option.label) : option.label;
+  const replaceLiteral = (view: EditorView, _: Completion, from: number, to: number) => insert(view, quote(value), from - 1, to + 1);
+  return { ...option, apply: escapeString(value, state.sliceDoc(node.from, node.from + 1)) ?? replaceLiteral };
+}
+
+/** Adds the quoting to a metric name. */
+function quotedMetric(option: Completion): Completion {
   const isMetric = option.type === 'constant' && !numberTerms.some((term) => term === option);
   return isMetric && !isPlainName(option.label) ? { ...option, apply: applyMetric } : option;
 }

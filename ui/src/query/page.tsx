@@ -3,7 +3,7 @@
 
 import { useRef } from 'preact/hooks';
 import { useShortcut } from '../hooks';
-import { go, href, useRoute } from '../router';
+import { currentQuery, go, href, useRoute } from '../router';
 import { QueryPanel } from './panel';
 import { decode, emptyPanel, encode, type Panel } from './panels';
 
@@ -16,12 +16,12 @@ export default function QueryPage() {
   while (ids.current.length < panels.length) ids.current.push(next.current++);
   ids.current.length = panels.length;
 
-  const show = (all: Panel[]) => go(href('query', encode(all)));
+  const update = (edit: (current: Panel[]) => Panel[]) => go(href('query', encode(edit(decode(currentQuery())))));
   // An editor takes the focus if the user has added its panel, or if the page opens without a query.
   const focused = useRef(panels[0].expr ? null : ids.current[0]);
   const add = (p: Panel) => {
     focused.current = next.current;
-    show([...panels, p]);
+    update((all) => [...all, p]);
   };
   useShortcut('n', 'Add query', () => add(emptyPanel));
   return (
@@ -33,13 +33,13 @@ export default function QueryPage() {
           panel={p}
           number={i + 1}
           autofocus={ids.current[i] === focused.current}
-          onChange={(change) => show(panels.with(i, { ...p, ...change }))}
+          onChange={(change) => update((all) => all.with(i, { ...all[i], ...change }))}
           onCopy={(change) => add({ ...p, ...change })}
           onRemove={
             panels.length > 1
               ? () => {
                   ids.current.splice(i, 1);
-                  show(panels.toSpliced(i, 1));
+                  update((all) => all.toSpliced(i, 1));
                 }
               : undefined
           }

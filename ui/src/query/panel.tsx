@@ -4,11 +4,13 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { call, message } from '../api';
 import { Menu, Notice } from '../components';
+import { LinkProblems } from '../input';
 import { keepHistory, queryHistory, addToHistory } from '../settings';
 import { Editor } from './editor';
 import { Explain } from './explain';
 import { GraphTab } from './graph';
 import type { Panel, Tab } from './panels';
+import { commentsOf } from './promql-text';
 import { TableTab } from './table';
 
 interface Props {
@@ -51,10 +53,12 @@ export function QueryPanel({ panel, number, autofocus, onChange, onCopy, onRemov
   const format = async () => {
     const query = text.current;
     if (!query.trim()) return;
+    const { before, after, inside } = commentsOf(query);
+    if (inside) return setFormatError(`Formatting would delete the comment "${inside}". Move it above or below the expression.`);
     // The response is obsolete if the user has typed on in the meantime.
     try {
       const { data } = await call<string>('/format_query', { query }, { method: 'POST' });
-      if (text.current === query) replaceText(data);
+      if (text.current === query) replaceText(before + data + after);
     } catch (e) {
       if (text.current === query) setFormatError(message(e));
     }
@@ -102,11 +106,7 @@ export function QueryPanel({ panel, number, autofocus, onChange, onCopy, onRemov
           </Menu>
         </div>
       </form>
-      {panel.endError && (
-        <Notice tone="bad" title="The time in the link is invalid">
-          {panel.endError} The result below is for the current time.
-        </Notice>
-      )}
+      <LinkProblems of={panel.linkProblems ?? []} />
       {formatError && (
         <Notice tone="bad" title="Error formatting query">
           {formatError}

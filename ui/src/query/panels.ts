@@ -3,25 +3,29 @@
 
 // The state of the query panels and its encoding in the URL. The parameters are the same as
 // Prometheus's, so bookmarks and links from alerts and Grafana work.
-import { duration, parseDuration, time } from '../format';
-import { parseTime } from '../parse-time';
+import { duration, time } from '../format';
+import { LinkReader } from '../link';
 
 export type Tab = 'table' | 'graph' | 'explain';
 export type Display = 'lines' | 'stacked' | 'heatmap';
 export type Density = 'low' | 'medium' | 'high';
 
-export interface Panel {
-  expr: string;
-  tab: Tab;
-  tree: boolean; // Whether to show the tree view above the tabs.
+/** The settings of a graph. */
+export interface View {
   range: number; // In milliseconds.
   end: number | null; // In Unix milliseconds. null means now.
-  endError?: string; // Why the URL's end time is invalid. It is not encoded again.
   density: Density;
   step: number | null; // In milliseconds. Overrides density if set.
   display: Display;
   yMin: number | null;
   exemplars: boolean;
+}
+
+export interface Panel extends View {
+  expr: string;
+  tab: Tab;
+  tree: boolean; // Whether to show the tree view above the tabs.
+  linkProblems?: string[]; // The invalid values in the URL. They are not encoded again.
 }
 
 export const emptyPanel: Panel = {
@@ -37,33 +41,52 @@ export const emptyPanel: Panel = {
   exemplars: false,
 };
 
+export function decodeView(link: LinkReader): View {
+  // Prometheus 2 writes step_input in seconds, and Grafana as a duration. res_type overrides it.
+  const resolution = link.text('res_type');
+  const step = resolution === 'auto' ? undefined : link.duration(resolution ? 'res_step' : 'step_input');
+  const defaultDisplay = link.text('stacked') === '1' ? 'stacked' : emptyPanel.display; // Used by Prometheus 2.
+  return {
+    range: link.duration('range_input') ?? emptyPanel.range,
+    end: link.time(link.text('moment_input') ? 'moment_input' : 'end_input') ?? null,
+    density: link.choice('res_density', ['low', 'medium', 'high']) ?? emptyPanel.density,
+    step: step ?? null,
+    display: link.choice('display_mode', ['lines', 'stacked', 'heatmap']) ?? defaultDisplay,
+    yMin: link.number('y_axis_min') ?? null,
+    exemplars: link.text('show_exemplars') === '1',
+  };
+}
+
+/** Returns the URL parameters of a view. Those that the view does not use are empty. */
+export function encodeView(v: View): Record<string, string> {
+  const end = v.end === null ? '' : time(v.end, false);
+  return {
+    end_input: end,
+    moment_input: end,
+    range_input: duration(v.range),
+    res_type: v.step ? 'custom' : 'auto',
+    res_step: v.step ? String(v.step / 1000) : '',
+    res_density: v.step ? '' : v.density,
+    display_mode: v.display,
+    y_axis_min: String(v.yMin ?? ''),
+    show_exemplars: v.exemplars ? '1' : '0',
+  };
+}
+
 // Prometheus 2 numbers the tabs.
-const tabs = new Map<string, Tab>([['0', 'graph'], ['1', 'table'], ['graph', 'graph'], ['table', 'table'], ['explain', 'explain']]);
+const numberedTabs = new Map<string, Tab>([['0', 'graph'], ['1', 'table']]);
 
 export function decode(query: URLSearchParams): Panel[] {
   const panels: Panel[] = [];
   for (let i = 0; query.has(`g${i}.expr`); i++) {
-    const get = (name: string) => query.get(`g${i}.${name}`) ?? '';
-    const p = { ...emptyPanel, expr: get('expr') };
-    p.tab = tabs.get(get('tab')) ?? p.tab;
-    p.tree = get('show_tree') === '1';
-    p.range = parseDuration(get('range_input')) ?? p.range;
-    const endText = get('moment_input') || get('end_input');
-    const end = parseTime(endText, false);
-    p.end = end.ms ?? null;
-    if (endText && end.error) p.endError = `"${endText}" ${end.error}.`;
-    if (get('stacked') === '1') p.display = 'stacked'; // Used by Prometheus 2.
-    const display = get('display_mode');
-    if (display === 'lines' || display === 'stacked' || display === 'heatmap') p.display = display;
-    const density = get('res_density');
-    if (density === 'low' || density === 'medium' || density === 'high') p.density = density;
-    // Prometheus 2 writes step_input in seconds, and Grafana as a duration. res_type overrides it.
-    const step = get('res_type') ? get('res_step') : get('step_input');
-    if (get('res_type') !== 'auto') p.step = parseDuration(step) ?? null;
-    const yMin = parseFloat(get('y_axis_min'));
-    if (!isNaN(yMin)) p.yMin = yMin;
-    p.exemplars = get('show_exemplars') === '1';
-    panels.push(p);
+    const link = new LinkReader(query, `g${i}.`);
+    panels.push({
+      expr: link.text('expr'),
+      tab: numberedTabs.get(link.text('tab')) ?? link.choice('tab', ['table', 'graph', 'explain']) ?? emptyPanel.tab,
+      tree: link.text('show_tree') === '1',
+      ...decodeView(link),
+      linkProblems: link.problems,
+    });
   }
   return panels.length ? panels : [emptyPanel];
 }
@@ -71,25 +94,11 @@ export function decode(query: URLSearchParams): Panel[] {
 export function encode(panels: Panel[]): URLSearchParams {
   const query = new URLSearchParams();
   panels.forEach((p, i) => {
-    const set = (name: string, value: string) => query.set(`g${i}.${name}`, value);
-    set('expr', p.expr);
-    set('show_tree', p.tree ? '1' : '0');
-    set('tab', p.tab);
-    if (p.end !== null) {
-      set('end_input', time(p.end, false));
-      set('moment_input', time(p.end, false));
+    query.set(`g${i}.expr`, p.expr);
+    const settings = { show_tree: p.tree ? '1' : '0', tab: p.tab, ...encodeView(p) };
+    for (const [name, value] of Object.entries(settings)) {
+      if (value) query.set(`g${i}.${name}`, value);
     }
-    set('range_input', duration(p.range));
-    if (p.step) {
-      set('res_type', 'custom');
-      set('res_step', String(p.step / 1000));
-    } else {
-      set('res_type', 'auto');
-      set('res_density', p.density);
-    }
-    set('display_mode', p.display);
-    if (p.yMin !== null) set('y_axis_min', String(p.yMin));
-    set('show_exemplars', p.exemplars ? '1' : '0');
   });
   return query;
 }

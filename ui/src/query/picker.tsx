@@ -5,6 +5,7 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { serverNow } from '../clock';
 import { Menu } from '../components';
 import * as f from '../format';
+import { InputError } from '../input';
 import { editableTime, isAge, parseTime } from '../parse-time';
 
 interface Props {
@@ -56,17 +57,8 @@ export function TimeField({ label, name, local, ages, ...attributes }: FieldProp
         <input type="hidden" name={name} value={ms === undefined ? typed : ms / 1000} />
         <DateTimePicker value={ms ?? null} local={local} onChange={(picked) => edit(editableTime(picked, local))} />
       </div>
-      {showProblem && <TimeError>{problem}</TimeError>}
+      {showProblem && <InputError>{problem}</InputError>}
     </>
-  );
-}
-
-/** Says why a time was refused, on a line of its own below a row of controls. */
-export function TimeError({ children }: { children: string }) {
-  return (
-    <p class="time-error bad-text" role="alert">
-      {children}
-    </p>
   );
 }
 
@@ -135,7 +127,7 @@ function Calendar({ value, local, onChange }: Props) {
           Apply
         </button>
       </div>
-      {time && error && <TimeError>{`This time ${error}.`}</TimeError>}
+      {time && error && <InputError>{`This time ${error}.`}</InputError>}
     </div>
   );
 }

@@ -6,8 +6,9 @@ import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import * as f from '../format';
 import { axisLabels, exactValue } from '../value';
-import { density, type Heatmap } from './heatmap';
+import { density, heatColor, type Heatmap } from './heatmap';
 import { color, text, type Line } from './lines';
+import type { Steps } from './steps';
 import type { Labels } from '../types';
 
 export interface Exemplar {
@@ -18,7 +19,7 @@ export interface Exemplar {
 }
 
 export interface PlotOptions {
-  xs: number[]; // The time of each step, in Unix seconds.
+  steps: Steps;
   lines?: Line[];
   stacked?: boolean;
   yMin?: number | null;
@@ -89,6 +90,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
   const [dim, line, card] = [style('--dim'), style('--line'), style('--card')];
   const lines = o.lines ?? [];
   const { heat } = o;
+  const xs = o.steps.times;
   const axis: uPlot.Axis = { stroke: dim, grid: { stroke: line, width: 1 }, ticks: { show: false }, font: '12px system-ui, sans-serif', gap: 6 };
   const bounds = axisLabels(heat?.bounds ?? []);
   const bound = (row: number) => bounds[row] ?? '';
@@ -97,12 +99,12 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
   tip.hidden = true;
   const unit = unitOf(lines);
   const scaled = lines.map((l) => (unit === 1 ? l.ys : l.ys.map((y) => (y === null ? null : y / unit))));
-  const ys = !lines.length ? [o.xs.map(() => null)] : o.stacked ? stack(scaled, o.xs.length) : scaled;
+  const ys = !lines.length ? [xs.map(() => null)] : o.stacked ? stack(scaled, xs.length) : scaled;
   const baseline = o.stacked ? 0 : o.yMin == null ? null : o.yMin / unit;
   let near: number | null = null;
   let spots: { x: number; y: number; exemplar: Exemplar }[] = [];
   // Highlighting one line redraws all of them, which is too slow for large graphs.
-  const focusable = lines.length > 1 && lines.length * o.xs.length <= 50_000;
+  const focusable = lines.length > 1 && lines.length * xs.length <= 50_000;
 
   const u: uPlot = new uPlot(
     {
@@ -111,7 +113,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
       legend: { show: false },
       tzDate: (s) => (o.local ? new Date(s * 1000) : uPlot.tzDate(new Date(s * 1000), 'Etc/UTC')),
       scales: {
-        x: { time: true, range: () => [o.xs[0], o.xs.length > 1 ? o.xs[o.xs.length - 1] : o.xs[0] + 1] },
+        x: { time: true, range: () => [o.steps.from, xs[xs.length - 1]] },
         y: heat
           ? { range: () => [0, Math.max(heat.bounds.length - 1, 1)] }
           : { range: (_u, min, max) => (min === null || max === null ? [0, 1] : yRange(min, max, baseline)) },
@@ -131,7 +133,8 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
         drag: { x: true, y: false, setScale: false },
         focus: { prox: heat ? -1 : 40 },
         points: { one: true, size: 7 },
-        sync: { key: 'time', setSeries: false },
+        // All graphs show the cursor, but a drag zooms only the graph that it starts in.
+        sync: { key: 'time', setSeries: false, filters: { pub: (type) => type === 'mousemove', sub: () => true } },
       },
       series: [
         {},
@@ -156,7 +159,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
         draw: [(u) => (spots = drawExemplars(u, o.exemplars ?? [], unit, o.dark, card))],
       },
     },
-    [o.xs, ...ys] as uPlot.AlignedData,
+    [xs, ...ys] as uPlot.AlignedData,
     parent,
   );
   u.over.append(tip);
@@ -187,7 +190,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
       if (mark) p.style.setProperty('--mark', mark);
       return p;
     };
-    const time = row('', f.time(o.xs[idx] * 1000, o.local));
+    const time = row('', f.time(xs[idx] * 1000, o.local));
     if (heat) {
       const y = Math.floor(u.posToVal(top, 'y'));
       const cell = heat.cells.find((c) => c.x === idx && c.from <= y && y < c.to);
@@ -213,7 +216,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
  */
 function drawAreas(u: uPlot, lines: Line[], o: PlotOptions) {
   const { ctx } = u;
-  const xs = o.xs.map((x) => u.valToPos(x, 'x', true));
+  const xs = o.steps.times.map((x) => u.valToPos(x, 'x', true));
   const floor = xs.map(() => u.valToPos(0, 'y', true));
   ctx.save();
   lines.forEach((l, n) => {
@@ -240,17 +243,15 @@ function drawAreas(u: uPlot, lines: Line[], o: PlotOptions) {
 
 function drawHeat(u: uPlot, h: Heatmap, o: PlotOptions) {
   const { ctx } = u;
-  const w = Math.max(1, u.bbox.width / Math.max(o.xs.length - 1, 1));
+  const { from, step, times } = o.steps;
+  const w = Math.max(1, u.valToPos(from + step, 'x', true) - u.bbox.left);
   ctx.save();
   ctx.beginPath();
   ctx.rect(u.bbox.left, u.bbox.top, u.bbox.width, u.bbox.height);
   ctx.clip();
   for (const c of h.cells) {
-    const share = Math.sqrt(Math.min(density(c) / h.max, 1));
-    ctx.fillStyle = o.dark
-      ? `oklch(${0.3 + 0.55 * share} ${0.05 + 0.1 * share} ${230 - 130 * share})`
-      : `oklch(${0.93 - 0.55 * share} ${0.04 + 0.1 * share} ${215 + 60 * share})`;
-    const x = u.valToPos(o.xs[c.x], 'x', true);
+    ctx.fillStyle = heatColor(density(c) / h.max, o.dark);
+    const x = u.valToPos(times[c.x], 'x', true);
     const top = u.valToPos(c.to, 'y', true);
     ctx.fillRect(Math.floor(x - w / 2), Math.floor(top), Math.ceil(w), Math.ceil(u.valToPos(c.from, 'y', true) - top));
   }

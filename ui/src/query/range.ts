@@ -7,12 +7,10 @@ import { serverNow } from '../clock';
 import { selector } from '../format';
 import { truncationWarning } from '../truncated';
 import type { QueryData, RangeData, RangeSeries, Stats } from '../types';
+import { gridOf, gridParams, lastTime, stepsOf, usesRange, type Steps } from './steps';
 
 /** The maximum number of series in a graph. More would be slow to draw and impossible to read. */
 const maxLines = 1000;
-
-/** Matches the functions whose value at one step depends on the query's range or step. */
-const usesRange = /\b(start|end|range|step)\s*\(\s*\)/i;
 
 export interface GraphRequest {
   expr: string;
@@ -22,21 +20,10 @@ export interface GraphRequest {
   stats: boolean; // Whether to count the samples read, which bypasses the result cache.
 }
 
-/** The times of a graph's points, in Unix seconds. The last interval can be shorter than step. */
-export interface Steps {
-  times: number[];
-  step: number;
-}
-
 export interface GraphData {
   result: RangeSeries[];
   steps: Steps;
   samplesRead?: number;
-}
-
-/** Returns the index of the point at time t. */
-export function indexOf({ times, step }: Steps, t: number): number {
-  return t === times.at(-1) ? times.length - 1 : Math.round((t - times[0]) / step);
 }
 
 /**
@@ -47,24 +34,20 @@ export function indexOf({ times, step }: Steps, t: number): number {
 export async function fetchGraph(r: GraphRequest, signal: AbortSignal): Promise<APIResponse<GraphData>> {
   const stats = r.stats ? 'true' : undefined;
   const post = <T>(path: string, params: Params) => call<T>(path, { ...params, stats, limit: maxLines }, { method: 'POST', signal });
-  // Such an expression must be evaluated in one piece, so the instant query only reads the clock.
-  const inOnePiece = usesRange.test(r.expr);
+  // If the expression must be evaluated in one piece, the instant query only reads the clock.
+  const inOnePiece = usesRange(r.expr);
   const instant = await post<QueryData>('/query', { query: inOnePiece ? 'time()' : r.expr, time: r.end === null ? undefined : r.end / 1000 });
   const newest = asSeries(instant.data);
   const evaluatedAt = (newest[0]?.values ?? newest[0]?.histograms)?.[0][0];
   const end = Math.round(evaluatedAt === undefined ? (r.end ?? serverNow()) : evaluatedAt * 1000);
 
-  const step = Math.max(Math.round(r.step), 1);
-  const lastStep = inOnePiece ? end : Math.floor(end / step) * step;
-  const intervals = Math.floor(r.range / step);
-  const start = lastStep - intervals * step;
-  const ranged = await post<RangeData>('/query_range', { query: r.expr, start: start / 1000, end: lastStep / 1000, step: step / 1000 });
+  const range = { end, range: r.range, step: r.step };
+  const grid = gridOf(r.expr, range);
+  const ranged = await post<RangeData>('/query_range', { query: r.expr, ...gridParams(grid) });
 
-  const times = Array.from({ length: intervals + 1 }, (_, i) => (start + i * step) / 1000);
-  const steps = { times, step: step / 1000 };
+  const steps = stepsOf(grid, range);
   const samplesRead = r.stats ? (samplesOf(ranged.data) ?? 0) + (samplesOf(instant.data) ?? 0) : undefined;
-  if (lastStep === end) return { ...ranged, data: { result: ranged.data.result, steps, samplesRead } };
-  times.push(end / 1000);
+  if (lastTime(grid) === end) return { ...ranged, data: { result: ranged.data.result, steps, samplesRead } };
   const result = append(ranged.data.result, newest);
   return {
     data: { result: result.slice(0, maxLines), steps, samplesRead },

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Lists the samples of an instant or range result, for the table and for exports.
-import type { Histogram, InstantSeries } from '../types';
+import type { Histogram, InstantSeries, QueryData } from '../types';
 import { bucketInterval, compareValues, parseBuckets, parseValue, type ParsedBucket } from '../value';
 import type { Cell } from './csv';
 
@@ -23,6 +23,15 @@ function bucketIntervals(result: InstantSeries[]): string[] {
   return [...buckets].sort(([, a], [, b]) => compareValues(a.upper, b.upper) || compareValues(a.lower, b.lower)).map(([interval]) => interval);
 }
 
+const timestamp = (seconds: number) => new Date(Math.round(seconds * 1000)).toISOString();
+
+/** Returns a header and the rows of an instant query's result, which can be of any type. */
+export function resultRows({ resultType, result }: QueryData): Iterable<Cell[]> {
+  if (resultType === 'vector' || resultType === 'matrix') return sampleRows(result);
+  const [time, value] = result as [number, string];
+  return [['timestamp', 'value'], [timestamp(time), resultType === 'scalar' ? parseValue(value) : value]];
+}
+
 /**
  * Yields a header and one row per sample: the labels, the timestamp and the value. If the result has
  * histograms, their count, their sum and one column per bucket follow.
@@ -41,6 +50,6 @@ export function* sampleRows(result: InstantSeries[]): Generator<Cell[]> {
   };
   for (const s of result) {
     const labels = labelNames.map((name) => (Object.hasOwn(s.metric, name) ? s.metric[name] : ''));
-    for (const [time, value] of samples(s)) yield [...labels, new Date(Math.round(time * 1000)).toISOString(), ...valueCells(value)];
+    for (const [time, value] of samples(s)) yield [...labels, timestamp(time), ...valueCells(value)];
   }
 }

@@ -10,7 +10,7 @@ import { HistogramChart } from './histogram';
 import type { Panel } from './panels';
 import { samplesOf } from './range';
 import { QueryStatus, useRun } from './run';
-import { sampleRows, samples } from './samples';
+import { resultRows, samples } from './samples';
 import { TimeInput } from './time';
 
 export interface TabProps {
@@ -36,9 +36,9 @@ export function TableTab({ panel, runCount, onChange }: TabProps) {
       <div class="controls">
         <TimeInput label="Evaluation time" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
         <QueryStatus run={run} series={rows?.length} read={samplesOf(data)} />
-        {rows && rows.length > 0 && (
+        {data && rows?.length !== 0 && (
           <span class="end row">
-            <ExportCSV file="query.csv" rows={() => sampleRows(rows)} />
+            <ExportCSV file="query.csv" rows={() => resultRows(data)} />
           </span>
         )}
       </div>
