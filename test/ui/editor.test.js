@@ -21,6 +21,7 @@ build{inst="a",ver="2"} 1
 build{inst="b",ver="1"} 1
 owner{inst="a",code="x"} 1
 owner{inst="b",code="y"} 1
+odd{v="say \"it's\" (1)"} 1
 `;
 
 setUp(async () => {
@@ -250,5 +251,94 @@ test('links from Prometheus and Grafana keep their range and step', async () => 
     assert.deepEqual([sent.start, sent.end, sent.step].map(Number), [end - 7200, end, step], link);
     assert.equal(new URL(page.url()).pathname, `${prefix}/query`);
   }
+  await close(page);
+});
+
+test("one metric's labels and values do not replace those of all metrics", async () => {
+  const page = await open('query');
+  await emptyEditor(page);
+  // All steps use one editor, because each editor has a cache of its own.
+  for (const [typed, option] of [['up{', 'job'], ['sum by (ro', 'room'], ['req{code="', '404'], ['{code="', 'x']]) {
+    await page.keyboard.press('ControlOrMeta+a');
+    await page.keyboard.press('Backspace');
+    await type(page, typed);
+    await page.keyboard.press('Control+Space');
+    await list(page).getByRole('option', { name: option, exact: true }).waitFor();
+  }
+  await close(page);
+});
+
+test('Tab accepts a completion, and moves the focus if there is none', async () => {
+  const page = await open('query');
+  for (const [keys, expected] of [[['Tab'], 'attic'], [['ArrowDown', 'ArrowDown', 'Tab'], 'hall']]) {
+    await emptyEditor(page);
+    await type(page, 'temp{room="');
+    await page.keyboard.press('Control+Space');
+    await list(page).getByText('hall').waitFor();
+    for (const key of keys) await page.keyboard.press(key);
+    assert.equal(await text(page), `temp{room="${expected}"}`);
+  }
+  await page.keyboard.press('Tab');
+  assert.equal(await page.locator(':focus').textContent(), 'Execute');
+  await close(page);
+});
+
+test('a completed value selects its series, in every kind of string and in a regular expression', async () => {
+  const page = await open('query');
+  for (const [typed, closing] of [["odd{v='", "'}"], ['odd{v="', '"}'], ['odd{v=`', '`}'], ["odd{v=~'", "'}"]]) {
+    await emptyEditor(page);
+    await page.keyboard.insertText(typed + closing);
+    for (let i = 0; i < closing.length; i++) await page.keyboard.press('ArrowLeft');
+    await type(page, 'say');
+    await complete(page, `say "it's" (1)`);
+    const expr = await text(page);
+    const found = await cluster.api(follower, `/query?query=${encodeURIComponent(expr)}`);
+    assert.equal(found?.result.length, 1, expr);
+  }
+  await close(page);
+});
+
+test('Format keeps the comments around an expression, and refuses to delete one inside it', async () => {
+  const page = await open(query({ expr: '# all\nsum(up)by(job) # by job' }));
+  const lines = () => page.locator('.cm-line').allTextContents();
+  await page.locator('.cm-content').waitFor();
+  await page.getByRole('button', { name: 'Format' }).click();
+  await page.locator('.cm-content').getByText('sum by (job)').waitFor();
+  assert.deepEqual(await lines(), ['# all', 'sum by (job) (up) # by job']);
+
+  await navigate(page, query({ expr: 'up # first\n+up' }));
+  await page.getByRole('button', { name: 'Format' }).click();
+  await page.getByRole('alert').getByText('would delete the comment "# first"').waitFor();
+  await page.locator('.cm-content').waitFor();
+  assert.deepEqual(await lines(), ['up # first', '+up']);
+  await close(page);
+});
+
+test('Explain finds the time at which a graph fails, and the series at that time', async () => {
+  const failsAt = Date.UTC(2024, 0, 1, 0, 30) / 1000;
+  const version = (v) => `label_replace(vector(1), "ver", "${v}", "", "")`;
+  const expr = `vector(1) * on () group_left (ver) (${version('old')} or ${version('new')} and on () vector(time()) >= ${failsAt} < ${failsAt + 60})`;
+  const page = await open(query({ expr, tab: 'graph', end_input: '2024-01-01 01:00:00' }));
+  await page.getByText('Error executing query').waitFor();
+  await page.getByRole('tab', { name: 'Explain' }).click();
+  await page.getByText('first fails at 2024-01-01 00:30:00').waitFor();
+  await page.getByRole('alert').getByText('found duplicate series').waitFor();
+  const duplicates = page.getByRole('region', { name: 'Duplicate series on the right' }).locator('.series');
+  await duplicates.first().waitFor();
+  assert.deepEqual((await duplicates.allInnerTexts()).sort(), ['{ver="new"}', '{ver="old"}']);
+  assert.equal(await page.getByRole('textbox', { name: 'Evaluation time' }).inputValue(), '2024-01-01 00:30:00');
+
+  await page.getByRole('button', { name: 'Explain the end of the range' }).click();
+  await page.getByText('1 matched').waitFor();
+  assert.equal(await page.getByRole('textbox', { name: 'Evaluation time' }).inputValue(), '2024-01-01 01:00:00');
+  await close(page);
+});
+
+test('Explain shows its evaluation time, which can be reset', async () => {
+  const page = await open(query({ expr: 'temp', tab: 'explain', end_input: '2024-01-01 01:00:00' }));
+  await page.getByRole('button', { name: /temp.*0 series/ }).waitFor();
+  assert.equal(await page.getByRole('textbox', { name: 'Evaluation time' }).inputValue(), '2024-01-01 01:00:00');
+  await page.getByRole('button', { name: 'now', exact: true }).click();
+  await page.getByRole('button', { name: /temp.*2 series/ }).waitFor();
   await close(page);
 });

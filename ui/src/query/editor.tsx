@@ -3,6 +3,7 @@
 
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { LoadError, useLazy } from '../lazy';
+import { PageNotice } from '../notices';
 import { completion, highlighting, linting } from '../settings';
 import type { Handle } from './codemirror';
 
@@ -76,7 +77,11 @@ export function Editor(p: Props) {
           p.onRun();
         }}
       />
-      {failed && <LoadError subject="autocomplete and highlighting" />}
+      {failed && (
+        <PageNotice id="editor">
+          <LoadError subject="autocomplete and highlighting" />
+        </PageNotice>
+      )}
     </div>
   );
 }
