@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { until } from './cluster.js';
-import { close, cluster, dir, editResponses, follower, navigate, open, openIsolated, param, query, setUp, type } from './suite.js';
+import { accessible, close, cluster, dir, editResponses, follower, navigate, open, openIsolated, param, query, setUp, type } from './suite.js';
 
 // The app's histogram is stored twice: as classic series, and as a native one with custom buckets.
 setUp(async () => {
@@ -274,5 +274,136 @@ test('the delete and backfill forms send nothing until their times are valid', a
     await page.getByText('recorded').waitFor();
     assert.deepEqual(sent.splice(0), [[startSent, String(start + 300)]]);
   }
+  await close(page);
+});
+
+const twoGraphs = (first, second) => `${graph(first, fixedHour)}&${graph(second, fixedHour).replace('query?', '').replaceAll('g0.', 'g1.')}`;
+const params = (page, name) => [0, 1].map((i) => new URL(page.url()).searchParams.get(`g${i}.${name}`));
+
+test('with two graphs, a drag zooms the one that it is in, and no change undoes another', async () => {
+  const page = await open('query');
+  for (const dragged of [0, 1]) {
+    await navigate(page, twoGraphs('vector(1)', 'vector(2)'));
+    await eventually(() => page.locator('.u-over').count(), 2);
+    const plot = page.locator('.u-over').nth(dragged);
+    await plot.hover({ position: { x: 100, y: 50 } });
+    const box = await plot.boundingBox();
+    await page.mouse.down();
+    await page.mouse.move(box.x + 100 + box.width / 4, box.y + 60, { steps: 5 });
+    assert.equal(await page.locator('.u-cursor-x:not(.u-off)').count(), 2, 'both graphs show the cursor');
+    await page.mouse.up();
+    await eventually(() => params(page, 'range_input').map((range) => range.replace(/^1[45]m.*/, '15m')), ['1h', '1h'].with(dragged, '15m'));
+  }
+
+  // Both clicks happen before the page is rendered again.
+  await navigate(page, twoGraphs('vector(1)', 'vector(2)'));
+  await eventually(() => page.getByLabel('Increase range').count(), 2);
+  await page.getByLabel('Increase range').evaluateAll((buttons) => buttons.forEach((b) => b.click()));
+  await eventually(() => params(page, 'range_input'), ['2h', '2h']);
+  await close(page);
+});
+
+test('a failed download of code is reported, and can be retried', async () => {
+  const page = await openIsolated('about:blank');
+  for (const [file, where, subject, loaded] of [
+    ['plot-*.js', graph('vector(1)'), 'the chart', '.u-over'],
+    ['plot-*.css', graph('vector(1)'), 'the chart', '.u-over'],
+    ['codemirror-*.js', 'query', 'autocomplete', '.cm-content'],
+    ['explore-*.js', 'explore', 'the page', '.metrics'],
+    ['functions-*.js', query({ expr: 'abs(up)', tab: 'explain' }), 'the description', 'text=abs(instant vector)'],
+  ]) {
+    await page.route(`**/assets/${file}`, (route) => route.abort());
+    await page.goto(`${follower.url}/${where}`);
+    const retry = page.getByRole('alert').filter({ hasText: `Error loading ${subject}` }).getByRole('button', { name: 'retry' });
+    await retry.waitFor();
+    await page.unrouteAll();
+    await retry.click();
+    await page.locator(loaded).waitFor();
+  }
+  await close(page);
+});
+
+test('a graph offers only the controls that change it, and a heatmap has a scale', async () => {
+  const page = await open('query');
+  const offered = () => page.locator('.controls').first().locator('.choice button, .check').allTextContents();
+  const [yAxis, exemplars] = ['Start Y axis at 0', 'Show exemplars'];
+  for (const [expr, mode, expected] of [
+    ['size', 'lines', []],
+    ['size_bucket', 'lines', ['Unstacked', 'Stacked', 'Heatmap', yAxis, exemplars]],
+    ['size or vector(1)', 'heatmap', ['Unstacked', 'Stacked', yAxis, exemplars]],
+    ['size_count', 'stacked', ['Unstacked', 'Stacked', exemplars]],
+    ['size_bucket', 'heatmap', ['Unstacked', 'Stacked', 'Heatmap']],
+  ]) {
+    await navigate(page, graph(expr, { display_mode: mode, range_input: '2s' }));
+    await page.locator('.u-over').first().waitFor();
+    assert.deepEqual(await offered(), expected, `${expr} as ${mode}`);
+  }
+  await page.getByRole('img', { name: 'Color scale from 0 to 123.5k' }).waitFor();
+  await accessible(page, 'heatmap');
+  await close(page);
+});
+
+test('the axis shows the range, whatever the step', async () => {
+  const page = await open(graph('time()', { end_input: '2024-01-01 00:49:00', range_input: '5m', step_input: '1h' }));
+  await page.getByText('The step is longer than the range.').waitFor();
+  assert.deepEqual((await exported(page)).slice(1), [`T,${start + 49 * 60}`]);
+
+  // The points are at 00:30 and 00:49, on an axis that begins at 00:09.
+  await navigate(page, graph('vector(1)', { end_input: '2024-01-01 00:49:00', range_input: '40m', step_input: '30m', display_mode: 'stacked' }));
+  await eventually(() => painted(page, [[0.48, 0.6], [0.57, 0.6]]), [false, true]);
+  await close(page);
+});
+
+test('an invalid range or step is refused with a message, also in a link', async () => {
+  const page = await open(graph('vector(1)', { range_input: '2h', step_input: '1m' }));
+  for (const name of ['Range', 'Step']) {
+    const field = page.getByRole('textbox', { name });
+    const [valid, url] = [await field.inputValue(), page.url()];
+    await retype(page, field, '1.5h');
+    await page.getByRole('alert').getByText('"1.5h" is not a positive duration').waitFor();
+    assert.equal(page.url(), url);
+    await retype(page, field, valid);
+    await eventually(() => page.getByRole('alert').count(), 0);
+  }
+  for (const where of [graph('up', { range_input: '1.5h' }), 'explore?metric=up&range_input=1.5h', 'cardinality?range=1.5h']) {
+    await navigate(page, where);
+    await page.getByRole('alert').getByText('"1.5h" is not a positive duration').waitFor();
+  }
+  await close(page);
+});
+
+test('an export has what the page shows: a scalar, the visible lines or the chosen histogram', async () => {
+  const page = await open(query({ expr: '1 - 3', tab: 'table' }));
+  assert.deepEqual(await exported(page), ['timestamp,value', 'T,-2']);
+  const distinctRows = async () => [...new Set((await exported(page)).slice(1))];
+
+  await navigate(page, graph(series({ a: 1, b: 2, c: 3 }), { range_input: '2s' }));
+  await page.locator('button.entry', { hasText: 'n="b"' }).click({ modifiers: ['Control'] });
+  assert.deepEqual(await distinctRows(), ['a,T,1', 'c,T,3']);
+
+  const histogram = (name) => `label_replace(sum by (le) (size_bucket{le="+Inf"}), "n", "${name}", "", "")`;
+  await navigate(page, graph(`${histogram('a')} or ${histogram('b')}`, { range_input: '2s', display_mode: 'heatmap' }));
+  await page.getByRole('combobox', { name: 'Histogram' }).selectOption('{n="b"}');
+  assert.deepEqual(await distinctRows(), ["'+Inf,b,T,123464"]);
+  await close(page);
+});
+
+test('the Metrics page lists the exact name first, and keeps the graph and its range across links', async () => {
+  const page = await open('explore?search=up');
+  assert.equal(await page.locator('.metrics .name').first().textContent(), 'up');
+
+  await navigate(page, 'explore?metric=app_requests_total');
+  const range = page.getByRole('textbox', { name: 'Range' });
+  await retype(page, range, '6h');
+  await page.getByText('code', { exact: true }).click();
+  await page.getByRole('link', { name: '500', exact: true }).click();
+  await page.getByRole('tab', { name: 'Graph', selected: true }).waitFor();
+  assert.deepEqual([param(page, 'expr'), param(page, 'range_input')], ['rate(app_requests_total{code="500"}[5m])', '6h']);
+  await page.goBack();
+  await page.locator('.metric').waitFor();
+  assert.equal(await range.inputValue(), '6h');
+
+  await navigate(page, 'explore?metric=nope');
+  await page.getByText('No such metric').waitFor();
   await close(page);
 });
