@@ -36,7 +36,7 @@ func TestBalancersListAllNodes(t *testing.T) {
 	balancerSites(t, func(s *site, r *Result) {
 		haproxy := strings.Join(s.args(r.Balancer+"/haproxy/haproxy.cfg"), "\n")
 		nginx := strings.Join(s.args(r.Balancer+"/nginx/conf.d/deucalion.conf"), "\n")
-		require.Equal(s, 5*len(r.Nodes), strings.Count(haproxy, "\nserver "))
+		require.Equal(s, 5*len(r.Nodes), strings.Count(haproxy, "\nserver ")-strings.Count(haproxy, "\nserver self "))
 		require.Equal(s, 2*len(r.Nodes), strings.Count(nginx, " fail_timeout="))
 		for _, node := range r.Nodes {
 			require.Equal(s, 5, strings.Count(haproxy, " "+httpAddress(node)))

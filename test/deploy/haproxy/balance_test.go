@@ -28,17 +28,13 @@ type fault struct {
 	inject, undo func(*local.Server) error
 	// notice is how long the node takes to find out that it is not ready, if it keeps responding.
 	notice time.Duration
-	// refuses is set if the node refuses connections before it is marked as down. HAProxy then keeps
-	// trying it, and aborts the requests that are connecting to it at the moment of the marking.
-	refuses bool
 }
 
 // ejectLimit is how long the load balancer may take to stop sending requests to a failed node.
 const ejectLimit = 2 * time.Second
 
-// testFault injects f and recovers from it. Clients of the load balancer must see no errors,
-// except as described at fault.refuses. The load balancer must mark the node as down in time, and
-// as up once it is ready again.
+// testFault injects f and recovers from it. Clients of the load balancer must see no errors. The
+// load balancer must mark the node as down in time, and as up once it is ready again.
 func testFault(t *testing.T, b *harness.Balancer, c *local.Cluster, f fault, written *ledger.Ledger) {
 	t.Helper()
 	leader := harness.Leader(t, c)
@@ -52,14 +48,10 @@ func testFault(t *testing.T, b *harness.Balancer, c *local.Cluster, f fault, wri
 	var failing sync.WaitGroup
 	defer failing.Wait()
 	var err error
-	var injected time.Time
 	begin := time.Now()
 	// Run concurrently, because a shutdown may be slow and the node must get no new requests once
 	// it starts.
-	failing.Go(func() {
-		err = f.inject(victim)
-		injected = time.Now()
-	})
+	failing.Go(func() { err = f.inject(victim) })
 	b.Await(t, i, "DOWN", "NOLB")
 	out := time.Since(begin)
 	b.Await(t, i, "DOWN")
@@ -67,9 +59,6 @@ func testFault(t *testing.T, b *harness.Balancer, c *local.Cluster, f fault, wri
 	require.NoError(t, err)
 	t.Logf("ejected after %s", out.Round(time.Millisecond))
 	w.Await(t, 20)
-	if f.refuses {
-		w.AllowDisconnect(injected, begin.Add(out))
-	}
 	require.NoError(t, f.undo(victim))
 	b.Await(t, i, "UP")
 	w.Await(t, 20)
@@ -86,8 +75,8 @@ func TestBalancer(t *testing.T) {
 	written := ledger.New("balanced")
 	start := func(n *local.Server) error { return n.Start() }
 	for _, f := range []fault{
-		{name: "follower killed", refuses: true, inject: (*local.Server).Kill, undo: start},
-		{name: "leader killed", leader: true, refuses: true, inject: (*local.Server).Kill, undo: start},
+		{name: "follower killed", inject: (*local.Server).Kill, undo: start},
+		{name: "leader killed", leader: true, inject: (*local.Server).Kill, undo: start},
 		{name: "follower paused", inject: (*local.Server).Pause, undo: (*local.Server).Resume},
 		{name: "leader paused", leader: true, inject: (*local.Server).Pause, undo: (*local.Server).Resume},
 		{name: "leader stopped", leader: true, inject: (*local.Server).Stop, undo: start},

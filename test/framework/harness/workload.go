@@ -7,10 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -37,14 +35,7 @@ type Workload struct {
 	wg      sync.WaitGroup
 
 	mu   sync.Mutex // Protects errs.
-	errs []requestError
-}
-
-// requestError is the failure of one request of a workload.
-type requestError struct {
-	error
-	client int
-	begin  time.Time
+	errs []error
 }
 
 // StartWorkload sends requests to s until Stop is called, with one client per writer and reader. It
@@ -70,7 +61,7 @@ func StartWorkload(t *testing.T, s *local.Server, l *ledger.Ledger) *Workload {
 				}
 				if err != nil && ctx.Err() == nil {
 					w.mu.Lock()
-					w.errs = append(w.errs, requestError{fmt.Errorf("client %d, request %d: %w", i, n, err), i, begin})
+					w.errs = append(w.errs, fmt.Errorf("client %d, request %d: %w", i, n, err))
 					w.mu.Unlock()
 				}
 				w.counts[i].Add(1)
@@ -138,29 +129,11 @@ func (w *Workload) Await(t *testing.T, n int64) {
 	})
 }
 
-// AllowDisconnect excuses each client's first request that began between from and to and was
-// disconnected without a response.
-func (w *Workload) AllowDisconnect(from, to time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for client := range w.counts {
-		if i := slices.IndexFunc(w.errs, func(e requestError) bool {
-			return e.client == client && errors.Is(e.error, io.EOF) && e.begin.After(from) && e.begin.Before(to)
-		}); i >= 0 {
-			w.errs = slices.Delete(w.errs, i, i+1)
-		}
-	}
-}
-
 // Stop stops the workload and fails the test if any request failed.
 func (w *Workload) Stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	w.wg.Wait()
 	t.Logf("slowest client request: %s", time.Duration(w.slowest.Load()).Round(time.Millisecond))
-	var errs []error
-	for _, e := range w.errs {
-		errs = append(errs, e)
-	}
-	require.NoError(t, errors.Join(errs...))
+	require.NoError(t, errors.Join(w.errs...))
 }
