@@ -123,6 +123,7 @@ func TestConnectionErrorsNameRemedy(t *testing.T) {
 		{"me@" + secure, clientTLS, "password is empty"},
 		{secure, "", "start --url with https://"},
 		{"https://" + plain.Listener.Addr().String(), "", "start --url with http://"},
+		{"https://" + plain.Listener.Addr().String(), "", "if it is a load balancer, give it a certificate"},
 		{"https://" + secure, "", "set tls_config.ca_file"},
 		{secure, "tls_config: {ca_file: cert.pem, server_name: other}", "tls_config.server_name"},
 		{secure, "tls_config: {ca_file: cert.pem}", "requires a client certificate"},

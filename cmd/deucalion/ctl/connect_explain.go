@@ -98,7 +98,8 @@ func (s *Server) connectionRemedy(err *url.Error) string {
 	case errors.As(err, &network) && network.Op == "proxyconnect":
 		return "check proxy_url in --http.config.file, or the proxy environment variables"
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
-		return "the server does not use TLS: start --url with http://, or give the node its --web.config.file and restart it"
+		return "the server does not use TLS: if it is a load balancer, give it a certificate, and if it is a node, its --web.config.file; " +
+			"or start --url with http://, which sends passwords unencrypted"
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return "set tls_config.ca_file in --http.config.file to the CA that issued the server's certificate"
 	case errors.As(err, new(x509.HostnameError)):
