@@ -4,7 +4,12 @@
 # Load balancer for three nodes, for Traefik 3.7 or newer. Put the names of your nodes into the list
 # of servers, and install the file as /etc/traefik/deucalion.yml, next to traefik.yml.
 #
+# For TLS to the clients and to the nodes, enable all lines in both files that have no space after
+# the "#", and change http to https in the list of servers.
+#
 # If the nodes serve under a path, such as /prometheus, put it in front of both paths of the checks.
+
+#tls: {stores: {default: {defaultCertificate: {certFile: /etc/traefik/node.pem, keyFile: /etc/traefik/node-key.pem}}}}
 
 http:
   routers:
@@ -24,6 +29,12 @@ http:
       priority: 2
       middlewares: [deucalion-retry-status, deucalion-retry]
       service: deucalion
+    deucalion-write:
+      entryPoints: [deucalion]
+      rule: Method(`POST`) && PathRegexp(`/api/v1/(write|import/prometheus|otlp/v1/metrics)$`)
+      priority: 2
+      middlewares: [deucalion-retryable]
+      service: deucalion
     deucalion:
       entryPoints: [deucalion]
       rule: PathPrefix(`/`)
@@ -37,12 +48,16 @@ http:
       headers:
         customRequestHeaders:
           X-Deucalion-Retry-Status: "502"
+    # Traefik reports 500 if a node closes a connection just as a request is about to use it. OTLP
+    # senders would drop their samples.
+    deucalion-retryable:
+      errors: {status: ["500"], statusRewrites: {"500": 502}, service: noop@internal}
     # The attempts outlast the time that the checks need to notice a fault.
     deucalion-retry:
       retry:
         attempts: 10
         initialInterval: 100ms
-        status: ["502", "504"] # Traefik reports 504 if it cannot connect in time.
+        status: ["500", "502", "504"] # Traefik reports 504 if it cannot connect in time.
         retryNonIdempotentMethod: true
         # Network errors have those statuses too. Without this option, or with a timeout, Traefik
         # 3.7.1 sometimes gives the client a node's error with status 200.
@@ -62,7 +77,6 @@ http:
         fallback: deucalion-running
     deucalion-ready:
       loadBalancer:
-        # For TLS to the nodes, change http to https, and enable both rootCAs below.
         servers: &nodes
           - url: http://node1:9090
           - url: http://node2:9090
@@ -93,6 +107,8 @@ http:
     deucalion:
       #rootCAs: [/etc/traefik/ca.pem]
       forwardingTimeouts: {dialTimeout: 1s}
+      # With HTTP/2, a node that closes a connection would fail the writes that arrive on it.
+      disableHTTP2: true
     deucalion-admin:
       #rootCAs: [/etc/traefik/ca.pem]
       forwardingTimeouts: {dialTimeout: 1s}

@@ -10,6 +10,8 @@ global:
 entryPoints:
   deucalion:
     address: ":9090"
+    # TLS to the clients, with the certificate in deucalion.yml.
+    #http: {tls: {}}
     transport:
       respondingTimeouts:
         readTimeout: 24h # The default would end the upload of an import after a minute.

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -26,6 +27,9 @@ const (
 	clientPause = 100 * time.Millisecond
 )
 
+// retryableStatuses are those after which all senders retry. OTLP senders do not after status 500.
+var retryableStatuses = []int{http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
+
 // every calls f at the given interval until ctx ends.
 func every(ctx context.Context, interval time.Duration, f func()) {
 	ticker := time.NewTicker(interval)
@@ -39,7 +43,8 @@ func every(ctx context.Context, interval time.Duration, f func()) {
 	}
 }
 
-// user is a dashboard or a sender. It sends one request after another, and keeps its connection.
+// user is a dashboard, a sender or an OTLP exporter. It sends one request after another, and keeps
+// its connection.
 type user struct {
 	name string
 	cl   *client.Client
@@ -50,7 +55,7 @@ type user struct {
 	last    time.Time // The time of the last success.
 	outage  outage
 	failure error // The last failure.
-	refusal error // The first 4xx response.
+	refusal error // The first failure with a status that is not retryable.
 }
 
 // outage is what a user noticed of a fault.
@@ -60,12 +65,17 @@ type outage struct {
 	failed int
 }
 
-// newUser returns a user with Go's default transport, except for the resolver.
-func newUser(name, addr string, resolver *net.Resolver) *user {
+// newUser returns a user with Go's default transport, except for the resolver and the CA. It uses
+// HTTP/1.1, as Grafana and the remote write of Prometheus 3 do.
+func (s *site) newUser(t *testing.T, name, login, addr string) *user {
+	t.Helper()
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.Proxy = nil
-	transport.DialContext = (&net.Dialer{Timeout: 30 * time.Second, Resolver: resolver}).DialContext
-	cl := client.New("http://" + addr)
+	transport.DialContext = (&net.Dialer{Timeout: 30 * time.Second, Resolver: s.dns.resolver()}).DialContext
+	transport.TLSClientConfig = s.secrets.tls.Clone()
+	transport.ForceAttemptHTTP2 = false
+	cl := client.New("https://" + addr)
+	cl.Header = s.secrets.login(t, login)
 	cl.HTTP = &http.Client{Transport: transport, Timeout: clientTimeout}
 	return &user{name: name, cl: cl}
 }
@@ -109,13 +119,21 @@ func (u *user) write(ctx context.Context, written *ledger.Ledger) {
 	})
 }
 
+// export sends a sample with OTLP.
+func (u *user) export(ctx context.Context) {
+	const request = `{"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "exported", "gauge": {"dataPoints": [
+		{"timeUnixNano": "%d", "asDouble": 1, "attributes": [{"key": "exporter", "value": {"stringValue": %q}}]}]}}]}]}]}`
+	body := fmt.Appendf(nil, request, time.Now().UnixNano(), u.name)
+	_ = u.record(u.cl.Do(ctx, http.MethodPost, "/api/v1/otlp/v1/metrics", http.Header{"Content-Type": {"application/json"}}, body))
+}
+
 // record notes the result of a request, and returns an error unless it succeeded.
 func (u *user) record(resp *client.Response, err error) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if err == nil {
 		err = resp.Err()
-		if resp.Status/100 == 4 && u.refusal == nil {
+		if err != nil && !slices.Contains(retryableStatuses, resp.Status) && u.refusal == nil {
 			u.refusal = err
 		}
 	}
@@ -165,7 +183,7 @@ func (u *user) checkServed(since time.Time, except string) error {
 	return nil
 }
 
-// takeOutage returns what the user has noticed since the last call, and its first 4xx response.
+// takeOutage returns what the user has noticed since the last call, and its first refusal.
 func (u *user) takeOutage() (outage, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

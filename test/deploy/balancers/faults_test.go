@@ -52,7 +52,7 @@ type fault struct {
 	short bool // Whether the fault also runs with -short.
 	// follower is set if the fault hits a follower instead of the leader.
 	follower bool
-	// unnoticed is set if no query may fail behind Caddy and Traefik.
+	// unnoticed is set if no query may fail behind HAProxy, Caddy and Traefik.
 	unnoticed bool
 	bounds    [frontEnds]time.Duration
 	// run injects the fault, waits for the clients, and restores the cluster.
@@ -119,20 +119,23 @@ func (s *site) measure(t *testing.T, f fault) (row string) {
 			continue
 		}
 		var gaps []any
-		for _, u := range []*user{s.dashboards[via], s.senders[via]} {
+		for _, u := range []*user{s.dashboards[via], s.senders[via], s.exporters[via]} {
+			if u == nil {
+				continue
+			}
 			o, err := u.takeOutage()
 			t.Logf("%s: %d failed requests, %.1f s without a success", u.name, o.failed, o.gap.Seconds())
 			if u == s.dashboards[viaHAProxy] {
 				t.Logf("%s, through HAProxy: %d failed queries, longest wait %.2f s", f.name, o.failed, o.wait.Seconds())
 			}
-			if f.unnoticed && (u == s.dashboards[viaCaddy] || u == s.dashboards[viaTraefik]) {
+			if f.unnoticed && (u == s.dashboards[viaHAProxy] || u == s.dashboards[viaCaddy] || u == s.dashboards[viaTraefik]) {
 				assert.Zero(t, o.failed, "failed queries of %s", u.name)
 			}
 			assert.NoError(t, err, u.name)
 			assert.LessOrEqual(t, o.gap, bound, u.name)
 			gaps = append(gaps, o.gap.Seconds())
 		}
-		row += fmt.Sprintf(" | %.1f / %.1f", gaps...)
+		row += fmt.Sprintf(" | %.1f / %.1f", gaps[:2]...)
 	}
 	return row + " |\n"
 }

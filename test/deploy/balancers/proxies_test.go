@@ -29,6 +29,7 @@ import (
 type proxyOptions struct {
 	nodes   []string // Three addresses with ports.
 	edits   []string // Pairs of old and new text in the shipped file.
+	secrets *secrets // Enables TLS on both sides, unless it is nil.
 	prefix  string   // The path under which the nodes serve.
 	env     []string
 	wrapper []string
@@ -83,12 +84,17 @@ func shipped(t *testing.T, name string, edits ...string) []byte {
 
 func startHAProxy(t *testing.T, o proxyOptions) *harness.Balancer {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "haproxy.cfg")
+	dir := t.TempDir()
+	file := filepath.Join(dir, "haproxy.cfg")
 	require.NoError(t, os.WriteFile(file, shipped(t, "compose/haproxy.cfg", o.edits...), 0o644))
 	b := &harness.Balancer{Server: harness.PrepareHAProxy(t, file), Monitoring: harness.FreeAddress(t)}
 	env := append([]string{"DEUCALION_LISTEN=" + b.Addr, "DEUCALION_MONITORING=" + b.Monitoring}, o.env...)
 	for i, addr := range o.nodes {
 		env = append(env, fmt.Sprintf("DEUCALION_NODE%d=%s", i+1, addr))
+	}
+	if o.secrets != nil {
+		o.secrets.install(t, b.Server, dir)
+		env = append(env, "DEUCALION_LISTEN_CERT="+dir+"/listen.pem", "DEUCALION_NODE_CA="+dir+"/ca.pem")
 	}
 	b.Wrap(o.wrapper...)
 	require.NoError(t, b.Start(env...))
@@ -121,7 +127,15 @@ func startNginx(t *testing.T, o proxyOptions) *local.Server {
 	})
 	// SIGKILL would leave the workers running.
 	t.Cleanup(func() { assert.NoError(t, s.Stop()) })
-	edits := append([]string{"listen 9090", "listen " + s.Addr}, o.editsWithNodes()...)
+	edits := o.editsWithNodes()
+	listen := "listen " + s.Addr
+	if o.secrets != nil {
+		o.secrets.install(t, s, dir)
+		// The comments in the file describe these edits.
+		listen += " ssl"
+		edits = append(edits, "_scheme http;", "_scheme https;", "#ssl_", "ssl_", "#proxy_ssl_", "proxy_ssl_", "/etc/nginx/deucalion", dir)
+	}
+	edits = append(edits, "listen 9090", listen)
 	main := nginxMain
 	if os.Geteuid() == 0 {
 		main += "user root;\n" // Only root can enter dir.
@@ -143,8 +157,12 @@ func startCaddy(t *testing.T, o proxyOptions) *local.Server {
 	})
 	host, port, err := net.SplitHostPort(s.Addr)
 	require.NoError(t, err)
-	edits := append(o.editsWithNodes(), ":9090 {", fmt.Sprintf(":%s {\nbind %s", port, host))
+	edits := append(o.editsWithNodes(), ":9090 {", fmt.Sprintf(":%s {\nbind %s", port, host), "/etc/caddy", dir)
 	require.NoError(t, os.WriteFile(file, shipped(t, "caddy/Caddyfile", edits...), 0o644))
+	if o.secrets != nil {
+		o.secrets.install(t, s, dir)
+		enableTLS(t, "/etc/caddy", dir)
+	}
 	s.Wrap(o.wrapper...)
 	require.NoError(t, s.Start(append(o.env, "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)...))
 	awaitListening(t, s.Addr)
@@ -158,9 +176,13 @@ func startTraefik(t *testing.T, o proxyOptions) *local.Server {
 	s := harness.PrepareProgram(t, harness.Installed(t, "traefik"), func(string) []string {
 		return []string{"--configFile=" + file}
 	})
-	routes := shipped(t, "traefik/deucalion.yml", o.editsWithNodes()...)
+	routes := shipped(t, "traefik/deucalion.yml", append(o.editsWithNodes(), "/etc/traefik", dir)...)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "deucalion.yml"), routes, 0o644))
 	require.NoError(t, os.WriteFile(file, shipped(t, "traefik/traefik.yml", ":9090", s.Addr, "/etc/traefik", dir), 0o644))
+	if o.secrets != nil {
+		o.secrets.install(t, s, dir)
+		enableTLS(t, "/etc/traefik", dir)
+	}
 	s.Wrap(o.wrapper...)
 	require.NoError(t, s.Start(o.env...))
 	cl := s.Client()
@@ -176,10 +198,11 @@ func startTraefik(t *testing.T, o proxyOptions) *local.Server {
 	return s
 }
 
-// Caddy and Traefik have admin endpoints, and Caddy would redirect from port 80.
+// Caddy and Traefik have admin endpoints, and Caddy would redirect from port 80 and serve HTTP/3.
 func TestOnlyOnePortIsOpen(t *testing.T) {
+	secrets := initSecrets(t)
 	for _, p := range caddyAndTraefik() {
-		s := p.start(t, proxyOptions{nodes: new(fakeNodes).start(t)})
+		s := p.start(t, proxyOptions{nodes: new(fakeNodes).startWithTLS(t, secrets), secrets: secrets})
 		out, err := exec.CommandContext(t.Context(), harness.Installed(t, "ss"), "-lntup").Output()
 		require.NoError(t, err)
 		var addrs []string

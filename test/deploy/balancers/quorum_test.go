@@ -21,13 +21,16 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/ledger"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // TestQuorumLoss checks that the shipped files keep a dashboard working after a quorum loss, long
 // before the last node enters island mode. That includes a query that is waiting for a quorum.
 func TestQuorumLoss(t *testing.T) {
-	c := harness.New(t, "--cluster.island-after=1h")
-	var o proxyOptions
+	o := proxyOptions{secrets: initSecrets(t)}
+	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{"--cluster.island-after=1h"}})
+	o.secrets.secureNodes(t, c)
+	harness.Start(t, c)
 	for _, n := range c.Nodes {
 		o.nodes = append(o.nodes, n.Addr)
 	}
@@ -96,7 +99,8 @@ func TestQuorumLoss(t *testing.T) {
 	throughEach(func(name string, cl *client.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		out, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "peers", "--url="+cl.URL).CombinedOutput()
+		out, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "peers", "--url="+cl.URL,
+			"--http.config.file="+o.secrets.path("operator/http.yml")).CombinedOutput()
 		assert.NoError(t, err, "%s: %s", name, out)
 		for _, n := range c.Nodes {
 			assert.Regexp(t, `(?m)^`+n.Name+`\b`, string(out), name)

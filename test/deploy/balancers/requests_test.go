@@ -10,8 +10,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/pem"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -19,7 +18,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -71,6 +70,11 @@ func (f *fakeNodes) start(t *testing.T) (addrs []string) {
 	return addrs
 }
 
+// startWithTLS is like start for nodes with a certificate.
+func (f *fakeNodes) startWithTLS(t *testing.T, s *secrets) []string {
+	return []string{s.startFakeNode(t, f), s.startFakeNode(t, f), s.startFakeNode(t, f)}
+}
+
 // awaitChecks waits until the nodes have passed a number of health checks.
 func (f *fakeNodes) awaitChecks(t *testing.T, want int64) {
 	t.Helper()
@@ -103,14 +107,15 @@ func timeOut(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "query timed out", status)
 }
 
-// throughAll runs test with each proxy in front of three fake nodes. All files get the same
-// edits, where they have the text.
+// throughAll runs test with each proxy in front of three fake nodes, with TLS on both sides.
+// All files get the same edits, where they have the text.
 func throughAll(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fakeNodes, *client.Client), edits ...string) {
 	t.Helper()
+	secrets := initSecrets(t)
 	for _, p := range proxies() {
 		t.Run(p.name, func(t *testing.T) {
 			nodes := &fakeNodes{serve: serve, behind: p.name}
-			o := proxyOptions{nodes: nodes.start(t)}
+			o := proxyOptions{nodes: nodes.startWithTLS(t, secrets), secrets: secrets}
 			for i := 0; i < len(edits); i += 2 {
 				if bytes.Contains(shipped(t, p.file), []byte(edits[i])) {
 					o.edits = append(o.edits, edits[i:i+2]...)
@@ -121,6 +126,17 @@ func throughAll(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fak
 			test(t, nodes, cl)
 		})
 	}
+}
+
+// dial opens a connection to the server of cl, for requests that an HTTP client would not send.
+func dial(t *testing.T, cl *client.Client) *tls.Conn {
+	t.Helper()
+	dialer := tls.Dialer{Config: cl.HTTP.Transport.(*http.Transport).TLSClientConfig}
+	conn, err := dialer.DialContext(t.Context(), "tcp", strings.TrimPrefix(cl.URL, "https://"))
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() }) // It fails if the server has disconnected.
+	require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
+	return conn.(*tls.Conn)
 }
 
 func TestRetries(t *testing.T) {
@@ -280,15 +296,12 @@ func TestHalfClosedWriteIsNoSuccess(t *testing.T) {
 	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
 		for _, path := range []string{"write", "import/prometheus", "otlp/v1/metrics"} {
 			for _, body := range []string{"whole", "part"} {
-				conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(cl.URL, "http://"))
+				conn := dial(t, cl)
+				_, err := fmt.Fprintf(conn, "POST /api/v1/%s HTTP/1.1\r\nHost: metrics\r\nContent-Length: 5\r\n\r\n%s", path, body)
 				require.NoError(t, err)
-				require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
-				_, err = fmt.Fprintf(conn, "POST /api/v1/%s HTTP/1.1\r\nHost: metrics\r\nContent-Length: 5\r\n\r\n%s", path, body)
-				require.NoError(t, err)
-				require.NoError(t, conn.(*net.TCPConn).CloseWrite())
+				require.NoError(t, conn.CloseWrite())
 				status, _ := bufio.NewReader(conn).ReadString('\n') // The balancer may disconnect instead.
 				assert.NotContains(t, status, " 20", "%s of %s", body, path)
-				require.NoError(t, conn.Close())
 			}
 		}
 	})
@@ -367,7 +380,8 @@ func TestAbandonedRequestEnds(t *testing.T) {
 	})
 }
 
-// A sender drops its samples after a 4xx status, so a stalled or broken write must not get one.
+// A sender drops its samples after a 4xx status, and an OTLP sender also after status 500. So a
+// stalled or broken write must get neither.
 func TestInterruptedWriteIsRetryable(t *testing.T) {
 	serve := func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery != "crash" {
@@ -388,17 +402,15 @@ func TestInterruptedWriteIsRetryable(t *testing.T) {
 			if strings.Contains(name, "stall") && (nodes.behind == caddy.name || nodes.behind == traefik.name) {
 				continue
 			}
-			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(cl.URL, "http://"))
-			require.NoError(t, err)
-			require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
+			conn := dial(t, cl)
 			_, _ = io.WriteString(conn, sent) // The balancer may disconnect first.
 			status, err := bufio.NewReader(conn).ReadString('\n')
 			require.NotErrorIs(t, err, os.ErrDeadlineExceeded, name)
-			require.Regexp(t, `^(HTTP/1.1 5|$)`, status, name)
-			require.NoError(t, conn.Close())
+			require.Regexp(t, `^(HTTP/1.1 50[234]|$)`, status, name)
 		}
 	},
-		"http-request 30s", "http-request 300ms", "http-request 2m", "http-request 300ms", "server 130s", "server 300ms",
+		"http-request 30s", "http-request 300ms", "http-request 2m", "http-request 300ms",
+		"server 130s", "server 300ms", "client 130s", "client 300ms",
 		"client_body_timeout 130s;", "client_body_timeout 300ms; client_header_timeout 300ms;")
 }
 
@@ -411,12 +423,53 @@ func TestLargeRequests(t *testing.T) {
 		for path, size := range map[string]int{
 			"/api/v1/write":             32 << 20,
 			"/api/v1/admin/tsdb/import": 100 << 20,
-			"/api/v1/query?query=" + strings.Repeat("x", 60_000): 0,
 		} {
 			resp, err := cl.Do(t.Context(), http.MethodPost, path, nil, make([]byte, size))
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprint(size), string(resp.Body))
 		}
+	})
+}
+
+// Grafana asks for label values with GET, and puts all selected values into the URL.
+func TestLongURL(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, len(r.FormValue("match[]"))) }
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		for _, path := range []string{"/api/v1/label/pod/values", "/api/v1/query"} {
+			for _, request := range []func(context.Context, string, url.Values) (*client.Response, error){cl.Get, cl.Post} {
+				resp, err := request(t.Context(), path+"?match[]="+strings.Repeat("x", 100_000), nil)
+				require.NoError(t, err)
+				require.Equal(t, "100000", string(resp.Body))
+			}
+		}
+	})
+}
+
+// A node closes its connections when it stops or crashes, also just as a request arrives on one.
+func TestClosedConnectionIsRetryable(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		conn, _, err := http.NewResponseController(w).Hijack()
+		if err != nil { // HTTP/2.
+			w.Header().Set("Connection", "close")
+			return
+		}
+		fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+		_ = conn.Close()
+	}
+	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
+		var clients sync.WaitGroup
+		for _, path := range slices.Repeat([]string{"write", "otlp/v1/metrics", "query"}, 4) {
+			clients.Go(func() {
+				for range 50 {
+					resp, err := cl.Do(t.Context(), http.MethodPost, "/api/v1/"+path, formHeader, []byte("query=up"))
+					if err == nil && resp.Err() != nil {
+						assert.Contains(t, retryableStatuses, resp.Status, path)
+					}
+				}
+			})
+		}
+		clients.Wait()
 	})
 }
 
@@ -440,7 +493,7 @@ func TestStreamedResponse(t *testing.T) {
 
 func TestForwardedRequest(t *testing.T) {
 	serve := func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, "http://", r.Host, r.RequestURI, " from ", r.Header.Get("X-Forwarded-For"))
+		fmt.Fprint(w, "https://", r.Host, r.RequestURI, " from ", r.Header.Get("X-Forwarded-For"))
 	}
 	throughAll(t, serve, func(t *testing.T, _ *fakeNodes, cl *client.Client) {
 		for _, path := range []string{"/config/v1/rules/a%2Fb/c%20d?x=%26", "/api/v1/admin/tsdb/snapshot"} {
@@ -480,67 +533,88 @@ func TestFallbackWithoutQuorum(t *testing.T) {
 	})
 }
 
-// startTLSNode returns a fake node, and a directory with its certificate and key.
-func startTLSNode(t *testing.T, nodes *fakeNodes) (node *httptest.Server, dir string) {
-	t.Helper()
-	node = httptest.NewTLSServer(nodes)
-	t.Cleanup(node.Close)
-	dir = t.TempDir()
-	key, err := x509.MarshalPKCS8PrivateKey(node.TLS.Certificates[0].PrivateKey)
-	require.NoError(t, err)
-	for name, block := range map[string]*pem.Block{
-		"ca.pem":       {Type: "CERTIFICATE", Bytes: node.Certificate().Raw},
-		"node.pem":     {Type: "CERTIFICATE", Bytes: node.Certificate().Raw},
-		"node-key.pem": {Type: "PRIVATE KEY", Bytes: key},
-	} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(block), 0o600))
-	}
-	return node, dir
-}
-
-// TestCaddyAndTraefikOptions makes the edits that the comments in the files describe.
-func TestCaddyAndTraefikOptions(t *testing.T) {
+// TestPathPrefix makes the edits that the comments in the files describe. It uses no TLS, as the
+// files do when they are shipped.
+func TestPathPrefix(t *testing.T) {
 	serve := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "http://", r.Host) }
-	for _, p := range caddyAndTraefik() {
+	for _, p := range proxies() {
 		nodes := &fakeNodes{prefix: "/prometheus", serve: serve}
-		node, dir := startTLSNode(t, nodes)
-		addr := node.Listener.Addr().String()
-		o := proxyOptions{nodes: []string{addr, addr, addr}, prefix: nodes.prefix}
+		o := proxyOptions{nodes: nodes.start(t), prefix: nodes.prefix}
 		switch p.name {
-		case caddy.name:
-			o.edits = []string{"#header_up", "header_up", "#tls_", "tls_", "/etc/caddy", dir, "/-/", "/prometheus/-/"}
-		case traefik.name:
-			o.edits = []string{"http://", "https://", "#rootCAs", "rootCAs", "/etc/traefik", dir, "/-/", "/prometheus/-/"}
+		case haproxy.name:
+			o.env = []string{"DEUCALION_PREFIX=/prometheus"}
+		case nginx.name:
+			o.edits = []string{`_prefix "";`, "_prefix /prometheus;"}
+		default:
+			o.edits = []string{"/-/", "/prometheus/-/"}
 		}
 		cl := p.start(t, o).Client()
 		defer cl.Close()
-		// The requests must still succeed after the checks have run.
-		nodes.awaitChecks(t, 30)
+		if p.name != nginx.name { // It has no periodic checks.
+			nodes.awaitChecks(t, 30)
+		}
 		for _, path := range []string{"query", "write", "admin/tsdb/snapshot"} {
 			resp, err := cl.Post(t.Context(), "/prometheus/api/v1/"+path, url.Values{"query": {"up"}})
 			require.NoError(t, err, p.name)
 			require.Equal(t, cl.URL, string(resp.Body), p.name)
 		}
+		require.Positive(t, nodes.checks.Load(), p.name)
 	}
 }
 
-// TestNginxOptions makes the edits that the comments in the file describe.
-func TestNginxOptions(t *testing.T) {
-	node, dir := startTLSNode(t, &fakeNodes{prefix: "/prometheus"})
-	addr := node.Listener.Addr().String()
-	for name, want := range map[string]int{node.Certificate().DNSNames[0]: http.StatusOK, "other": http.StatusBadGateway} {
-		s := startNginx(t, proxyOptions{nodes: []string{addr, addr, addr}, edits: []string{
-			";\n\n    # The path", " ssl;\n\n    # The path",
-			`_prefix "";`, "_prefix /prometheus;",
-			"_scheme http;", "_scheme https;",
-			"#ssl_", "ssl_", "#proxy_ssl_", "proxy_ssl_",
-			"/etc/nginx/deucalion", dir,
-			"name deucalion;", "name " + name + ";",
-		}})
-		cl := &client.Client{URL: "https://" + s.Addr, HTTP: node.Client()}
-		resp, err := cl.Do(t.Context(), http.MethodGet, "/prometheus/api/v1/query", http.Header{}, nil)
+// A server with the certificate of another CA must not get the passwords.
+func TestNodesAreVerified(t *testing.T) {
+	nodes := new(fakeNodes)
+	o := proxyOptions{nodes: nodes.startWithTLS(t, initSecrets(t)), secrets: initSecrets(t)}
+	for _, p := range proxies() {
+		cl := p.start(t, o).Client()
+		defer cl.Close()
+		for _, path := range []string{"query", "write", "admin/tsdb/snapshot"} {
+			_, err := cl.Post(t.Context(), "/api/v1/"+path, nil)
+			require.Error(t, err, p.name)
+		}
+		require.Zero(t, nodes.calls.Load(), p.name)
+	}
+}
+
+func TestNginxVerifiesName(t *testing.T) {
+	secrets := initSecrets(t)
+	o := proxyOptions{nodes: new(fakeNodes).startWithTLS(t, secrets), secrets: secrets, edits: []string{"name deucalion;", "name other;"}}
+	cl := startNginx(t, o).Client()
+	defer cl.Close()
+	resp, err := cl.Do(t.Context(), http.MethodGet, "/api/v1/query", nil, nil)
+	require.NoError(t, err)
+	require.Equal(t, http.StatusBadGateway, resp.Status)
+}
+
+// HAProxy's socket for single attempts is open to all programs on its machine.
+func TestHAProxySocketLendsNoCertificate(t *testing.T) {
+	secrets := initSecrets(t)
+	for variable, file := range map[string]string{
+		"DEUCALION_LISTEN_CLIENT_CA": "operator/ca.pem",
+		"DEUCALION_NODE_CLIENT_CERT": balancerHost + "/haproxy/listen.pem",
+	} {
+		nodes := new(fakeNodes)
+		b := startHAProxy(t, proxyOptions{nodes: nodes.startWithTLS(t, secrets), secrets: secrets, env: []string{variable + "=" + secrets.path(file)}})
+		pair, err := tls.LoadX509KeyPair(secrets.path("n1.test/node.pem"), secrets.path("n1.test/node-key.pem"))
 		require.NoError(t, err)
-		require.Equal(t, want, resp.Status, name)
+		b.TLS = &tls.Config{RootCAs: secrets.tls.RootCAs, Certificates: []tls.Certificate{pair}}
+		cl := b.Client()
+		defer cl.Close()
+		_, err = cl.Get(t.Context(), "/api/v1/query", nil)
+		require.NoError(t, err, variable)
+
+		// HAProxy pads the name to the size of a socket address.
+		name := "@deucalion-" + b.Monitoring
+		name += strings.Repeat("\x00", 108-len(name))
+		conn, err := new(net.Dialer).DialContext(t.Context(), "unix", name)
+		require.NoError(t, err)
+		defer conn.Close()
+		_, err = fmt.Fprint(conn, "GET /api/v1/query HTTP/1.0\r\n\r\n")
+		require.NoError(t, err)
+		response, _ := io.ReadAll(conn) // HAProxy may reset the connection.
+		require.Empty(t, string(response), variable)
+		require.EqualValues(t, 1, nodes.calls.Load(), variable)
 	}
 }
 

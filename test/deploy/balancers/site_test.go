@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,16 +43,18 @@ var frontEndNames = [frontEnds]string{"HAProxy", "nginx", "Caddy", "Traefik", "T
 // Each client has its own round-robin name, so that the others do not change its order.
 var roundRobinNames = []string{"dashboard.test", "sender.test", "prometheus.test"}
 
-// site is a cluster with all front ends and their clients.
+// site is a cluster with all front ends and their clients. All of them use TLS and passwords.
 type site struct {
 	cluster *local.Cluster
 	spares  *local.Cluster // Unstarted nodes with the same IDs, on other machines.
 	hosts   map[*local.Server]*netns.Host
-	addrs   [3]atomic.Pointer[string] // The HTTP addresses of cluster.Nodes.
+	current [3]atomic.Pointer[local.Server] // cluster.Nodes, for other goroutines.
+	secrets *secrets
 	dns     *nameServer
 	nginx   *local.Server
 
 	dashboards, senders [frontEnds]*user
+	exporters           [frontEnds]*user // Only behind the proxies.
 	prometheus          []*harness.Sender
 	written             *ledger.Ledger
 	stops               []func()
@@ -61,6 +64,7 @@ func startSite(t *testing.T) *site {
 	t.Helper()
 	network := createNetwork(t, 6)
 	s := &site{hosts: map[*local.Server]*netns.Host{}, dns: startNameServer(t, network), written: ledger.New("balanced")}
+	s.secrets = initSecrets(t)
 	s.cluster = s.prepareNodes(t, network.Hosts[:3])
 	s.spares = s.prepareNodes(t, network.Hosts[3:])
 	for _, spare := range s.spares.Nodes {
@@ -71,13 +75,13 @@ func startSite(t *testing.T) *site {
 	harness.Start(t, s.cluster)
 	s.publishAddresses()
 
-	o := proxyOptions{nodes: []string{"n1.test:9090", "n2.test:9090", "n3.test:9090"}, wrapper: s.dns.wrapper(t, "")}
+	o := proxyOptions{nodes: []string{"n1.test:9090", "n2.test:9090", "n3.test:9090"}, secrets: s.secrets, wrapper: s.dns.wrapper(t, "")}
 	s.nginx = startNginx(t, o)
 	shared := [frontEnds]string{
 		viaHAProxy: startHAProxy(t, o).Addr,
 		viaNginx:   s.nginx.Addr,
 		viaCaddy:   startCaddy(t, o).Addr,
-		viaTCP:     startTCPBalancer(t, func(node int) string { return *s.addrs[node].Load() }),
+		viaTCP:     startTCPBalancer(t, func(node int) *local.Server { return s.current[node].Load() }),
 	}
 	if !testing.Short() { // See caddyAndTraefik.
 		shared[viaTraefik] = startTraefik(t, o).Addr
@@ -92,14 +96,20 @@ func startSite(t *testing.T) *site {
 			}
 			return shared[via]
 		}
-		dashboard := newUser("the dashboard behind "+name, addr("dashboard"), s.dns.resolver())
-		sender := newUser("the sender behind "+name, addr("sender"), s.dns.resolver())
+		dashboard := s.newUser(t, "the dashboard behind "+name, "grafana", addr("dashboard"))
+		sender := s.newUser(t, "the sender behind "+name, "writer", addr("sender"))
 		s.dashboards[via], s.senders[via] = dashboard, sender
 		s.stops = append(s.stops,
 			dashboard.run(t, dashboard.query),
 			sender.run(t, func(ctx context.Context) { sender.write(ctx, s.written) }))
+		if via < viaTCP {
+			exporter := s.newUser(t, "the OTLP exporter behind "+name, "writer", shared[via])
+			exporter.cl.HTTP.Transport.(*http.Transport).ForceAttemptHTTP2 = true // As the Collector does.
+			s.exporters[via] = exporter
+			s.stops = append(s.stops, exporter.run(t, exporter.export))
+		}
 		if !testing.Short() {
-			s.prometheus = append(s.prometheus, harness.StartSenderTo(t, addr("prometheus"), o.wrapper...))
+			s.prometheus = append(s.prometheus, harness.StartSenderTo(t, s.secrets.remoteWrite(addr("prometheus")), o.wrapper...))
 		}
 	}
 	return s
@@ -108,7 +118,7 @@ func startSite(t *testing.T) *site {
 // prepareNodes returns a node for each host, with a small disk of its own.
 func (s *site) prepareNodes(t *testing.T, hosts []*netns.Host) *local.Cluster {
 	t.Helper()
-	o := local.ClusterOptions{Dir: t.TempDir()}
+	o := local.ClusterOptions{Dir: t.TempDir(), Flags: []string{"--web.enable-otlp-receiver"}}
 	for i, h := range hosts {
 		o.Hosts = append(o.Hosts, local.Host{Addr: h.Addr, Command: h.Command()})
 		dir := filepath.Join(o.Dir, fmt.Sprint("n", i+1))
@@ -117,6 +127,7 @@ func (s *site) prepareNodes(t *testing.T, hosts []*netns.Host) *local.Cluster {
 		t.Cleanup(func() { assert.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	}
 	c := harness.Prepare(t, o)
+	s.secrets.secureNodes(t, c)
 	for i, n := range c.Nodes {
 		s.hosts[n] = hosts[i]
 	}
@@ -127,7 +138,7 @@ func (s *site) prepareNodes(t *testing.T, hosts []*netns.Host) *local.Cluster {
 func (s *site) publishAddresses() {
 	var ips []string
 	for i, n := range s.cluster.Nodes {
-		s.addrs[i].Store(&n.Addr)
+		s.current[i].Store(n)
 		s.dns.set(n.Name+".test", s.hosts[n].Addr)
 		ips = append(ips, s.hosts[n].Addr)
 	}
@@ -137,7 +148,7 @@ func (s *site) publishAddresses() {
 }
 
 func (s *site) users() []*user {
-	all := slices.Concat(s.dashboards[:], s.senders[:])
+	all := slices.Concat(s.dashboards[:], s.senders[:], s.exporters[:])
 	return slices.DeleteFunc(all, func(u *user) bool { return u == nil })
 }
 

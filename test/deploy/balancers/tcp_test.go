@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // The readiness probe of the Helm chart.
@@ -29,18 +29,18 @@ const (
 // tcpBalancer works like a Kubernetes Service: it gives each new connection to the next ready node,
 // and never touches an open one.
 type tcpBalancer struct {
-	addr     func(node int) string
+	node     func(index int) *local.Server
 	failures [3]atomic.Int64 // Consecutive failed probes per node.
 	turn     atomic.Int64
 	wg       sync.WaitGroup
 }
 
-// startTCPBalancer returns the address that it listens on. addr returns a node's current address.
-func startTCPBalancer(t *testing.T, addr func(node int) string) string {
+// startTCPBalancer returns the address that it listens on. node returns a node's current server.
+func startTCPBalancer(t *testing.T, node func(index int) *local.Server) string {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	b := &tcpBalancer{addr: addr}
+	b := &tcpBalancer{node: node}
 	for node := range b.failures {
 		b.wg.Go(func() { b.probe(t.Context(), node) })
 	}
@@ -64,7 +64,7 @@ func (b *tcpBalancer) probe(ctx context.Context, node int) {
 	every(ctx, probePeriod, func() {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		cl := client.New("http://" + b.addr(node))
+		cl := b.node(node).Client()
 		defer cl.Close()
 		if _, err := cl.Get(ctx, "/-/ready", nil); err != nil {
 			b.failures[node].Add(1)
@@ -86,7 +86,7 @@ func (b *tcpBalancer) forward(ctx context.Context, conn net.Conn) {
 		return
 	}
 	node := ready[int(b.turn.Add(1))%len(ready)]
-	upstream, err := new(net.Dialer).DialContext(ctx, "tcp", b.addr(node))
+	upstream, err := new(net.Dialer).DialContext(ctx, "tcp", b.node(node).Addr)
 	if err != nil {
 		return
 	}

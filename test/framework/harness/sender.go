@@ -25,14 +25,14 @@ type Sender struct {
 // StartSender starts Debian's Prometheus.
 func StartSender(t *testing.T, b *Balancer) *Sender {
 	t.Helper()
-	return StartSenderTo(t, b.Addr)
+	return StartSenderTo(t, "{url: 'http://"+b.Addr+"/api/v1/write'}")
 }
 
-// StartSenderTo is like StartSender for any address. It runs Prometheus with the command prefix
-// wrapper.
-func StartSenderTo(t *testing.T, addr string, wrapper ...string) *Sender {
+// StartSenderTo is like StartSender for any entry of the remote_write section. It runs Prometheus
+// with the command prefix wrapper.
+func StartSenderTo(t *testing.T, remoteWrite string, wrapper ...string) *Sender {
 	t.Helper()
-	s := &Sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + addr + "/api/v1/write'}]\n"}
+	s := &Sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [" + remoteWrite + "]\n"}
 	s.Stock = PrepareStock(t, local.StockOptions{Bin: Installed(t, "prometheus"), Config: s.send})
 	s.Wrap(wrapper...)
 	require.NoError(t, s.Start())

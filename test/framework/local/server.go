@@ -6,7 +6,9 @@ package local
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -33,6 +35,10 @@ type Server struct {
 	Dir string
 	// Log is the path of the file that receives the output of every run.
 	Log string
+	// TLS makes its clients use HTTPS, unless it is nil. Set it before the first start.
+	TLS *tls.Config
+	// Header is added to the requests of its clients. Set it before the first start.
+	Header http.Header
 
 	wrapper []string // The command that runs bin, if any.
 	bin     string
@@ -43,7 +49,15 @@ type Server struct {
 }
 
 // Client returns a new client for the server's API.
-func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr) }
+func (s *Server) Client() *client.Client {
+	cl := client.New("http://" + s.Addr)
+	if s.TLS != nil {
+		cl.URL = "https://" + s.Addr
+		cl.HTTP.Transport.(*http.Transport).TLSClientConfig = s.TLS.Clone()
+	}
+	maps.Copy(cl.Header, s.Header)
+	return cl
+}
 
 // AddFlags appends flags to the server's command line, from its next start on.
 func (s *Server) AddFlags(flags ...string) { s.args = slices.Concat(s.args, flags) }

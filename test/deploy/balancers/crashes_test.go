@@ -3,11 +3,13 @@
 
 //go:build e2e
 
-package haproxy_test
+package balancers_test
 
 import (
+	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,8 +24,36 @@ import (
 // The last node holds the earlier queries, so it is the busiest one. The test does not run in
 // parallel, because it depends on the order in which the checks fail.
 func TestTwoCrashesFailNoQuery(t *testing.T) {
-	c := harness.New(t)
-	b := harness.StartBalancer(t, c.Nodes)
+	// HAProxy checks less often with TLS.
+	t.Run("plain", func(t *testing.T) { testTwoCrashes(t, nil) })
+	t.Run("TLS", func(t *testing.T) { testTwoCrashes(t, initSecrets(t)) })
+}
+
+// Two crashes can cost a query all its retries, because HAProxy tries each crashed node twice.
+func TestHAProxyRepeatsFailedAttempt(t *testing.T) {
+	var crashes atomic.Int64
+	nodes := &fakeNodes{serve: func(http.ResponseWriter, *http.Request) {
+		if crashes.Add(1) <= 4 {
+			panic(http.ErrAbortHandler)
+		}
+	}}
+	cl := startHAProxy(t, proxyOptions{nodes: nodes.start(t)}).Client()
+	defer cl.Close()
+	_, err := cl.Get(t.Context(), "/api/v1/query", nil)
+	require.NoError(t, err)
+}
+
+func testTwoCrashes(t *testing.T, secrets *secrets) {
+	c := harness.Prepare(t, local.ClusterOptions{})
+	if secrets != nil {
+		secrets.secureNodes(t, c)
+	}
+	harness.Start(t, c)
+	o := proxyOptions{secrets: secrets}
+	for _, n := range c.Nodes {
+		o.nodes = append(o.nodes, n.Addr)
+	}
+	b := startHAProxy(t, o)
 	cl := b.Client()
 	defer cl.Close()
 	for name, victims := range map[string]func(leader *local.Server) []*local.Server{
