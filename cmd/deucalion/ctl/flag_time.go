@@ -31,6 +31,8 @@ const (
 type pastTime struct {
 	// allowSmall accepts numbers below minUnixSeconds, for the flags that were released that way.
 	allowSmall bool
+	// expectsMinutes omits the hint that m does not mean months.
+	expectsMinutes bool
 
 	text    string
 	at      time.Time
@@ -45,7 +47,7 @@ func (p *pastTime) String() string { return p.text }
 func (p *pastTime) Warning() string { return p.warning }
 
 func (p *pastTime) Set(text string) error {
-	*p = pastTime{allowSmall: p.allowSmall, text: text, param: text}
+	*p = pastTime{allowSmall: p.allowSmall, expectsMinutes: p.expectsMinutes, text: text, param: text}
 	if text == "" {
 		return nil
 	}
@@ -65,7 +67,9 @@ func (p *pastTime) Set(text string) error {
 	age, err := model.ParseDuration(ageText)
 	if err == nil || text == "now" {
 		p.setTime(time.Now().Add(-time.Duration(age)))
-		p.warning = expiry.MonthsHint(ageText)
+		if !p.expectsMinutes {
+			p.warning = expiry.MonthsHint(ageText)
+		}
 		return nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateOnly, time.DateTime} {

@@ -4,6 +4,7 @@
 package ctl
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -62,5 +63,17 @@ func TestCommandsSendParsedTimes(t *testing.T) {
 		_, stderr, _ := runCLI(t, append(args, "--url="+node.URL, "--start=20261231", "--end=6m")...)
 		require.Contains(t, stderr, "received 1798675200.000", args)
 		require.Contains(t, stderr, "--end=6m is read as 6m, because m means minutes", args)
+	}
+}
+
+func TestQueryTakesMinutesWithoutWarning(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"status": "success", "data": {"resultType": "scalar", "result": [1, "1"]}}`)
+	}))
+	defer node.Close()
+	for _, args := range [][]string{{"--start=5m", "--end=1m"}, {"--time=5m"}} {
+		_, stderr, code := runCLI(t, append([]string{"query", "1", "--url=" + node.URL}, args...)...)
+		require.Zero(t, code, stderr)
+		require.Empty(t, stderr, args)
 	}
 }

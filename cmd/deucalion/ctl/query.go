@@ -31,7 +31,8 @@ func addConsistencyFlag(app *kingpin.Application) *string {
 func queryCommand(stdout, stderr io.Writer) cli.Job {
 	app := kingpin.New("deucalion query", "Print the result of an instant query, or with --start of a range query.")
 	expr := app.Arg("expr", "PromQL expression. If it starts with a minus, put it last, after --.").Required().String()
-	var at, start, end pastTime
+	at := pastTime{expectsMinutes: true}
+	start, end := at, at
 	var step model.Duration
 	app.Flag("time", "Time of an instant query, as "+pastTimeFormats+". The default is now.").SetValue(&at)
 	app.Flag("start", "Start of a range query, in the same formats.").SetValue(&start)
