@@ -82,14 +82,21 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	file := parsed.file
 	warnIgnored(file, l.logger)
 	valid := true
+	var used []string
 	checker := ConfigChecker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
 	// A node checks a push with all files, and so does a check of the files in its own directory.
 	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, config.NodeDir+"/")
 	checker.Report = func(kind, path string, err error) {
 		valid = valid && err == nil
+		used = append(used, path)
 		c.Report(kind, path, err)
 	}
 	reportOwn(checker.Check(file))
+	if !c.SyntaxOnly && c.warn == nil { // The sender of a push has warned already.
+		for _, warning := range config.SkippedRuleFiles(l.file.Path, file.RuleFiles, used) {
+			l.logger.Warn(warning)
+		}
+	}
 	// The remaining checks read other files. They stop at their first error, so they would only repeat
 	// a failure of a single file.
 	if c.SyntaxOnly || !valid {

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -55,57 +54,7 @@ func Read(dir string) (_ Bundle, warnings []string, _ error) {
 	if strings.TrimSpace(main) == "" {
 		return nil, nil, fmt.Errorf("%s is empty; write {} into it to run without jobs and rules", MainFile)
 	}
-	return named.files, append(named.warnings, named.nearMisses()...), named.files.checkLayout()
-}
-
-// otherExtension maps each extension of YAML files to the other one.
-var otherExtension = map[string]string{".yml": ".yaml", ".yaml": ".yml"}
-
-var (
-	// ruleFileLike includes the extension that Notepad adds.
-	ruleFileLike = regexp.MustCompile(`(?i)\.(ya?ml(\.txt)?|rules)$`)
-	testOrHidden = regexp.MustCompile(`(?i)(^|[/._-])tests?[/._-]|/\.`)
-)
-
-// nearMisses returns a warning for each pattern that leaves out files only because they have the
-// other extension of YAML files, and for each folder of rules that has other unused rule files.
-func (c *collector) nearMisses() (warnings []string) {
-	reported := map[string]bool{}
-	leftOut := func(pattern string) []string {
-		names, _ := c.source.glob(pattern) // The pattern is valid.
-		return slices.DeleteFunc(names, func(name string) bool {
-			_, included := c.files[name]
-			wasReported := reported[name]
-			reported[name] = true
-			return included || wasReported
-		})
-	}
-	for _, p := range c.patterns {
-		extension := path.Ext(p.name)
-		other, isYAML := otherExtension[extension]
-		if !isYAML {
-			continue
-		}
-		missed := leftOut(strings.TrimSuffix(p.name, extension) + other)
-		if len(missed) > 0 {
-			warnings = append(warnings, fmt.Sprintf("%s: %s leaves out %s; change the extension to %s, or add the pattern %s",
-				place(p.owner, c.files[p.owner], p.text), p.text, strings.Join(missed, ", "), extension, strings.TrimSuffix(p.text, extension)+other))
-		}
-	}
-	for _, p := range c.patterns {
-		folder := path.Dir(p.name)
-		if p.setting != "rule_files" || folder == "." || !strings.HasPrefix(path.Base(p.name), "*") {
-			continue
-		}
-		missed := slices.DeleteFunc(slices.Concat(leftOut(folder+"/*"), leftOut(folder+"/*/*")), func(name string) bool {
-			return !ruleFileLike.MatchString(name) || testOrHidden.MatchString(name)
-		})
-		if len(missed) > 0 {
-			warnings = append(warnings, fmt.Sprintf("%s: %s leaves out %s; rename or move them if they hold rules",
-				place(p.owner, c.files[p.owner], p.text), p.text, strings.Join(missed, ", ")))
-		}
-	}
-	return warnings
+	return named.files, append(named.warnings, nearMisses(named.patterns, named.files, named.source.glob)...), named.files.checkLayout()
 }
 
 // directory is an absolute path without symbolic links.

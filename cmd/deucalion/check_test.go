@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
@@ -135,4 +136,29 @@ scrape_configs: [{job_name: a, http_sd_configs: [{url: "URL"}]}]`, "URL", s.URL)
 		_, failed := checkConfig(t, "--objstore.config-file=bucket.yml")
 		require.Empty(t, failed)
 	}
+}
+
+func TestCheckConfigWarnsAboutSkippedRuleFiles(t *testing.T) {
+	elsewhere := t.TempDir()
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.MkdirAll("config/rules", 0o700))
+	writeNodeFiles(t, map[string]string{
+		"config/prometheus.yml": "rule_files: [rules/*.y*ml]", "config/rules/a.yml": "groups: []", "config/rules/node.rules": "groups: []",
+		"config/other.yml": "rule_files: ['*.yaml', " + elsewhere + "/*.yml]", elsewhere + "/b.yaml": "groups: []",
+	})
+	_, pushWarnings, err := config.Read("config")
+	require.NoError(t, err)
+	require.Len(t, pushWarnings, 1)
+	absolute, err := filepath.Abs("config")
+	require.NoError(t, err)
+	for _, path := range []string{"config", "config/prometheus.yml", absolute} {
+		_, stderr, code := runCLI(t, "check", "config", path)
+		require.Zero(t, code, stderr)
+		require.Contains(t, stderr, pushWarnings[0])
+	}
+	_, stderr, _ := runCLI(t, "check", "config", "config/other.yml")
+	require.Contains(t, stderr, "leaves out "+elsewhere+"/b.yaml;")
+	require.NotContains(t, stderr, "other.yml;", "the configuration is no rule file")
+	_, stderr, _ = runCLI(t, "check", "config", "--syntax-only", "config")
+	require.Empty(t, stderr)
 }
