@@ -80,6 +80,7 @@ func TestClusterForTests(t *testing.T) {
 	for _, list := range []string{"ps --all", "volume ls", "network ls", "images"} {
 		require.NotContains(t, user.run(t, "docker "+list), "test-"+runID)
 	}
+	delete(blocks, "Without Docker") // TestFixturesWithoutDocker in cmd/deucalion covers it.
 	for heading, left := range blocks {
 		require.Empty(t, left, "the test omits commands of the section %q", heading)
 	}
