@@ -73,7 +73,7 @@ type options struct {
 // code in exit and no options.
 func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int, err error) {
 	o = &options{}
-	app := kingpin.New("deucalion", "A Prometheus server replicated by Raft.\n\n"+commandsHelp()).UsageWriter(stdout).ErrorWriter(stderr)
+	app := kingpin.New("deucalion", "A Prometheus server replicated by Raft.").UsageWriter(stdout).ErrorWriter(stderr)
 	app.Version(version.Print("deucalion"))
 	app.HelpFlag.Short('h')
 	app.Terminate(func(code int) { exit = &code })

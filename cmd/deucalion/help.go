@@ -15,11 +15,17 @@ import (
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
+// commandsHelp lists the commands by group, in at most 80 columns.
 func commandsHelp() string {
 	var b strings.Builder
-	b.WriteString("Without a command, deucalion runs the server. Commands (each has its own --help):")
-	for _, c := range commands().Subcommands {
-		fmt.Fprintf(&b, "\n  deucalion %-17s %s", c.Name, c.Help)
+	b.WriteString("Without a command, deucalion runs the server. Each command has its own --help.\n")
+	root := commands()
+	for _, g := range commandGroups() {
+		fmt.Fprintf(&b, "\n%s:\n", g.title)
+		for _, name := range g.names {
+			c, _ := root.Find([]string{name})
+			fmt.Fprintf(&b, "  %-16s  %s\n", c.Name, c.Help)
+		}
 	}
 	return b.String()
 }
@@ -40,7 +46,7 @@ func helpCommand(stdout, stderr io.Writer) cli.Job {
 			c.Run(ctx, []string{"--help"}, stdout, stderr)
 			return nil
 		}
-		_, err := fmt.Fprintf(stdout, "usage: deucalion [<command>] [<flags>]\n\n%s\n\n\"deucalion --help\" lists the flags of the server.\n", commandsHelp())
+		_, err := fmt.Fprintf(stdout, "usage: deucalion [<command>] [<flags>]\n\n%s\n\"deucalion --help\" lists the flags of the server.\n", commandsHelp())
 		return err
 	}}
 }

@@ -11,6 +11,29 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 )
 
+// commandGroup lists the commands for one job.
+type commandGroup struct {
+	title string
+	names []string
+}
+
+// commandGroups has every command once. The help, the manual page and the table in
+// docs/reference/commands.md follow it.
+func commandGroups() []commandGroup {
+	return []commandGroup{
+		{"Set up and configure", []string{"init", "apply", "config", "check", "rules", "keygen"}},
+		{"Inspect the cluster", []string{"peers", "healthcheck", "digest"}},
+		{"Change or repair the cluster", []string{
+			"restart", "reboot", "rebuild", "transfer-leader", "remove-peer", "confirm-upgrade", "quarantine", "recover",
+		}},
+		{"Read samples", []string{"query", "export"}},
+		{"Find and stop the cause of load", []string{"queries", "cardinality", "metric-usage", "deny"}},
+		{"Copy data", []string{"backup", "restore", "import", "move-data"}},
+		{"Manage stored data", []string{"delete-series", "clean-tombstones", "retention", "bucket", "snapshot"}},
+		{"Get help", []string{"help", "version", "completion"}},
+	}
+}
+
 // flagGroup is a section of the server's help.
 type flagGroup struct {
 	Title string
@@ -62,14 +85,17 @@ func groupFlags(flags []*kingpin.FlagModel) []flagGroup {
 
 // groupedUsage puts each description below its flag, because long names leave no room beside them.
 const groupedUsage = `usage: {{.App.Name}} [<flags>]
+       {{.App.Name}} <command> [<flags>]
 
 {{.App.Help|Wrap 0}}
-{{- range .Context.Flags|GroupFlags}}
+{{CommandsHelp}}
+The following flags are those of the server.
+{{range .Context.Flags|GroupFlags}}
 {{.Title}}:
 {{range .Flags}}  {{FormatFlag false .}}
 {{.Help|Wrap 6}}{{end}}{{end}}`
 
-// useGroupedHelp makes --help list the flags of app by subject.
+// useGroupedHelp makes --help list the commands by job, and the flags of app by subject.
 func useGroupedHelp(app *kingpin.Application) {
-	app.UsageFuncs(template.FuncMap{"GroupFlags": groupFlags}).UsageTemplate(groupedUsage)
+	app.UsageFuncs(template.FuncMap{"GroupFlags": groupFlags, "CommandsHelp": commandsHelp}).UsageTemplate(groupedUsage)
 }

@@ -19,7 +19,7 @@ func TestHelpAndVersionCommands(t *testing.T) {
 	overview, _, code := runCLI(t, "help")
 	require.Zero(t, code)
 	eachCommand(commands(), nil, func(path []string, _ cli.Command) {
-		require.Contains(t, overview, "deucalion "+path[0])
+		require.Contains(t, overview, "\n  "+path[0]+"  ")
 		want, _, code := runCLI(t, append(slices.Clone(path), "--help")...)
 		require.Zero(t, code)
 		require.Contains(t, want, "usage: deucalion "+strings.Join(path, " "))

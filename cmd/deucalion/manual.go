@@ -66,6 +66,9 @@ func printManual(w io.Writer) {
 	(&options{}).flags(server)
 	printManualFlags(w, server.Model())
 	fmt.Fprintln(w, ".SH COMMANDS")
+	for _, g := range commandGroups() {
+		printManualItem(w, g.title, strings.Join(g.names, ", "), nil)
+	}
 	printManualCommands(w, commands())
 	fmt.Fprint(w, manualEnding)
 }

@@ -121,10 +121,9 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 }
 
 var (
-	commandLine = regexp.MustCompile(`(?m)^\s+deucalion ([a-z-]+)  `)
-	// groupLine matches a subcommand in the help of a group, such as "deucalion config".
-	groupLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[a-z]`)
-	flagLine  = regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[\w.\[\]-]+)`)
+	// commandLine matches a command in the main help, or in that of a group such as "deucalion config".
+	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[a-z]`)
+	flagLine    = regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[\w.\[\]-]+)`)
 )
 
 // commandsOf returns the flags that the help of each subcommand lists.
@@ -135,7 +134,7 @@ func commandsOf(t *testing.T) map[string][]string {
 	for _, m := range commandLine.FindAllStringSubmatch(runCommand(t, "--help"), -1) {
 		names = append(names, m[1])
 		_, group, _ := strings.Cut(runCommand(t, m[1], "--help"), "Commands (each has its own --help):")
-		for _, sub := range groupLine.FindAllStringSubmatch(group, -1) {
+		for _, sub := range commandLine.FindAllStringSubmatch(group, -1) {
 			names = append(names, m[1]+" "+sub[1])
 		}
 	}

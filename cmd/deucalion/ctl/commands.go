@@ -14,7 +14,7 @@ import "github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 // Commands returns the subcommands of this package.
 func Commands() []cli.Command {
 	return []cli.Command{
-		{Name: "backup", Help: "back up to a directory or object storage; list, verify or delete backups", Define: backupCommand, Subcommands: []cli.Command{
+		{Name: "backup", Help: "create, list, verify or delete backups", Define: backupCommand, Subcommands: []cli.Command{
 			{Name: "list", Help: "list the backups", Define: backupListCommand, Details: needsNoNode},
 			{Name: "verify", Help: "check a backup against its checksums", Define: backupVerifyCommand, Details: needsNoNode},
 			{Name: "delete", Help: "delete a backup", Define: backupDeleteCommand, Details: needsNoNode},
@@ -33,7 +33,7 @@ func Commands() []cli.Command {
 			{Name: "history", Help: "list the stored versions", Define: configHistoryCommand},
 			{Name: "rollback", Help: "return to a stored version", Define: configRollbackCommand},
 		}},
-		{Name: "confirm-upgrade", Help: "give up the way back to the previous version, and turn on the new features", Define: confirmUpgradeCommand, Details: confirmUpgradeDetails},
+		{Name: "confirm-upgrade", Help: "turn on the new features, and give up the way back", Define: confirmUpgradeCommand, Details: confirmUpgradeDetails},
 		{Name: "delete-series", Help: "delete series, after showing the samples that match", Define: deleteSeriesCommand, Details: deleteSeriesDetails},
 		{Name: "deny", Help: "drop incoming samples or refuse queries for a while", Subcommands: []cli.Command{
 			{Name: "samples", Help: "drop the samples that match a selector", Define: denySamplesCommand},
@@ -45,15 +45,15 @@ func Commands() []cli.Command {
 		{Name: "export", Help: "print the stored samples of a selector, for an import", Define: exportCommand, Details: exportDetails},
 		{Name: "healthcheck", Help: "check whether a node is ready", Define: healthcheckCommand, Details: healthcheckDetails},
 		{Name: "import", Help: "import a file of samples, or Prometheus or Thanos blocks", Define: importCommand, Details: importDetails},
-		{Name: "metric-usage", Help: "list when each metric was last used, or print the rules that drop metrics", Define: metricUsageCommand, Details: metricUsageDetails, Subcommands: []cli.Command{
+		{Name: "metric-usage", Help: "list when each metric was last used, or print drop rules", Define: metricUsageCommand, Details: metricUsageDetails, Subcommands: []cli.Command{
 			{Name: "drop-rules", Help: "print the metric_relabel_configs that drop metrics", Define: dropRulesCommand},
 		}},
 		{Name: "peers", Help: "list the nodes", Define: peersCommand, Details: peersDetails},
-		{Name: "quarantine", Help: "list or lift the quarantine of work that may have crashed nodes", Subcommands: []cli.Command{
+		{Name: "quarantine", Help: "list or lift the quarantine of work that may crash nodes", Subcommands: []cli.Command{
 			{Name: "ls", Help: "list the quarantined scrapes, rules, queries and writes", Define: quarantineListCommand, Details: needsNoQuorum},
 			{Name: "lift", Help: "let quarantined work run again on all nodes", Define: quarantineLiftCommand, Details: needsNoQuorum},
 		}},
-		{Name: "queries", Help: "list or cancel active queries, or rank recent ones by their cost", Subcommands: []cli.Command{
+		{Name: "queries", Help: "list or cancel active queries, or rank recent ones by cost", Subcommands: []cli.Command{
 			{Name: "list", Help: "list the running and waiting queries of all nodes", Define: queriesListCommand},
 			{Name: "top", Help: "rank recent queries and rules by CPU time, memory or count", Define: queriesTopCommand},
 			{Name: "cancel", Help: "cancel a query on any node", Define: queriesCancelCommand},
@@ -64,11 +64,11 @@ func Commands() []cli.Command {
 		{Name: "remove-peer", Help: "remove a node", Define: removePeerCommand},
 		{Name: "restart", Help: "restart all nodes, one at a time", Define: restartCommand, Details: restartDetails},
 		{Name: "restore", Help: "fill a new cluster from a backup or from object storage", Define: restoreCommand},
-		{Name: "retention", Help: "show the retention policy, or preview the effect of a policy file", Subcommands: []cli.Command{
+		{Name: "retention", Help: "show the retention policy, or preview a new one", Subcommands: []cli.Command{
 			{Name: "show", Help: "show the retention policy that is in effect", Define: retentionShowCommand},
 			{Name: "preview", Help: "estimate what a policy file would remove, or find the retention that frees a full disk", Define: retentionPreviewCommand, Details: retentionPreviewDetails},
 		}},
-		{Name: "rules", Help: "list the stored rule groups, or sync them with a directory of rule files", Subcommands: []cli.Command{
+		{Name: "rules", Help: "list or sync stored rule groups, or backfill recording rules", Subcommands: []cli.Command{
 			{Name: "list", Help: "list the stored rule groups", Define: rulesListCommand},
 			{Name: "get", Help: "print stored rule groups, or save them as rule files", Define: rulesGetCommand, Details: rulesGetDetails},
 			{Name: "diff", Help: "show how the stored rule groups differ from a directory", Define: rulesDiffCommand},
