@@ -17,6 +17,13 @@ type listedAlertmanager struct {
 	LastError string    `json:"lastError,omitempty"`
 }
 
+// alertmanagerList adds the errors of discovery to what Prometheus lists.
+type alertmanagerList struct {
+	Active          []listedAlertmanager `json:"activeAlertmanagers"`
+	Dropped         []listedAlertmanager `json:"droppedAlertmanagers"`
+	DiscoveryErrors []string             `json:"discoveryErrors,omitempty"`
+}
+
 // listAlertmanagers serves /api/v1/alertmanagers on the node that evaluates the rules.
 func listAlertmanagers(w http.ResponseWriter, r *http.Request) {
 	evaluation := rulesFor(r.Context())
@@ -31,5 +38,5 @@ func listAlertmanagers(w http.ResponseWriter, r *http.Request) {
 	for _, u := range evaluation.DroppedAlertmanagers() {
 		dropped = append(dropped, listedAlertmanager{URL: redact.URLs(u.String())})
 	}
-	respond(w, map[string][]listedAlertmanager{"activeAlertmanagers": active, "droppedAlertmanagers": dropped})
+	respond(w, alertmanagerList{Active: active, Dropped: dropped, DiscoveryErrors: evaluation.DiscoveryErrors()})
 }

@@ -57,6 +57,7 @@ func (r *fakeRuler) HeldRules() map[rulestore.HeldRule]rulestore.Hold         { 
 func (r *fakeRuler) AlertingRules() []*rules.AlertingRule                     { return nil }
 func (r *fakeRuler) Alertmanagers() []*url.URL                                { return []*url.URL{{Scheme: "http", Host: "am:9093"}} }
 func (r *fakeRuler) DroppedAlertmanagers() []*url.URL                         { return nil }
+func (*fakeRuler) DiscoveryErrors() []string                                  { return nil }
 
 func (r *fakeRuler) Deliveries() []rulestore.Delivery {
 	return []rulestore.Delivery{{URL: r.Alertmanagers()[0], At: r.sentAt, Err: r.sendErr}}

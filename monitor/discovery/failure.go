@@ -5,7 +5,10 @@ package discovery
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+
+	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
 // The discoverers of Prometheus report a failed refresh only in these log messages.
@@ -34,6 +37,17 @@ func (m *Mechanism) Failure() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.failure.text
+}
+
+// Failures describes the failure of each mechanism that has one, without secrets.
+func (s Set) Failures() (texts []string) {
+	for _, m := range s {
+		failure := m.Failure()
+		if failure != "" {
+			texts = append(texts, fmt.Sprintf("%s discovery failed: %.500s", m.Name(), redact.Text(failure)))
+		}
+	}
+	return texts
 }
 
 func (m *Mechanism) setFailure(f failure) {

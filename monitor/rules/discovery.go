@@ -137,6 +137,21 @@ func (a *alertmanagerDiscovery) relayURLs() []string {
 	return urls[:min(len(urls), maxRelayURLs)]
 }
 
+// problems returns the distinct errors of service discovery. If there is none, and yet no node has
+// found an Alertmanager, it says that, so that the result is empty only without an entry.
+func (a *alertmanagerDiscovery) problems(anyFound bool) (texts []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, set := range a.sets {
+		texts = append(texts, set.Failures()...)
+	}
+	if len(texts) == 0 && !anyFound && len(a.entries) > 0 {
+		return []string{"alerting.alertmanagers yields no Alertmanager; check its targets, its relabel_configs and the log"}
+	}
+	slices.Sort(texts)
+	return slices.Compact(texts)
+}
+
 func (a *alertmanagerDiscovery) applyConfig(c *config.Config) error {
 	endpoints, err := newEndpoints(c.AlertingConfig, a.transport)
 	if err != nil {

@@ -56,6 +56,10 @@ func (l termLists) DroppedAlertmanagers() []*url.URL {
 	return l.t.notifier.manager.DroppedAlertmanagers()
 }
 
+func (l termLists) DiscoveryErrors() []string {
+	return l.t.notifier.discovery.problems(len(l.Alertmanagers()) > 0)
+}
+
 func (l termLists) StoredGroups() []rulestore.Status { return l.t.sources.Load().stored }
 
 func (l termLists) HeldRules() map[rulestore.HeldRule]rulestore.Hold { return l.t.listPaused() }

@@ -40,11 +40,9 @@ func (s *Scraper) DiscoveredLabels(job string) iter.Seq[labels.Labels] {
 func (s *Scraper) DiscoveryErrors() map[string][]string {
 	errs := map[string][]string{}
 	for name, job := range *s.effective.Load() {
-		for _, m := range job.mechanisms {
-			failure := m.Failure()
-			if failure != "" {
-				errs[name] = append(errs[name], fmt.Sprintf("%s discovery failed: %.500s", m.Name(), redact.Text(failure)))
-			}
+		failures := job.mechanisms.Failures()
+		if len(failures) > 0 {
+			errs[name] = failures
 		}
 	}
 	for name, job := range s.inventory.Load().relabeled {

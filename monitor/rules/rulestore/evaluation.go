@@ -17,6 +17,8 @@ type Evaluation interface {
 	AlertingRules() []*rules.AlertingRule
 	Alertmanagers() []*url.URL
 	DroppedAlertmanagers() []*url.URL
+	// DiscoveryErrors returns why configured Alertmanagers may be missing, without secrets.
+	DiscoveryErrors() []string
 	// Deliveries returns the latest delivery to each of Alertmanagers.
 	Deliveries() []Delivery
 	// StoredGroups returns the stored groups, including those that cannot be loaded.
