@@ -148,14 +148,15 @@ func (a *API) listScrapePools(r *http.Request) (data any, warnings []string, err
 	return v1.ScrapePoolsDiscovery{ScrapePools: slices.Compact(pools)}, warnings, err
 }
 
-// scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets.
+// scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets. That
+// is the whole answer, so the failure of another node deserves no warning.
 func (a *API) scrapePoolConfig(r *http.Request) (data any, warnings []string, err error) {
 	type poolConfig struct {
 		YAML string `json:"yaml"`
 	}
-	nodes, warnings, err := collect(a, r, newDecoded[poolConfig])
+	nodes, _, err := collect(a, r, newDecoded[poolConfig])
 	if err != nil {
 		return nil, nil, err
 	}
-	return poolConfig{redact.YAML(nodes[0].Data.YAML)}, warnings, nil
+	return poolConfig{redact.YAML(nodes[0].Data.YAML)}, nil, nil
 }

@@ -6,6 +6,7 @@ package api
 import (
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -21,15 +22,24 @@ const unknownSecretsWarning = "some labels are redacted and this node has not di
 // relabelSteps applies the rules of the first node that has the scrape pool. A client knows only the
 // redacted labels of a target, so the rules run on those of the discovered target that looks the same.
 func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
-	nodes, warnings, err := collect(a, r, newDecoded[v1.RelabelStepsResponse])
+	pool := r.FormValue("scrapePool")
+	var given labels.Labels
+	forwarded := r.Clone(r.Context())
+	// Only the rules are needed from the nodes, and labels can exceed the header limit of a peer.
+	// Invalid labels stay in the request, so that the error is that of Prometheus.
+	invalid := json.Unmarshal([]byte(r.FormValue("labels")), &given)
+	if invalid == nil {
+		forwarded.URL.RawQuery = url.Values{"scrapePool": {pool}, "labels": {"{}"}}.Encode()
+	}
+	// One node's rules are the whole answer, so the failure of another node deserves no warning.
+	nodes, _, err := collect(a, forwarded, newDecoded[v1.RelabelStepsResponse])
 	if err != nil {
 		return nil, nil, err
 	}
-	var given labels.Labels
-	if err := json.Unmarshal([]byte(r.FormValue("labels")), &given); err != nil {
-		return nil, nil, badData(err)
+	if invalid != nil {
+		return nil, nil, badData(invalid)
 	}
-	pool, scheme := r.FormValue("scrapePool"), model.UTF8Validation
+	scheme := model.UTF8Validation
 	if cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool); err == nil {
 		scheme = cfg.MetricNameValidationScheme
 	}

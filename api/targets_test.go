@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -151,6 +152,29 @@ func TestScrapePoolsOfAllNodes(t *testing.T) {
 	// Only a peer has this pool.
 	require.Equal(t, "job_name: x", i.get("/api/v1/scrape_pools/config?scrapePool=x").json(t)["data"].(map[string]any)["yaml"])
 	require.Contains(t, i.get("/api/v1/targets/relabel_steps?scrapePool=x&labels={}").text, `"steps":[]`)
+}
+
+func TestRelabelStepsNeedOnlyTheRulesOfOneNode(t *testing.T) {
+	rules := respondWith(map[string]string{
+		"/api/v1/targets/relabel_steps": `{"steps":[{"rule":{"action":"labelmap","regex":"big","replacement":"copy"}}]}`,
+		"/api/v1/scrape_pools/config":   `{"yaml":"job_name: x"}`,
+	})
+	i := newInstanceWithPeers(t, map[string]http.HandlerFunc{
+		"b": func(w http.ResponseWriter, r *http.Request) {
+			if len(r.URL.RawQuery) > 16<<10 {
+				w.WriteHeader(http.StatusRequestHeaderFieldsTooLarge)
+				return
+			}
+			rules(w, r)
+		},
+		"down": respondWith(nil),
+	})
+	value := strings.Repeat("v", 20_000)
+	steps := i.get(`/api/v1/targets/relabel_steps?scrapePool=x&labels={"big":"` + value + `"}`)
+	require.Equal(t, http.StatusOK, steps.code)
+	require.Contains(t, steps.text, `"copy":"`+value+`"`)
+	require.Nil(t, steps.json(t)["warnings"])
+	require.Nil(t, i.get("/api/v1/scrape_pools/config?scrapePool=x").json(t)["warnings"])
 }
 
 // If every node rejects the request, the response is that error, in Prometheus's format.
