@@ -65,6 +65,7 @@ type RuleReport struct {
 	Namespace string `json:"namespace"`
 	Group     string `json:"group"`
 	Record    string `json:"record"`
+	Interval  int64  `json:"interval"` // In milliseconds. The samples are at its multiples.
 	Written   int64  `json:"written"`
 	Existing  int64  `json:"existing"`        // Samples that were already recorded.
 	Differing int64  `json:"differing"`       // Existing samples that differ from the results.
@@ -149,7 +150,7 @@ func (p *Plan) newSlice(o Options, start int64) *Slice {
 	for i, r := range p.rules {
 		s.states[r] = &ruleState{
 			rule: r, damage: &s.state.Damage[i], written: &s.state.Written[i],
-			report:  RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name},
+			report:  RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name, Interval: r.interval},
 			history: historyCheck{slice: s, plan: p, reader: r, checked: map[dependency]span{}, warned: map[*rule]bool{}},
 		}
 		s.delay = max(s.delay, min(r.interval, time.Minute.Milliseconds()))
