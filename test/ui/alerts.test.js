@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from './cluster.js';
 import { layoutFaults } from './layout.js';
-import { accessible, close, cluster, editResponses, follower, navigate, open, param, query, setUp, type } from './suite.js';
+import { accessible, close, cluster, editResponses, follower, navigate, open, param, pollNow, query, setUp, type } from './suite.js';
 
 const lines = (n, line) => Array.from({ length: n }, (_, i) => line(i + 1));
 
@@ -146,6 +146,30 @@ test('the filter of the Alerts page finds labels and summaries, within the selec
   await close(page);
 });
 
+test('the Alerts page takes matchers, a label narrows its filter, and Graph follows the filter', async () => {
+  const page = await open('alerts');
+  await filter(page, '{severity=~"critical|page", alertname!="Website"}');
+  await shows(titles(page), ['AppRunning', 'Waiting']);
+  await filter(page, 'severity="info", alertname=~"("');
+  await page.getByText('Ignoring alertname=~"(": the regular expression is invalid').waitFor();
+  await shows(titles(page), ['Chatter']);
+  await accessible(page, 'invalid filter');
+
+  await page.getByRole('searchbox').fill('');
+  const disks = card(page, 'DiskFull');
+  await disks.getByRole('button', { name: 'severity="warning"' }).click();
+  await disks.getByRole('button', { name: 'disk="d2"' }).click();
+  await shows(disks.locator('.instance .summary'), ['Disk d2 is full.']);
+  assert.equal(await page.getByRole('searchbox').inputValue(), 'severity="warning", disk="d2"');
+  await disks.getByRole('link', { name: 'Graph', exact: true }).click();
+  await page.locator('button.entry', { hasText: 'disk="d2"' }).waitFor();
+  assert.equal(await page.locator('button.entry').count(), 1);
+
+  await navigate(page, 'alerts?search=disk!=d2');
+  await disks.getByRole('link', { name: 'Graph all' }).waitFor();
+  await close(page);
+});
+
 test('every page has the same filter syntax', async () => {
   const page = await open('flags');
   for (const [where, text, rows, expected] of [
@@ -154,6 +178,7 @@ test('every page has the same filter syntax', async () => {
     ['explore', '"requests served" app_ -rate', '.metrics .name', ['app_requests_total']],
     ['metric-usage', 'latency_ -sum -_seconds', '.metric-name', ['latency_count']],
     ['targets', 'zone="north" -"status 500"', '.target summary > .badge', ['up']],
+    ['rules', '{alertname=~"Disk.*", severity!="page"}', '.rule summary .name', ['DiskFull ', 'DiskSlow ']],
     ['service-discovery?show=dropped', '__meta_zone=south', '.found .label:has-text("__address__")', ['__address__="dropped:1"']],
     [query({ expr: 'process_stuck or disk_full', tab: 'graph' }), '"java -jar"', 'button.entry > :nth-child(2)', ['1']],
   ]) {
@@ -231,5 +256,39 @@ test('a backfill keeps its file, shows that it runs, and links to its result', a
   await navigate(page, await page.getByRole('link', { name: 'filled.in' }).getAttribute('href'));
   assert.equal(param(page, 'range_input'), '2h');
   await shows(page.locator('button.entry > :nth-child(2)'), ['42']);
+  await close(page);
+});
+
+test('a backfill offers a new group, can be stopped at once, and graphs samples that are far apart', async () => {
+  const page = await open('backfill');
+  await page.getByRole('option', { name: /^app/ }).waitFor();
+  const day = 86_400;
+  const start = Math.floor(Date.now() / 1000 / day - 9) * day;
+  const once = `vector(time()) == ${start + day + 120}`;
+  for (const [name, interval, expr] of [['daily', '1d', 'vector(7)'], ['rare', '1m', once]]) {
+    const body = JSON.stringify({ name, interval, rules: [{ record: name, expr }] });
+    assert.equal((await fetch(`${follower.url}/config/v1/rules/late`, { method: 'POST', body })).status, 202);
+  }
+  await until('the groups are offered', async () => (await pollNow(page), (await page.getByRole('option', { name: /\(late\)/ }).count()) === 2), 30_000);
+  await page.getByLabel('Rule groups').selectOption([{ label: 'daily (late)' }, { label: 'rare (late)' }]);
+  await page.getByLabel('Start (').fill(String(start - 3600));
+  await page.getByLabel('End (').fill(String(start + 6 * day + 3600));
+  await page.route('**/admin/rules/backfill', () => {}, { times: 1 });
+  const sent = page.waitForRequest('**/admin/rules/backfill');
+  await page.getByRole('button', { name: 'Start backfill' }).click();
+  await sent;
+  await page.getByRole('button', { name: 'Stop' }).click();
+  await page.getByRole('heading', { name: 'Stopped' }).waitFor();
+  await page.getByRole('button', { name: 'Resume' }).click();
+  await page.getByText('Wrote 8 samples.').waitFor();
+
+  const link = (name) => page.getByRole('link', { name, exact: true }).getAttribute('href');
+  for (const [url, points] of [[await link('daily'), 7], [await link('rare'), 1]]) {
+    const response = page.waitForResponse('**/query_range');
+    await navigate(page, url);
+    const { result } = (await (await response).json()).data;
+    assert.deepEqual(result.map((s) => s.values.length), [points]);
+    await page.locator('button.entry').waitFor();
+  }
   await close(page);
 });

@@ -13,6 +13,7 @@ import { newNoticeBoard, NoticeBoard, PageNotice, PageNotices, useIsInDialog } f
 import { downloadCSV, type Cell } from './query/csv';
 import { href } from './router';
 import { localTime } from './settings';
+import { Clipped, isLong } from './truncated';
 import type { Labels } from './types';
 import { compareValues } from './value';
 
@@ -58,20 +59,23 @@ function Elapsed({ ms, text, suffix }: { ms: number; text: string; suffix: strin
   );
 }
 
-const labelPair = (name: string, value: string) => (
+const escaped = (value: string) => f.quote(value).slice(1, -1);
+
+const labelPair = (name: string, value: ComponentChildren) => (
   <>
-    <span class="k">{f.labelName(name)}</span>="<span class="v">{f.quote(value).slice(1, -1)}</span>"
+    <span class="k">{f.labelName(name)}</span>="<span class="v">{value}</span>"
   </>
 );
 
-/** Shows labels as name="value" pairs. If onPick is set, each label is a button. */
+/** Shows labels as name="value" pairs. If onPick is set, each label that is shown whole is a button. */
 export function LabelSet({ labels, without = [], onPick }: { labels: Labels; without?: string[]; onPick?: (name: string, value: string) => void }) {
   const all = Object.entries(labels).filter(([name]) => !without.includes(name));
   return (
     <span class="labels">
       {all.map(([name, value]) => {
-        const text = labelPair(name, value);
-        return onPick ? (
+        const shown = escaped(value);
+        const text = labelPair(name, isLong(shown) ? <Clipped text={shown} /> : shown);
+        return onPick && !isLong(shown) ? (
           <button type="button" class="label" key={name} title="Filter by this label" onClick={() => onPick(name, value)}>
             {text}
           </button>
@@ -97,7 +101,7 @@ export function Series({ metric }: { metric: Labels }) {
       {Object.entries(labels).map(([k, v], i) => (
         <span key={k}>
           {i || quoted ? ', ' : '{'}
-          {labelPair(k, v)}
+          {labelPair(k, escaped(v))}
         </span>
       ))}
       {(quoted || Object.keys(labels).length > 0) && '}'}

@@ -48,3 +48,21 @@ export function Expandable<T>({ items, limit, noun, children }: { items: T[]; li
     </>
   );
 }
+
+const maxTextLength = 200;
+
+export const isLong = (text: string) => text.length > maxTextLength;
+
+/** Shows the start of a long text, until the user asks for all of it. */
+export function Clipped({ text }: { text: string }) {
+  const [expanded, setExpanded] = useState(false);
+  if (expanded || !isLong(text)) return text;
+  return (
+    <>
+      {text.slice(0, maxTextLength)}…{' '}
+      <button type="button" class="link" onClick={() => setExpanded(true)}>
+        Show all {f.count(text.length)} characters
+      </button>
+    </>
+  );
+}

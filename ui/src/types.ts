@@ -112,8 +112,17 @@ export interface DiscoveryError {
   error: string;
   nodes: string[];
 }
+export interface RelabelRule {
+  action: string;
+  source_labels?: string[];
+  separator: string;
+  regex: string;
+  modulus?: number;
+  target_label?: string;
+  replacement: string;
+}
 export interface RelabelStep {
-  rule: Record<string, unknown>;
+  rule: RelabelRule;
   output: Labels;
   keep: boolean;
 }
@@ -158,6 +167,9 @@ export interface ClusterNode {
   blocks_bytes: number;
   level: number;
   config_hash?: string;
+  reload_error?: string;
+  /** error says why the node does not run the current pushed configuration. */
+  pushed_config?: { error?: string };
   /** Cluster-wide settings whose value on this node differs from the value in effect. */
   settings_differences?: { setting: string; value: string; in_effect: string; inherited_from?: string[] }[];
   /** Faults that leave the node running but unable to do part of its work. */

@@ -3,24 +3,25 @@
 
 import { useMemo } from 'preact/hooks';
 import { Badge, commonLabels, IncrementalList, LabelSet, Time } from '../components';
+import { filterByLabel } from '../filter';
 import * as f from '../format';
 import { queryFor } from '../query/panels';
-import { href, setQuery } from '../router';
+import { href } from '../router';
 import { Expandable } from '../truncated';
 import type { Alert, Labels } from '../types';
 import { exactValue, parseValue } from '../value';
+import { queryOfAlerts } from './alert-graph';
 import { severityTone, type Entry } from './alert-list';
 import { HeldBadge, isFailing, RuleBody, ruleState, StateBadge, tones } from './rule';
 
 /** Keeps a rule with many alerts from pushing the next rule off the screen. */
 const alertsPerCard = 5;
 
-const filterByLabel = (name: string, value: string) => setQuery({ search: f.label(name, value) });
-
 /** Shows an alerting rule and its alerts. A click on the title shows the rule's definition. */
 export function AlertCard({ entry: { rule, group, alerts } }: { entry: Entry }) {
   const worst = alerts.at(0);
   const severity = worst?.labels.severity;
+  const narrowed = useMemo(() => queryOfAlerts(rule, alerts), [rule, alerts]);
   return (
     <article class={`card alert ${tones[worst?.state ?? ruleState(rule)]}`} aria-label={rule.name}>
       <details>
@@ -38,8 +39,8 @@ export function AlertCard({ entry: { rule, group, alerts } }: { entry: Entry }) 
         </summary>
         <RuleBody rule={rule} group={group} />
       </details>
-      <a class="to-graph" href={href('query', queryFor(rule.query, { tab: 'graph' }))}>
-        Graph
+      <a class="to-graph" href={href('query', queryFor(narrowed ?? rule.query, { tab: 'graph' }))}>
+        {narrowed ? 'Graph' : 'Graph all'}
       </a>
       {rule.lastError && <p class="bad-text error">{rule.lastError}</p>}
       {worst && <Instances alerts={alerts} />}

@@ -85,7 +85,7 @@ function narrow(entries: Entry[], keepAlert: (alert: Alert, entry: Entry) => boo
 }
 
 export function filterByText(entries: Entry[], search: string): Entry[] {
-  const matches = matcher(search);
+  const matches = matcher(search, { strict: true });
   const text = ({ rule, group }: Entry, annotations: Labels = {}) => [rule.name, group.name, rule.query, ...Object.values(annotations)].join(' ');
   return narrow(
     entries,

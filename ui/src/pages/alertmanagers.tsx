@@ -2,9 +2,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useData } from '../hooks';
-import { Badge, Empty, Notice, RequestStatus, ServedBy, Time } from '../components';
+import { Badge, Notice, RequestStatus, ServedBy, Time } from '../components';
 import * as f from '../format';
 import { href } from '../router';
+import { ReloadNotice } from './reload';
 
 interface Alertmanager {
   url: string;
@@ -14,21 +15,34 @@ interface Alertmanager {
 interface Alertmanagers {
   activeAlertmanagers: Alertmanager[];
   droppedAlertmanagers: { url: string }[];
+  discoveryErrors?: string[];
 }
 
 const useAlertmanagers = () => useData<Alertmanagers>('/alertmanagers', {}, 15_000);
 
-/** Warns of Alertmanagers that have not accepted the latest alerts. */
-export function DeliveryNotice() {
-  const active = useAlertmanagers().data?.activeAlertmanagers ?? [];
+/** Warns if alerts do not reach all Alertmanagers. With linked, it leads to the page that lists them. */
+function Delivery({ of, linked }: { of: Alertmanagers; linked?: boolean }) {
+  const { activeAlertmanagers: active, discoveryErrors = [] } = of;
   const failing = active.filter((a) => a.lastError).length;
-  if (!failing) return null;
-  const all = failing === active.length;
+  const delivers = failing < active.length;
+  if (delivers && !failing && !discoveryErrors.length) return null;
+  // A cluster may be meant to only record its alerts.
+  const unconfigured = !active.length && !discoveryErrors.length;
+  const partial = failing ? `${f.plural(failing, 'Alertmanager is', 'Alertmanagers are')} failing` : 'Alertmanagers may be missing';
   return (
-    <Notice tone={all ? 'bad' : 'warn'} title={all ? 'Alerts are not being delivered' : `${f.plural(failing, 'Alertmanager is', 'Alertmanagers are')} failing`}>
-      <a href={href('alertmanager-discovery')}>Show the cause</a>
+    <Notice tone={delivers || unconfigured ? 'warn' : 'bad'} title={delivers ? partial : 'Alerts are not being delivered'}>
+      {unconfigured && 'No Alertmanager is configured. Set alerting.alertmanagers in the configuration.'}
+      {discoveryErrors.map((error) => (
+        <p key={error}>{error}</p>
+      ))}
+      {linked && failing > 0 && <a href={href('alertmanager-discovery')}>Show the cause</a>}
     </Notice>
   );
+}
+
+export function DeliveryNotice() {
+  const { data } = useAlertmanagers();
+  return data ? <Delivery of={data} linked /> : null;
 }
 
 export default function AlertmanagersPage() {
@@ -42,11 +56,8 @@ export default function AlertmanagersPage() {
         <ServedBy of={response} />
       </div>
       <RequestStatus of={response} subject="Alertmanagers" />
-      {response.data && !active.length && (
-        <Empty title="No active Alertmanagers found">
-          Alerts are not being sent. Set alerting.alertmanagers in the configuration.
-        </Empty>
-      )}
+      {response.data && <Delivery of={response.data} />}
+      <ReloadNotice />
       {active.length + dropped.length > 0 && (
         <ul class="card lines">
           {active.map((a) => (

@@ -11,6 +11,7 @@ import type { Rule, RuleGroup } from '../types';
 import { AlertCard } from './alert-card';
 import { countByState, entriesOf, filterByState, filterByText, sortEntries, type StateFilter } from './alert-list';
 import { DeliveryNotice } from './alertmanagers';
+import { ReloadNotice } from './reload';
 import { HeldNotice, isFailing, tones } from './rule';
 
 /** The buttons of the state filter. A rare state has a button only while it occurs. */
@@ -46,11 +47,12 @@ export default function AlertsPage() {
       <div class="head">
         <h1>Alerts</h1>
         <SegmentedControl<StateFilter> label="State" value={state} onChange={(v) => setQuery({ state: v })} options={options} />
-        <Search hint="Filter by name, summary or label, such as severity=page" />
+        <Search hint={'Filter by text or matchers, such as severity=~"page|critical"'} />
         <ServedBy of={response} />
       </div>
       <RequestStatus of={response} subject="alerts" />
-      <DeliveryNotice />
+      {all.length > 0 && <DeliveryNotice />}
+      <ReloadNotice />
       <FailingNotice rules={rules} />
       <HeldNotice rules={rules} />
       {response.data && !all.length && <Empty title="No alerting rules found">Add rule files to rule_files in the configuration.</Empty>}

@@ -13,10 +13,12 @@ import { TimeField } from '../query/picker';
 import { AdminRequirement, useAdmin } from '../role';
 import { base, href } from '../router';
 import type { RuleGroup } from '../types';
+import { ReloadNotice } from './reload';
 
 interface RuleReport {
   group: string;
   record: string;
+  interval: number; // In milliseconds. The samples are at its multiples.
   written: number;
   existing: number;
   differing: number;
@@ -81,7 +83,7 @@ function describe({ rules, repair }: Report): string | Outcome {
 
 /** Runs a backfill until it ends, or until the user stops it or leaves. */
 function useBackfill() {
-  const [job, setJob] = useState<{ params: Params; total?: Report; busy?: boolean; outcome?: Outcome }>({ params: {} });
+  const [job, setJob] = useState<{ params: Params; total?: Report; busy?: boolean; stopped?: boolean; outcome?: Outcome }>({ params: {} });
   const running = useRef<AbortController>(undefined);
   const stop = () => running.current?.abort();
   useEffect(() => stop, []);
@@ -91,9 +93,10 @@ function useBackfill() {
     const show = (total?: Report) => setJob({ params, total, busy: true });
     show(earlier);
     const outcome = await outcomeOf(requestSlices(params, earlier, signal, show), describe);
-    setJob(({ total }) => ({ params, total, outcome: signal.aborted ? undefined : outcome }));
+    setJob(({ total }) => ({ params, total, stopped: signal.aborted, outcome: signal.aborted ? undefined : outcome }));
   };
-  const resume = job.total && !isDone(job.total) && !job.busy ? () => run(job.params, job.total) : undefined;
+  const unfinished = job.total ? !isDone(job.total) : job.stopped;
+  const resume = unfinished && !job.busy ? () => run(job.params, job.total) : undefined;
   const repeat = (start: number, end: number) => run({ ...job.params, start: start / 1000, end: end / 1000 });
   return { ...job, run, stop, resume, repeat };
 }
@@ -107,9 +110,10 @@ const example = `groups:
 const groupID = (g: RuleGroup) => JSON.stringify({ namespace: g.file, name: g.name });
 
 export default function BackfillPage() {
-  const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' });
+  const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' }, 15_000);
   const groups = loaded.data?.groups ?? [];
-  const [ids, setIDs] = useState<string[]>([]);
+  const [chosen, setChosen] = useState<string[]>([]);
+  const ids = groups.map(groupID).filter((id) => chosen.includes(id)); // A refresh can remove a group.
   const [file, setFile] = useState('');
   const backfill = useBackfill();
   const admin = useAdmin();
@@ -126,6 +130,7 @@ export default function BackfillPage() {
         <ServedBy of={loaded} />
       </div>
       <RequestStatus of={loaded} subject="rules" />
+      <ReloadNotice />
       <form class="card" onSubmit={submit}>
         <header>
           <h2>Compute the history of recording rules</h2>
@@ -134,12 +139,12 @@ export default function BackfillPage() {
         <fieldset class="body column" hidden={!admin.shown} disabled={!admin.permitted}>
           <label class="labelled">
             Rule groups (hold Ctrl or ⌘ to select several)
-            <select multiple size={Math.min(groups.length + 1, 8)} onChange={(e) => setIDs(Array.from(e.currentTarget.selectedOptions, (o) => o.value).filter(Boolean))}>
+            <select multiple size={Math.min(groups.length + 1, 8)} onChange={(e) => setChosen(Array.from(e.currentTarget.selectedOptions, (o) => o.value).filter(Boolean))}>
               <option value="" selected={!ids.length}>
                 Paste a rule file
               </option>
-              {groups.map((g, i) => (
-                <option key={i} value={groupID(g)} selected={ids.includes(groupID(g))}>
+              {groups.map((g) => (
+                <option key={groupID(g)} value={groupID(g)} selected={ids.includes(groupID(g))}>
                   {g.name} ({g.file})
                 </option>
               ))}
@@ -170,17 +175,26 @@ export default function BackfillPage() {
       </form>
       <OutcomeNotice of={backfill.outcome} />
       {backfill.busy && !backfill.total && <FirstSlice />}
+      {backfill.stopped && !backfill.total && <StoppedEarly />}
       {backfill.total && <Progress of={backfill.total} busy={backfill.busy} />}
       {backfill.total && isDone(backfill.total) && <RepairSteps of={backfill.total} repeat={backfill.repeat} />}
     </>
   );
 }
 
-/** Returns the URL of a graph of a recorded metric, over the range that has been evaluated. */
-function resultURL(record: string, { start, end, next }: Report): string {
+const maxPoints = 1000;
+
+/**
+ * Returns the URL of a graph of a recorded metric, over the range that has been evaluated. The
+ * default step would miss the samples of a rule whose interval exceeds the lookback.
+ */
+function resultURL({ record, interval }: RuleReport, { start, end, next }: Report): string {
   const until = Math.min(next, end);
-  const minutes = Math.max(Math.ceil((until - start) / 60_000), 1);
-  return href('query', queryFor(f.selector({ __name__: record }), { tab: 'graph', end: until, range: minutes * 60_000 }));
+  const range = Math.max(Math.ceil((until - start) / 60_000), 1) * 60_000;
+  const step = Math.ceil(range / interval / maxPoints) * interval;
+  const selector = f.selector({ __name__: record });
+  const expr = step > interval ? `last_over_time(${selector}[${f.duration(step)}])` : selector;
+  return href('query', queryFor(expr, { tab: 'graph', end: until, range: step > range ? step : range, step }));
 }
 
 const columns = (report: Report): Column<RuleReport>[] => [
@@ -190,7 +204,7 @@ const columns = (report: Report): Column<RuleReport>[] => [
     cell: (r) => (
       <>
         {/* In this tab, the link would stop the backfill and discard its report. */}
-        <a href={resultURL(r.record, report)} target="_blank" rel="noreferrer" title="Graph the result in a new tab">
+        <a href={resultURL(r, report)} target="_blank" rel="noreferrer" title="Graph the result in a new tab">
           <code>{r.record}</code>
         </a>
         {r.error && <div class="bad-text">{r.error}</div>}
@@ -218,6 +232,17 @@ function FirstSlice() {
       <div class="body column">
         <progress aria-label="Evaluated part of the time range" />
       </div>
+    </section>
+  );
+}
+
+function StoppedEarly() {
+  return (
+    <section class="card" aria-label="Progress">
+      <header>
+        <h2 aria-live="polite">Stopped</h2>
+        <span class="dim">The first part of the time range had not finished. It may still have been written.</span>
+      </header>
     </section>
   );
 }

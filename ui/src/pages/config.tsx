@@ -2,10 +2,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useRef } from 'preact/hooks';
+import { hasQuorum } from '../api';
 import { useData } from '../hooks';
 import { Badge, Copy, Notice, RequestStatus, ServedBy } from '../components';
 import { clusterStatus } from '../cluster/status';
 import type { Cluster } from '../types';
+import { ReloadNotice } from './reload';
 import { Yaml } from './yaml';
 
 export default function ConfigPage() {
@@ -30,6 +32,7 @@ export default function ConfigPage() {
         </button>
         <ServedBy of={response} />
       </div>
+      <ReloadNotice />
       {cluster && response.node && <Rollout cluster={cluster} id={response.node} />}
       <RequestStatus of={response} subject="configuration" />
       {response.data && (
@@ -41,22 +44,36 @@ export default function ConfigPage() {
   );
 }
 
-/** Says whether the text of the given node is in effect, and which other nodes deviate. */
+/**
+ * Says whether the text of the given node is in effect, and which other nodes deviate. Failed
+ * reloads are left to ReloadNotice.
+ */
 function Rollout({ cluster, id }: { cluster: Cluster; id: string }) {
+  // The states compare a node with the agreed configuration, which an island does not follow.
+  if (cluster.nodes.find((n) => n.id === id)?.island?.since) {
+    return (
+      <Notice tone="info" title={`This text of ${id} is in effect on ${id}.`}>
+        In island mode, a node scrapes and alerts with its own files. Afterward, the configuration of the majority applies.
+      </Notice>
+    );
+  }
   const own = cluster.configuration.nodes.find((n) => n.id === id);
-  const others = cluster.configuration.nodes.filter((n) => n !== own && n.state !== 'agrees' && n.state !== 'unreachable');
-  const hashes = new Set(cluster.nodes.map((n) => n.config_hash).filter(Boolean));
-  if (!own || (own.state === 'agrees' && !others.length && hashes.size < 2)) return null;
+  if (!own || own.state === 'reload_failed') return null;
+  if (own.state !== 'unreachable' && !hasQuorum(cluster)) {
+    return <Notice tone="warn" title={`Without a quorum, this text of ${id} cannot be compared with that of the majority.`} />;
+  }
+  const others = cluster.configuration.nodes.filter((n) => n !== own && (n.state === 'differs' || n.state === 'pending'));
+  const hashes = new Set(cluster.nodes.filter((n) => !n.reload_error).map((n) => n.config_hash).filter(Boolean));
+  if (own.state === 'agrees' && !others.length && hashes.size < 2) return null;
   const titles = {
     agrees: `This text of ${id} is in effect.`,
     differs: `The files of ${id} are not in effect.`, // Its text has the external labels that are.
-    reload_failed: `The last reload of ${id} failed, so this is its previous text.`,
     pending: `This text of ${id} is not in effect yet.`,
     unreachable: `It is not known whether this text of ${id} is in effect.`,
   };
   const deviating = own.state === 'agrees' ? others : [own, ...others];
   return (
-    <Notice tone={own.state === 'reload_failed' ? 'bad' : own.state === 'agrees' ? 'info' : 'warn'} title={titles[own.state]}>
+    <Notice tone={own.state === 'agrees' ? 'info' : 'warn'} title={titles[own.state]}>
       {!deviating.length && 'The files differ between nodes, but only in parts that each node applies on its own.'}
       {deviating.map((n) => (
         <p key={n.id}>

@@ -5,9 +5,10 @@ import { useMemo, useState } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, Notice, RequestStatus } from '../components';
-import { matcher, Search, useSearch } from '../filter';
+import { filterByLabel, matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
-import type { Labels, RelabelStep, Targets } from '../types';
+import { Clipped } from '../truncated';
+import type { Labels, RelabelRule, RelabelStep, Targets } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
 
 type Filter = 'all' | 'kept' | 'dropped';
@@ -96,7 +97,7 @@ function Pool({ name, found, counts }: { name: string; found: DiscoveredTarget[]
       </header>
       {Object.keys(common).length > 0 && (
         <p class="shared">
-          <span class="dim">Common labels:</span> <LabelSet labels={common} />
+          <span class="dim">Common labels:</span> <LabelSet labels={common} onPick={filterByLabel} />
         </p>
       )}
       <div class="found heading" aria-hidden="true">
@@ -114,9 +115,9 @@ function Row({ found: t, common }: { found: DiscoveredTarget; common: Labels }) 
   const [open, setOpen] = useState(false);
   return (
     <div class="found">
-      <LabelSet labels={t.discovered} without={Object.keys(common)} />
+      <LabelSet labels={t.discovered} without={Object.keys(common)} onPick={filterByLabel} />
       <div>
-        {t.labels ? <LabelSet labels={t.labels} /> : <Badge>dropped by relabeling</Badge>}
+        {t.labels ? <LabelSet labels={t.labels} onPick={filterByLabel} /> : <Badge>dropped by relabeling</Badge>}
         <button type="button" class="small" onClick={() => setOpen(true)}>
           Show relabeling
         </button>
@@ -143,10 +144,17 @@ function Steps({ found, onClose }: { found: DiscoveredTarget; onClose: () => voi
           return (
             <li key={i}>
               <h3>
-                {i + 1}. {String(s.rule.action ?? 'replace')}
+                {i + 1}. {s.rule.action}
               </h3>
               <code>{ruleText(s.rule)}</code>
-              {s.keep ? <Changes before={before.output} after={s.output} /> : <Badge tone="warn">target dropped</Badge>}
+              <Input rule={s.rule} labels={before.output} />
+              {s.keep ? (
+                <Changes before={before.output} after={s.output} />
+              ) : (
+                <p>
+                  <Badge tone="warn">target dropped</Badge>
+                </p>
+              )}
             </li>
           );
         })}
@@ -160,11 +168,46 @@ function Steps({ found, onClose }: { found: DiscoveredTarget; onClose: () => voi
   );
 }
 
-const ruleText = (rule: Record<string, unknown>) =>
-  Object.entries(rule)
-    .filter(([k, v]) => k !== 'action' && v !== null && v !== '' && v !== 0)
-    .map(([k, v]) => `${k.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`)}: ${typeof v === 'string' ? v : JSON.stringify(v)}`)
-    .join('\n');
+/** The settings that each action reads. The API also returns the defaults of the others. */
+const settingsByAction: Record<string, (keyof RelabelRule)[]> = {
+  replace: ['source_labels', 'regex', 'target_label', 'replacement'],
+  keep: ['source_labels', 'regex'],
+  drop: ['source_labels', 'regex'],
+  hashmod: ['source_labels', 'modulus', 'target_label'],
+  labelmap: ['regex', 'replacement'],
+  labeldrop: ['regex'],
+  labelkeep: ['regex'],
+};
+const settingsOf = (rule: RelabelRule) => settingsByAction[rule.action] ?? ['source_labels', 'target_label'];
+
+/** Formats a rule as YAML. Strings are quoted, because an empty one differs from the default. */
+function ruleText(rule: RelabelRule): string {
+  const sources = rule.source_labels ?? [];
+  const line = (name: keyof RelabelRule): string => {
+    const value = rule[name];
+    if (name === 'source_labels') return `${name}: [${sources.map(f.labelName).join(', ')}]${sources.length > 1 ? `\n${line('separator')}` : ''}`;
+    return `${name}: ${typeof value === 'string' ? `'${value.replaceAll("'", "''")}'` : value}`;
+  };
+  return settingsOf(rule).map(line).join('\n');
+}
+
+/** Shows the values that a rule reads from the labels of the previous step. */
+function Input({ rule, labels }: { rule: RelabelRule; labels: Labels }) {
+  if (!settingsOf(rule).includes('source_labels')) return null;
+  const valueOf = (name: string) => (Object.hasOwn(labels, name) ? labels[name] : '');
+  const source = (rule.source_labels ?? []).map(valueOf).join(rule.separator);
+  const show = (value: string) => (
+    <span class="mono value">
+      <Clipped text={f.quote(value)} />
+    </span>
+  );
+  return (
+    <p>
+      Source value {show(source)}
+      {rule.action.endsWith('equal') && <>, target value {show(valueOf(rule.target_label!))}</>}
+    </p>
+  );
+}
 
 function Changes({ before, after }: { before: Labels; after: Labels }) {
   const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter((n) => before[n] !== after[n]);
@@ -173,8 +216,8 @@ function Changes({ before, after }: { before: Labels; after: Labels }) {
     <ul class="changes">
       {names.map((n) => (
         <li key={n}>
-          {n in before && <del>{f.label(n, before[n])}</del>}
-          {n in after && <ins>{f.label(n, after[n])}</ins>}
+          {n in before && <del><Clipped text={f.label(n, before[n])} /></del>}
+          {n in after && <ins><Clipped text={f.label(n, after[n])} /></ins>}
         </li>
       ))}
     </ul>

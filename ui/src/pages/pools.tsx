@@ -3,13 +3,13 @@
 
 // The choice of a scrape pool, which the Target health and Service discovery pages share.
 import { useMemo, useRef } from 'preact/hooks';
-import type { Params } from '../api';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
-import { Badge, Notice, RequestStatus, Table, type Column } from '../components';
+import { Badge, Notice, RequestStatus, Table, Time, type Column } from '../components';
 import { matcher, useSearch } from '../filter';
 import { href, setQuery, useRoute } from '../router';
-import type { DiscoveryError, Targets } from '../types';
+import type { DiscoveryError, Target, Targets } from '../types';
+import { ReloadNotice } from './reload';
 
 /** The targets of several pools are loaded together only if there are at most this many. */
 const maxTargetsOfAllPools = 500;
@@ -51,29 +51,63 @@ function poolCounts(data: Targets | undefined): PoolCounts[] {
   });
 }
 
+/** The parameters that select the targets of a list. */
+interface ListFilter {
+  state?: 'any' | 'active' | 'dropped';
+  health?: Target['health'];
+  scrapePool?: string;
+}
+
+/**
+ * Replaces each count that the list determines with that of the list, so that a summary never
+ * contradicts the rows below it. The other counts come from another request, at another time.
+ */
+function recount(counted: PoolCounts[], list: Targets, { state, health, scrapePool }: ListFilter): PoolCounts[] {
+  const pools = new Map(counted.map((p) => [p.name, { ...p }]));
+  const covered = [...pools.values()].filter((p) => !scrapePool || p.name === scrapePool);
+  const healths = health ? [health] : (['up', 'down', 'unknown'] as const);
+  for (const p of covered) {
+    if (state !== 'dropped') healths.forEach((h) => (p[h] = 0));
+    if (state !== 'active') p.dropped = list.droppedTargetCounts?.[p.name] ?? 0;
+  }
+  for (const { scrapePool: name, health } of list.activeTargets) {
+    if (!pools.has(name)) pools.set(name, { name, up: 0, down: 0, unknown: 0, active: 0, dropped: 0, discovered: 0 });
+    pools.get(name)![health]++;
+  }
+  for (const p of pools.values()) {
+    // Targets that have changed their health between the requests must not count twice.
+    p.active = health ? Math.max(p.active, p[health]) : p.up + p.down + p.unknown;
+    p.discovered = p.active + p.dropped;
+  }
+  return [...pools.values()];
+}
+
 /**
  * Loads the number of targets with the given state in each pool, and the targets of the selected
  * pool. filter narrows the targets to those that the count named by listed describes.
  */
-export function usePools(state: 'active' | 'any', listed: Count, filter: Params, every: number): Pools {
+export function usePools(state: 'active' | 'any', listed: Count, filter: ListFilter, every: number): Pools {
   const { query } = useRoute();
   const counts = useData<Targets>('/targets', { state, countsOnly: true }, every);
-  const all = useMemo(() => poolCounts(counts.data), [counts.data]);
+  const counted = useMemo(() => poolCounts(counts.data), [counts.data]);
   const selected = query.get('pool') ?? query.get('scrapePool') ?? '';
-  const total = (count: Count) => counts.data && all.reduce((sum, p) => sum + (!selected || p.name === selected ? p[count] : 0), 0);
+  const sum = (pools: PoolCounts[], count: Count) => pools.reduce((n, p) => n + (!selected || p.name === selected ? p[count] : 0), 0);
 
   // The margin keeps the view from switching back and forth when the total is near the limit.
   const wasLarge = useRef<Count | null>(null);
   const limit = maxTargetsOfAllPools * (wasLarge.current === listed ? 0.8 : 1);
-  const large = !selected && (total(listed) ?? 0) > limit;
+  const large = !selected && sum(counted, listed) > limit;
   wasLarge.current = large ? listed : null;
 
-  const nonEmpty = all.filter((p) => p[listed] > 0);
+  const nonEmpty = counted.filter((p) => p[listed] > 0);
   const scrapePool = selected || (large && nonEmpty.length === 1 ? nonEmpty[0].name : undefined);
   const paused = large && !scrapePool && query.has('all');
   const overview = large && !scrapePool && !paused;
   const requested = !!selected || (!!counts.data && !overview);
-  const list = useData<Targets>(requested ? '/targets' : null, { state, ...filter, scrapePool }, paused ? 0 : every);
+  const listFilter = { state, ...filter, scrapePool };
+  const list = useData<Targets>(requested ? '/targets' : null, listFilter, paused ? 0 : every);
+  const all = useMemo(() => (list.data ? recount(counted, list.data, listFilter) : counted), [counted, list.data]);
+  const total = (count: Count) => counts.data && sum(all, count);
   const errors = (counts.data?.discoveryErrors ?? []).filter((e) => !selected || e.scrapePool === selected);
   return { counts, list: requested ? list : undefined, all, errors, selected, listedPool: scrapePool, overview, paused, listed, total };
 }
@@ -101,11 +135,12 @@ export function PoolOverview({ pools, columns }: { pools: Pools; columns: CountC
   return (
     <>
       <RequestStatus of={list && !counts.error ? list : counts} subject="targets" />
+      <ReloadNotice />
       <DiscoveryErrors errors={pools.errors} />
-      {pools.paused && (
+      {pools.paused && list?.data && (
         <p class="dim">
-          The list of all pools is not refreshed automatically.{' '}
-          <button type="button" class="link" onClick={list?.reload}>
+          The list of all pools is from <Time at={list.at} ago />, and is not refreshed automatically.{' '}
+          <button type="button" class="link" onClick={list.reload}>
             Refresh
           </button>
         </p>

@@ -51,8 +51,8 @@ export function HeldBadge({ rule }: { rule: Rule }) {
   );
 }
 
-/** Shows the definition of a rule. */
-export function RuleBody({ rule, group }: { rule: Rule; group: RuleGroup }) {
+/** Shows the definition of a rule. onPick is called with a label that the user clicks. */
+export function RuleBody({ rule, group, onPick }: { rule: Rule; group: RuleGroup; onPick?: (name: string, value: string) => void }) {
   return (
     <div class="rule-body">
       <pre class="code wrap">{rule.query}</pre>
@@ -69,7 +69,7 @@ export function RuleBody({ rule, group }: { rule: Rule; group: RuleGroup }) {
         </span>
         <span class="file">{group.file}</span>
       </p>
-      {rule.labels && Object.keys(rule.labels).length > 0 && <LabelSet labels={rule.labels} />}
+      {rule.labels && Object.keys(rule.labels).length > 0 && <LabelSet labels={rule.labels} onPick={onPick} />}
       {rule.annotations &&
         Object.entries(rule.annotations).map(([k, v]) => (
           <p key={k}>

@@ -5,14 +5,18 @@ import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, Empty, IncrementalList, ServedBy, Notice, RequestStatus, Time } from '../components';
-import { matcher, Search, useSearch } from '../filter';
+import { filterByLabel, matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
+import { ReloadNotice } from './reload';
 import { HeldBadge, HeldNotice, isFailing, RuleBody, StateBadge } from './rule';
 
 type Filter = 'all' | 'err' | 'held' | 'alerting' | 'recording';
 
 const groupKey = (file: string, name: string) => JSON.stringify([file, name]);
+
+/** Returns the labels that a rule gives to its alerts or series. */
+const labelsOf = (r: Rule) => ({ ...r.labels, [r.type === 'alerting' ? 'alertname' : '__name__']: r.name });
 
 export default function RulesPage() {
   const response = useData<{ groups: RuleGroup[] }>('/rules', {}, 15_000);
@@ -27,7 +31,7 @@ export default function RulesPage() {
     const has = matcher(search);
     const wanted = (r: Rule) => show === 'all' || (show === 'err' ? isFailing(r) : show === 'held' ? !!r.held : r.type === show);
     return (all ?? [])
-      .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${Object.values(r.annotations ?? {}).join(' ')}`, r.labels)) }))
+      .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${Object.values(r.annotations ?? {}).join(' ')}`, labelsOf(r))) }))
       .filter((g) => g.rules.length);
   }, [all, search, show]);
   const n = (test: (r: Rule) => boolean) => all && rules.filter(test).length;
@@ -52,6 +56,7 @@ export default function RulesPage() {
         <ServedBy of={response} />
       </div>
       <RequestStatus of={response} subject="rules" />
+      <ReloadNotice />
       <HeldNotice rules={rules} />
       <IncrementalList items={failed} step={15}>
         {(g) => (
@@ -104,7 +109,7 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
               <span class="dim right" title="Duration of last rule evaluation">{f.took(r.evaluationTime)}</span>
               {r.lastError && <span class="bad-text error">{r.lastError}</span>}
             </summary>
-            <RuleBody rule={r} group={g} />
+            <RuleBody rule={r} group={g} onPick={filterByLabel} />
           </details>
         )}
       </IncrementalList>

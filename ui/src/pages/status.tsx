@@ -6,6 +6,7 @@ import { bytes, count } from '../format';
 import { useData } from '../hooks';
 import { Badge, DescriptionList, RequestStatus, ServedBy, Time } from '../components';
 import { clusterStatus } from '../cluster/status';
+import { ReloadNotice } from './reload';
 
 interface Runtime {
   startTime: string;
@@ -37,6 +38,7 @@ export default function StatusPage() {
         <ServedBy of={runtime} />
       </div>
       <RequestStatus of={runtime} subject="runtime information" />
+      <ReloadNotice />
       <div class="grid">
         {r && (
           <Box title="Runtime information">

@@ -6,7 +6,7 @@ import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, Notice, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, ServedBy, RequestStatus, Time, Loading, type Tone } from '../components';
-import { matcher, Search, useSearch } from '../filter';
+import { filterByLabel, matcher, Search, useSearch } from '../filter';
 import { setQuery, useRoute } from '../router';
 import type { Target } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
@@ -63,7 +63,7 @@ export default function TargetsPage() {
       )}
       {all && !groups.length && !none && <Empty title="No matching targets" />}
       <IncrementalList items={groups} step={20}>
-        {([name, targets]) => <Pool key={name} name={name} targets={targets} counts={pools.all.find((p) => p.name === name)} />}
+        {([name, targets]) => <Pool key={name} name={name} targets={targets} health={health} counts={pools.all.find((p) => p.name === name)} />}
       </IncrementalList>
     </>
   );
@@ -82,23 +82,38 @@ function WaitingTargets() {
   );
 }
 
-function Pool({ name, targets, counts }: { name: string; targets: Target[]; counts?: PoolCounts }) {
+/**
+ * Gives each target a key that stays the same when it moves to another node. Targets that differ
+ * only in a redacted secret are told apart by their order.
+ */
+function withKeys(targets: Target[]): { key: string; target: Target }[] {
+  const seen = new Map<string, number>();
+  return targets.map((target) => {
+    const id = `${target.scrapeUrl} ${f.selector(target.labels)}`;
+    seen.set(id, (seen.get(id) ?? 0) + 1);
+    return { key: `${id} ${seen.get(id)}`, target };
+  });
+}
+
+/** health is set if only the targets with that health are listed. */
+function Pool({ name, targets, health, counts }: { name: string; targets: Target[]; health?: Target['health']; counts?: PoolCounts }) {
+  const rows = useMemo(() => withKeys(targets), [targets]);
   const [config, setConfig] = useState(false);
   return (
     <section class="card targets">
       <header>
         <h2>{name}</h2>
         {counts && (
-          <Badge tone={counts.up === counts.active ? 'ok' : 'bad'}>
-            {f.count(counts.up)} of {f.count(counts.active)} up
+          <Badge tone={health === 'down' || health === 'unknown' ? tones[health] : counts.up === counts.active ? 'ok' : 'bad'}>
+            {f.count(counts[health ?? 'up'])} of {f.count(counts.active)} {health ?? 'up'}
           </Badge>
         )}
         <button type="button" class="link end" onClick={() => setConfig(true)}>
           Configuration
         </button>
       </header>
-      <IncrementalList items={targets} step={100}>
-        {(t) => <Row key={`${t.scrapeUrl} ${t.node} ${f.selector(t.labels)}`} target={t} />}
+      <IncrementalList items={rows} step={100}>
+        {({ key, target }) => <Row key={key} target={target} />}
       </IncrementalList>
       {config && <PoolConfig name={name} onClose={() => setConfig(false)} />}
     </section>
@@ -131,6 +146,9 @@ function Row({ target: t }: { target: Target }) {
             {t.node && `, scraped by ${t.node}`}
           </span>
         </p>
+        {/* The labels in the summary cannot be buttons, because the summary is one. */}
+        <h3>Target labels</h3>
+        <LabelSet labels={t.labels} onPick={filterByLabel} />
         <h3>Discovered labels</h3>
         <LabelSet labels={t.discoveredLabels} />
       </div>

@@ -4,7 +4,7 @@
 // The legend of a graph, and the choice of the lines that the graph shows.
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import { commonLabels, IncrementalList, Series } from '../components';
-import { matcher } from '../filter';
+import { FilterBox, matcher } from '../filter';
 import * as f from '../format';
 import { compareValues, exactValue, shortValue } from '../value';
 import { color, text, type Line } from './lines';
@@ -55,9 +55,7 @@ export function Legend({ selection, dark, onHover }: Props) {
   return (
     <div class="legend">
       <div class="controls">
-        {(all.length > 8 || filter) && (
-          <input class="search" type="search" placeholder="Filter series" aria-label="Filter series" value={filter} onInput={(e) => selection.setFilter(e.currentTarget.value)} />
-        )}
+        {(all.length > 8 || filter) && <FilterBox hint="Filter series" text={filter} onChange={selection.setFilter} />}
         {Object.keys(common).length > 0 && (
           <span class="common">
             <span class="dim">Common labels:</span> <Series metric={common} />
