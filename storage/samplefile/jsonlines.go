@@ -4,11 +4,15 @@
 package samplefile
 
 import (
+	"bytes"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -18,6 +22,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// How a line of an export ends. Every line but the last announces another, so that an export which is
+// cut off between two lines can be told from a complete one.
+const (
+	LineEnd     = `,"more":true}` + "\n"
+	LastLineEnd = "}\n"
+)
+
+// maxLineElements limits the memory of a decoded line. With timestamps of this century, a line reaches
+// maxJSONLineBytes first.
+const maxLineElements = maxJSONLineBytes / 8
+
+var errJSONLineTooLong = fmt.Errorf("the line exceeds %d MiB or %d samples; export from VictoriaMetrics with max_rows_per_line",
+	maxJSONLineBytes>>20, maxLineElements/2)
+
 // jsonLine is one line of the JSON format, which docs/reference/http-api.md describes.
 type jsonLine struct {
 	Metric     map[string]string `json:"metric"`
@@ -26,10 +44,12 @@ type jsonLine struct {
 	Values     []jsonValue       `json:"values"`
 	Histograms [][]byte          `json:"histograms"`
 	NaN        string            `json:"nan"`
+	More       bool              `json:"more"`
 	// Error ends an export that was canceled.
 	Error string `json:"error"`
 
-	nan float64 // What "NaN" stands for.
+	nan    float64 // What "NaN" stands for.
+	series *Series
 }
 
 // jsonValue is a number, the name of one in quotes, or null for a stale marker. VictoriaMetrics writes
@@ -56,23 +76,26 @@ func (v *jsonValue) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 
 func readJSONLines(in *input) error {
 	var line jsonLine
+	number := 0
 	for in.next() {
+		number = in.number
 		if err := line.parse(in.line); err != nil {
-			return in.invalid(in.number, err)
-		}
-		s, err := newSeries(labels.FromMap(line.Metric))
-		if err != nil {
-			return in.invalid(in.number, err)
+			return in.invalid(number, err)
 		}
 		for i := range line.Timestamps {
 			x, err := line.sample(i)
 			if err != nil {
-				return in.invalid(in.number, err)
+				return in.invalid(number, err)
 			}
-			if err := in.add(in.number, s, x); err != nil {
+			if err := in.add(number, line.series, x); err != nil {
 				return err
 			}
 		}
+	}
+	endsWithEmptyLine := in.number > number
+	if in.err == nil && line.More && !endsWithEmptyLine {
+		return in.invalid(number, errors.New(`the export is cut off, because its last line has "more":true; `+
+			"repeat the export, or append an empty line if you have removed lines on purpose"))
 	}
 	return nil
 }
@@ -90,9 +113,15 @@ func LastSample(text []byte) (labels.Labels, int64, error) {
 }
 
 func (l *jsonLine) parse(text []byte) error {
-	*l = jsonLine{Timestamps: l.Timestamps[:0], Values: l.Values[:0], nan: math.Float64frombits(value.NormalNaN)}
-	if err := json.Unmarshal(text, l); err != nil {
-		return err
+	if len(text) > maxLineElements && bytes.Count(text, []byte(",")) > maxLineElements {
+		return errJSONLineTooLong
+	}
+	err := l.decode(text)
+	if err != nil {
+		err = l.decodeLeniently(text)
+	}
+	if err != nil {
+		return explainJSONError(text, err)
 	}
 	if l.NaN != "" {
 		bits, _ := strconv.ParseUint(l.NaN, 16, 64) // The check below rejects 0.
@@ -112,6 +141,79 @@ func (l *jsonLine) parse(text []byte) error {
 		return fmt.Errorf("it has %d values, but %d start timestamps", samples, len(l.Starts))
 	}
 	return nil
+}
+
+func explainJSONError(text []byte, err error) error {
+	isOpen := bytes.HasPrefix(text, []byte("{")) && !bytes.HasSuffix(text, []byte("}"))
+	if isOpen || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("the line is cut off, so repeat the export or the copy: %w", err)
+	}
+	return err
+}
+
+func (l *jsonLine) decode(text []byte, options ...json.Options) error {
+	*l = jsonLine{Timestamps: l.Timestamps[:0], Values: l.Values[:0], nan: math.Float64frombits(value.NormalNaN)}
+	if err := json.Unmarshal(text, l, options...); err != nil {
+		return err
+	}
+	for name, v := range l.Metric {
+		if len(name)+len(v) > storage.MaxLabelBytes { // FromMap panics on a huge label.
+			l.series = newInvalidSeries(longLabels, fmt.Sprint(l.Metric))
+			return nil
+		}
+	}
+	l.series = newSeries(labels.FromMap(l.Metric))
+	return nil
+}
+
+// decodeLeniently decodes a line that is not strictly JSON. VictoriaMetrics exports the bytes of labels
+// unchecked, and its older versions do not quote infinities.
+func (l *jsonLine) decodeLeniently(text []byte) error {
+	text = quoteInfinities(text)
+	strictErr := l.decode(text)
+	if strictErr == nil {
+		return nil
+	}
+	lenient := json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
+	if err := l.decode(text, lenient); err != nil {
+		return err
+	}
+	var raw struct {
+		Metric jsontext.Value `json:"metric"`
+	}
+	_ = json.Unmarshal(text, &raw, lenient) // It has just been decoded.
+	switch {
+	case raw.Metric == nil || raw.Metric.IsValid():
+		return strictErr
+	case raw.Metric.IsValid(jsontext.AllowDuplicateNames(true)):
+		l.series = newInvalidSeries(duplicateLabel, string(raw.Metric))
+	default:
+		l.series = newInvalidSeries(notUTF8, string(raw.Metric))
+	}
+	return nil
+}
+
+var valuesStart = regexp.MustCompile(`"values"\s*:\s*\[`)
+
+// quoteInfinities returns a line with quotes around the values that lack them, such as +Inf and NaN.
+func quoteInfinities(text []byte) []byte {
+	match := valuesStart.FindIndex(text)
+	if match == nil {
+		return text
+	}
+	values, rest, _ := bytes.Cut(text[match[1]:], []byte("]"))
+	if !bytes.ContainsAny(values, "IN") {
+		return text
+	}
+	quoted := append(make([]byte, 0, len(text)), text[:match[1]]...)
+	for v := range bytes.SplitSeq(values, []byte(",")) {
+		v = bytes.TrimSpace(v)
+		if slices.Contains([]string{"Inf", "Infinity", "NaN"}, string(bytes.TrimLeft(v, "+-"))) {
+			v = slices.Concat([]byte(`"`), v, []byte(`"`))
+		}
+		quoted = append(append(quoted, v...), ',')
+	}
+	return append(append(quoted[:len(quoted)-1], ']'), rest...)
 }
 
 func (l *jsonLine) sample(i int) (storage.Sample, error) {

@@ -4,7 +4,10 @@
 package samplefile
 
 import (
+	"errors"
 	"fmt"
+	"slices"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -40,9 +43,21 @@ func concatenate(first, second promstorage.Series) promstorage.Series {
 	return all
 }
 
+const (
+	sampleBytes = int(unsafe.Sizeof(storage.Sample{}))
+	// maxSeriesBytes limits the samples of one series in one block, which are all in memory at once.
+	maxSeriesBytes = 64 << 20
+)
+
+var errSeriesTooLarge = errors.New("a series has too many samples for one block")
+
 // merger sorts the samples of one series at a time, and keeps the first one at each timestamp.
 type merger struct {
+	// canSplit makes a series of more than maxSeriesBytes fail with errSeriesTooLarge.
+	canSplit bool
+
 	samples []storage.Sample
+	bytes   int // Of samples.
 	source  chunkenc.Iterator
 
 	conflicts     int
@@ -58,7 +73,8 @@ func (m *merger) conflictError() error {
 
 // merge returns an iterator that is valid until the next call.
 func (m *merger) merge(s promstorage.Series) chunkenc.Iterator {
-	m.samples = m.samples[:0]
+	clear(m.samples) // Lets go of the histograms.
+	m.samples, m.bytes = m.samples[:0], 0
 	if err := m.gather(s); err != nil {
 		return &sampleIterator{err: err}
 	}
@@ -88,17 +104,42 @@ func (m *merger) gather(s promstorage.Series) (err error) {
 		}
 		return err
 	case bufferedPart:
+		if err := m.reserve(len(s.floats), 0); err != nil {
+			return err
+		}
 		for _, f := range s.floats {
 			m.samples = append(m.samples, storage.Sample{T: f.t, V: f.v})
 		}
-		m.samples = append(m.samples, s.others...)
-		return nil
+		for i := 0; i < len(s.others) && err == nil; i++ {
+			err = m.add(s.others[i])
+		}
+		return err
 	}
 	m.source = s.Iterator(m.source)
 	for typ := m.source.Next(); typ != chunkenc.ValNone; typ = m.source.Next() {
-		m.samples = append(m.samples, storage.SampleAt(m.source, typ))
+		if err := m.add(storage.SampleAt(m.source, typ)); err != nil {
+			return err
+		}
 	}
 	return m.source.Err()
+}
+
+func (m *merger) add(x storage.Sample) error {
+	if err := m.reserve(1, histogramBytes(x)); err != nil {
+		return err
+	}
+	m.samples = append(m.samples, x)
+	return nil
+}
+
+// reserve makes room for n more samples, whose histograms have the given size.
+func (m *merger) reserve(n, histogramBytes int) error {
+	m.bytes += n*sampleBytes + histogramBytes
+	if m.bytes > maxSeriesBytes && m.canSplit {
+		return errSeriesTooLarge
+	}
+	m.samples = slices.Grow(m.samples, n)
+	return nil
 }
 
 // mergedSet merges the parts of a series when its samples are read.

@@ -15,15 +15,12 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"unicode/utf8"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/internal/textfile"
-	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -38,8 +35,10 @@ const (
 )
 
 const (
-	// maxLineBytes holds a JSON line with two years of samples at an interval of 15 seconds.
-	maxLineBytes = 128 << 20
+	// maxJSONLineBytes holds two years of samples at an interval of 15 seconds.
+	maxJSONLineBytes = 128 << 20
+	// maxTextLineBytes is below the size of a label at which Prometheus's parsers panic.
+	maxTextLineBytes = 8 * storage.MaxLabelBytes
 	// endMarker is the last line of OpenMetrics.
 	endMarker = "# EOF"
 	// sniffBytes is how much of each end of the input decides its format.
@@ -55,6 +54,12 @@ var ErrNoSamples = errors.New("found no samples")
 // A line of the text formats can begin with a quoted name too, but no colon follows it.
 var jsonObject = regexp.MustCompile(`^\s*\{\s*"[^"]*"\s*:`)
 
+// Prometheus's protobuf format begins with the length of a family, its name, and its help or type.
+var protobufFamily = regexp.MustCompile(`^(?s).{1,4}\n.{1,2}[\w:.]+[\x12\x18]`)
+
+// ErrProtobuf means that the input is in a binary format of Prometheus.
+var ErrProtobuf = errors.New("the input is protobuf, not text; make the client write Prometheus's text format")
+
 // Detect returns the format of r. It reads to the end unless that is JSONLines, because only the last
 // line tells OpenMetrics, whose timestamps are in seconds, from the text format.
 func Detect(r io.Reader) (Format, error) {
@@ -62,6 +67,9 @@ func Detect(r io.Reader) (Format, error) {
 	window, err := text.Peek(text.Size())
 	if jsonObject.Match(window) {
 		return JSONLines, nil
+	}
+	if protobufFamily.Match(window) {
+		return "", ErrProtobuf
 	}
 	for err == nil {
 		_, _ = text.Discard(sniffBytes) // These bytes are buffered.
@@ -81,6 +89,8 @@ func Detect(r io.Reader) (Format, error) {
 // Series is a series of the input. Its samples usually share one Series, but may have several.
 type Series struct {
 	Labels labels.Labels
+	// invalid is set instead of Labels if a node would reject them.
+	invalid *invalidSeries
 
 	// The samples that a Sorter holds.
 	floats []float
@@ -94,25 +104,32 @@ type Options struct {
 	Now int64
 	// Newest is the latest valid timestamp.
 	Newest int64
+	// Milliseconds confirms that timestamps which look like seconds are times in 1970.
+	Milliseconds bool
 	// TypeAndUnitLabels adds the labels __type__ and __unit__ in the text formats.
 	TypeAndUnitLabels bool
 
 	// Add receives each sample.
 	Add func(*Series, storage.Sample) error
+	// Defects counts the samples with invalid labels or histograms, which Read then skips. If it is
+	// nil, Read fails at the first.
+	Defects *Defects
 	// Exemplar receives an exemplar of the latest sample. Optional.
 	Exemplar func(exemplar.Exemplar) error
 	// Metadata receives the metadata of a family before its samples. Optional.
 	Metadata func(family string, m metadata.Metadata) error
 }
 
-// Read passes the samples of r to o.Add, until it meets an invalid line or a callback fails.
+// Read passes the samples of r to o.Add, until it meets an invalid line or a callback fails. An error
+// of r is returned as it is.
 func Read(r io.Reader, o Options) error {
+	read, maxLineBytes := readText, maxTextLineBytes
+	if o.Format == JSONLines {
+		read, maxLineBytes = readJSONLines, maxJSONLineBytes
+	}
 	in := &input{Options: o, scanner: bufio.NewScanner(textfile.NewReader(r))}
 	in.scanner.Buffer(make([]byte, 0, 16<<10), maxLineBytes)
-	read := readText
-	if o.Format == JSONLines {
-		read = readJSONLines
-	}
+	in.scanner.Split(in.splitLine)
 	if err := read(in); err != nil {
 		return err
 	}
@@ -125,20 +142,45 @@ func Read(r io.Reader, o Options) error {
 // input yields the lines that are not blank, and checks what all formats have in common.
 type input struct {
 	Options
-	scanner *bufio.Scanner
-	line    []byte // Without surrounding space.
-	number  int    // Of line, from 1.
-	samples int
-	err     error // Why next has returned false before the end.
+	scanner  *bufio.Scanner
+	searched int    // The bytes of the next line that are known to have no line break.
+	line     []byte // Without surrounding space.
+	number   int    // Of line, from 1.
+	unended  int    // The number of the last line if it has no line break, or 0.
+	samples  int    // Including the skipped ones.
+	err      error  // Why next has returned false before the end.
+}
+
+// splitLine is a bufio.SplitFunc that notes a missing line break. Unlike bufio.ScanLines, it searches
+// each byte once, however many reads a line takes.
+func (in *input) splitLine(data []byte, atEOF bool) (int, []byte, error) {
+	i := bytes.IndexByte(data[in.searched:], '\n')
+	switch {
+	case i >= 0:
+		end := in.searched + i
+		in.searched = 0
+		return end + 1, data[:end], nil
+	case !atEOF:
+		in.searched = len(data)
+		return 0, nil, nil
+	case len(data) == 0:
+		return 0, nil, nil
+	}
+	in.searched = 0
+	if data[len(data)-1] != '\r' {
+		in.unended = in.number + 1
+	}
+	return len(data), data, nil
 }
 
 func (in *input) next() bool {
-	for in.scanner.Scan() {
+	// After a failed read, the scanner still yields the part of a line that it has.
+	for in.scanner.Scan() && in.scanner.Err() == nil {
 		in.number++
 		in.line = bytes.TrimSpace(in.scanner.Bytes())
 		// Prometheus's parser would take a zero byte for the end of the input.
-		if bytes.IndexByte(in.line, 0) >= 0 || in.number == 1 && !utf8.Valid(in.line) {
-			in.err = fmt.Errorf("line %d is not UTF-8 text, and only gzip can be decompressed", in.number)
+		if bytes.IndexByte(in.line, 0) >= 0 {
+			in.err = notText(in.number)
 			return false
 		}
 		if len(in.line) > 0 {
@@ -147,41 +189,23 @@ func (in *input) next() bool {
 	}
 	in.err = in.scanner.Err()
 	if errors.Is(in.err, bufio.ErrTooLong) {
-		in.err = fmt.Errorf("line %d exceeds %d MiB; export from VictoriaMetrics with max_rows_per_line", in.number+1, maxLineBytes>>20)
+		in.err = in.invalid(in.number+1, in.tooLong())
 	}
 	return false
 }
 
+func (in *input) tooLong() error {
+	if in.Format == JSONLines {
+		return errJSONLineTooLong
+	}
+	return fmt.Errorf("the line exceeds %d MiB", maxTextLineBytes>>20)
+}
+
+func notText(number int) error {
+	return fmt.Errorf("line %d is not UTF-8 text, and only gzip can be decompressed", number)
+}
+
 // invalid returns the error for a line. It cuts the cause, which may quote all of the line.
 func (in *input) invalid(number int, cause error) error {
-	return fmt.Errorf("line %d, read as %s: %.500s", number, in.Format, cause.Error())
-}
-
-// add passes on a sample from the given line, if it is valid.
-func (in *input) add(number int, s *Series, x storage.Sample) error {
-	switch {
-	case x.T > in.Newest:
-		return in.invalid(number, fmt.Errorf("the time %s is in the future; OpenMetrics has timestamps in seconds, "+
-			"and the other formats in milliseconds", timeutil.FormatMillis(x.T)))
-	case !x.Valid() || !x.Computable():
-		return in.invalid(number, fmt.Errorf("the sample at %d has an invalid timestamp or histogram", x.T))
-	}
-	in.samples++
-	return in.Add(s, x)
-}
-
-func newSeries(ls labels.Labels) (*Series, error) {
-	if name, ok := ls.HasDuplicateLabelNames(); ok {
-		return nil, fmt.Errorf("the label %q occurs twice", name)
-	}
-	ls = ls.WithoutEmpty()
-	switch {
-	case ls.ByteSize() > storage.MaxLabelBytes:
-		return nil, fmt.Errorf("the labels exceed %d bytes", storage.MaxLabelBytes)
-	case !ls.Has(model.MetricNameLabel):
-		return nil, errors.New("the series has no metric name")
-	case !ls.IsValid(model.UTF8Validation):
-		return nil, fmt.Errorf("a label has no name or is not UTF-8 in %s", ls)
-	}
-	return &Series{Labels: ls}, nil
+	return fmt.Errorf("line %d, read as %s: %.700s", number, in.Format, cause.Error())
 }

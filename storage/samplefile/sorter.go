@@ -8,11 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"path/filepath"
 	"slices"
-	"time"
 	"unsafe"
 
 	"github.com/oklog/ulid/v2"
@@ -27,17 +25,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// blockRange is one of TSDB's compaction ranges, in milliseconds. It is short enough for retention to
-// free the disk in steps, and long enough that a year needs fewer than 500 blocks.
-const blockRange = int64(18 * time.Hour / time.Millisecond)
-
 type float struct {
 	t int64
 	v float64
 }
-
-// timeRange includes both of its ends.
-type timeRange struct{ mint, maxt int64 }
 
 // Sorter turns samples in any order into blocks, with an external merge sort. Whenever its buffer is
 // full, it writes it as one temporary block, called a run.
@@ -48,14 +39,13 @@ type Sorter struct {
 	buffer []*Series
 	bytes  int
 	runs   []*blockfile.Block
-	spans  map[int64]*timeRange // The samples of each block, by its start.
-	span   *timeRange           // That of the latest sample.
+	spans  spans
 	merger merger
 }
 
 // NewSorter returns a Sorter that buffers up to maxBytes, and writes to the existing directory dir.
 func NewSorter(dir string, maxBytes int) *Sorter {
-	return &Sorter{dir: dir, maxBytes: maxBytes, spans: map[int64]*timeRange{}}
+	return &Sorter{dir: dir, maxBytes: maxBytes, spans: spans{byWindow: map[int64]*span{}}}
 }
 
 // Add adds a sample.
@@ -72,7 +62,7 @@ func (s *Sorter) Add(ctx context.Context, series *Series, x storage.Sample) erro
 		s.bytes += histogramBytes(x)
 	}
 	s.bytes += series.sliceBytes()
-	s.extendSpan(x.T)
+	s.spans.add(x.T)
 	if s.bytes < s.maxBytes {
 		return nil
 	}
@@ -80,7 +70,7 @@ func (s *Sorter) Add(ctx context.Context, series *Series, x storage.Sample) erro
 }
 
 func (s *Series) sliceBytes() int {
-	return cap(s.floats)*int(unsafe.Sizeof(float{})) + cap(s.others)*int(unsafe.Sizeof(storage.Sample{}))
+	return cap(s.floats)*int(unsafe.Sizeof(float{})) + cap(s.others)*sampleBytes
 }
 
 func histogramBytes(x storage.Sample) int {
@@ -94,37 +84,23 @@ func histogramBytes(x storage.Sample) int {
 	return 0
 }
 
-func (s *Sorter) extendSpan(t int64) {
-	if s.span != nil && s.span.mint <= t && t <= s.span.maxt {
-		return
-	}
-	start := t - (t%blockRange+blockRange)%blockRange
-	s.span = s.spans[start]
-	if s.span == nil {
-		s.span = &timeRange{t, t}
-		s.spans[start] = s.span
-	}
-	*s.span = timeRange{min(s.span.mint, t), max(s.span.maxt, t)}
-}
-
 func (s *Sorter) writeRun(ctx context.Context) error {
 	s.sortBuffer()
-	all := timeRange{math.MaxInt64, math.MinInt64}
-	for _, span := range s.spans {
-		all = timeRange{min(all.mint, span.mint), max(all.maxt, span.maxt)}
-	}
-	dir, err := s.write(ctx, all, nil)
+	dirs, err := s.write(ctx, rangeOf(s.buffer), nil)
 	if err != nil {
 		return err
 	}
-	run, err := blockfile.Open(dir)
-	if err != nil {
-		return err
+	for _, dir := range dirs {
+		run, err := blockfile.Open(dir)
+		if err != nil {
+			return err
+		}
+		s.runs = append(s.runs, run)
 	}
 	for _, series := range s.buffer {
 		series.floats, series.others = nil, nil
 	}
-	s.runs, s.buffer, s.bytes = append(s.runs, run), nil, 0
+	s.buffer, s.bytes = nil, 0
 	return nil
 }
 
@@ -140,14 +116,15 @@ func (s *Sorter) sortBuffer() {
 // Finish writes the blocks, and returns their directories, oldest first.
 func (s *Sorter) Finish(ctx context.Context) (dirs []string, err error) {
 	s.sortBuffer()
-	step := progress.Begin(ctx, "Writing blocks", int64(len(s.spans)), "blocks")
+	planned := s.spans.blocks()
+	step := progress.Begin(ctx, "Writing blocks", int64(len(planned)), "blocks")
 	defer step.End()
-	for _, start := range slices.Sorted(maps.Keys(s.spans)) {
-		dir, err := s.write(ctx, *s.spans[start], s.runs)
+	for _, block := range planned {
+		written, err := s.write(ctx, block.timeRange, s.runs)
 		if err != nil {
 			return nil, err
 		}
-		dirs = append(dirs, dir)
+		dirs = append(dirs, written...)
 		step.Add(1)
 	}
 	return dirs, nil
@@ -165,13 +142,32 @@ func (s *Sorter) Close() (err error) {
 	return err
 }
 
-// write writes one block with the samples that the runs and the sorted buffer have in r.
-func (s *Sorter) write(ctx context.Context, r timeRange, runs []*blockfile.Block) (dir string, err error) {
+// write writes the samples that the runs and the sorted buffer have in r. It halves r until no series
+// is too large for the memory, and returns the blocks of the parts that have samples.
+func (s *Sorter) write(ctx context.Context, r timeRange, runs []*blockfile.Block) (dirs []string, err error) {
+	conflicts := s.merger.conflicts
+	dirs, err = s.writeBlock(ctx, r, runs)
+	if !errors.Is(err, errSeriesTooLarge) {
+		return dirs, err
+	}
+	s.merger.conflicts = conflicts // They are found again.
+	middle := r.mint + (r.maxt-r.mint)/2
+	older, err := s.write(ctx, timeRange{r.mint, middle}, runs)
+	if err != nil {
+		return nil, err
+	}
+	newer, err := s.write(ctx, timeRange{middle + 1, r.maxt}, runs)
+	return append(older, newer...), err
+}
+
+// writeBlock returns the directory of one block, or none if r has no samples.
+func (s *Sorter) writeBlock(ctx context.Context, r timeRange, runs []*blockfile.Block) ([]string, error) {
+	s.merger.canSplit = r.mint < r.maxt
 	var queriers []promstorage.Querier
 	for _, run := range runs {
 		q, err := blockfile.NewQuerier(run, r.mint, r.maxt)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		defer q.Close()
 		queriers = append(queriers, q)
@@ -186,12 +182,30 @@ func (s *Sorter) write(ctx context.Context, r timeRange, runs []*blockfile.Block
 		return mergedSet{seriesutil.MergeSets(concatenate, sets...), &s.merger}
 	}
 	id := ulid.Make()
-	dir = filepath.Join(s.dir, id.String())
+	dir := filepath.Join(s.dir, id.String())
 	meta := tsdb.BlockMeta{ULID: id, MinTime: r.mint, MaxTime: r.maxt + 1, Compaction: tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}}
-	if _, err := blocks.Write(ctx, dir, meta, open); err != nil {
-		return "", fmt.Errorf("%w; TMPDIR needs space for the compressed samples, twice", err)
+	meta, err := blocks.Write(ctx, dir, meta, open)
+	if err != nil {
+		return nil, fmt.Errorf("%w; TMPDIR needs space for the compressed samples, twice", err)
 	}
-	return dir, nil
+	if meta.Stats.NumSamples == 0 {
+		return nil, nil
+	}
+	return []string{dir}, nil
+}
+
+// rangeOf returns the time range of the sorted series.
+func rangeOf(buffer []*Series) timeRange {
+	r := timeRange{math.MaxInt64, math.MinInt64}
+	for _, s := range buffer {
+		if len(s.floats) > 0 {
+			r = r.join(timeRange{s.floats[0].t, s.floats[len(s.floats)-1].t})
+		}
+		if len(s.others) > 0 {
+			r = r.join(timeRange{s.others[0].T, s.others[len(s.others)-1].T})
+		}
+	}
+	return r
 }
 
 // bufferedIn returns the parts of the sorted series in r, with one element for each label set.

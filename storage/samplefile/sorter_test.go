@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -57,7 +58,7 @@ func TestSorterKeepsTheFirstValueInAnyOrder(t *testing.T) {
 				series[i] = &samplefile.Series{Labels: labels.FromStrings("__name__", fmt.Sprint("m", i))}
 			}
 			step, v := random.Int64N(400), random.Int64N(2)
-			x := storage.Sample{T: (step - 100) * 600_000} // Four blocks, one of them before 1970.
+			x := storage.Sample{T: (step - 100) * 600_000} // Two blocks, one of them before 1970.
 			switch (int64(i) + step/30) % 4 {
 			case 0:
 				x.H = tsdbutil.GenerateTestHistogram(v)
@@ -80,7 +81,7 @@ func TestSorterKeepsTheFirstValueInAnyOrder(t *testing.T) {
 		dirs, err := sorter.Finish(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, sorter.Close())
-		require.Len(t, dirs, 4)
+		require.Len(t, dirs, 2)
 		require.ErrorContains(t, sorter.Conflicts(), " samples conflict")
 		if bufferBytes == 1<<30 { // A run drops its own conflicts first, which can change the count.
 			require.ErrorContains(t, sorter.Conflicts(), fmt.Sprint(conflicts, " samples conflict"))
@@ -90,5 +91,49 @@ func TestSorterKeepsTheFirstValueInAnyOrder(t *testing.T) {
 		for at, x := range want {
 			require.True(t, x.Same(got[at]) && x.ST == got[at].ST, "%v: want %v, got %v", at, x, got[at])
 		}
+	}
+}
+
+// sortSteps sorts n samples of each series, and returns the number of samples in each block.
+func sortSteps(t *testing.T, series, n int, step time.Duration) (sizes []int) {
+	sorter := samplefile.NewSorter(t.TempDir(), 16<<20)
+	defer sorter.Close()
+	total := 0
+	for i := range series {
+		s := &samplefile.Series{Labels: labels.FromStrings("__name__", fmt.Sprint("m", i))}
+		for k := range int64(n) {
+			if err := sorter.Add(t.Context(), s, storage.Sample{T: now + k*step.Milliseconds()}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	dirs, err := sorter.Finish(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, sorter.Conflicts())
+	for _, dir := range dirs {
+		count, err := blockfile.CountSamples(t.Context(), dir, math.MinInt64, math.MaxInt64)
+		require.NoError(t, err)
+		sizes = append(sizes, int(count.Samples))
+		total += int(count.Samples)
+	}
+	require.Equal(t, series*n, total)
+	return sizes
+}
+
+func TestSparseHistoryMakesFewBlocks(t *testing.T) {
+	require.Less(t, len(sortSteps(t, 2, 3650, 24*time.Hour)), 70)
+}
+
+func TestDenseHistoryKeepsShortBlocks(t *testing.T) {
+	const series, perBlock = 10, 18 * 3600
+	for _, samples := range sortSteps(t, series, 3*perBlock, time.Second) {
+		require.LessOrEqual(t, samples, 1<<20)
+	}
+}
+
+// The samples of a series in one block are all in memory at once.
+func TestALongSeriesIsSplit(t *testing.T) {
+	for _, samples := range sortSteps(t, 1, 4_000_000, time.Millisecond) {
+		require.Less(t, samples, 2_000_000)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"unicode/utf8"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -24,16 +25,19 @@ const (
 	maxKnownBytes = 64 << 20
 	// seriesBytes is the memory of a series, apart from its labels and samples.
 	seriesBytes = 200
-
-	// As seconds, these are the years 2001 to 2096. As milliseconds, they are a few weeks of 1970.
-	minSeconds, maxSeconds = 1_000_000_000, 4_000_000_000
 )
 
 // textReader reads the text format or OpenMetrics, in pieces of whole lines.
 type textReader struct {
 	*input
-	piece   []byte
-	numbers []int // The number of each line of piece, or 0 for one that repeats the family.
+	piece []byte
+	lines []pieceLine
+
+	// previous is the latest sample, or has the time Now before the first.
+	previous struct {
+		time         int64
+		hasTimestamp bool
+	}
 
 	family  string
 	meta    metadata.Metadata
@@ -45,6 +49,14 @@ type textReader struct {
 	known      map[string]*knownSeries // By their text.
 	knownBytes int
 	last       *knownSeries
+}
+
+type pieceLine struct {
+	number int // 0 for a line that repeats the family.
+	start  int // The offset in the piece.
+	// notUTF8 is the line if it is not UTF-8. The parser would stop at it, so the piece has it in ASCII,
+	// which still shows whether it is complete.
+	notUTF8 string
 }
 
 type parserState struct {
@@ -61,6 +73,7 @@ type knownSeries struct {
 
 func readText(in *input) error {
 	r := &textReader{input: in, known: map[string]*knownSeries{}, last: &knownSeries{}}
+	r.previous.time = in.Now
 	var typeLine, unitLine []byte
 	endedAt := 0
 	for in.next() {
@@ -79,6 +92,12 @@ func readText(in *input) error {
 		case isComment(in.line, "UNIT"):
 			unitLine = append(unitLine[:0], in.line...)
 		}
+		if in.number == in.unended && in.line[0] == '#' && in.number > 1 { // A lone comment is ErrNoSamples.
+			if err := checkUnendedComment(in.line); err != nil {
+				in.err = in.invalid(in.number, err)
+				break
+			}
+		}
 		r.addLine(in.number, in.line)
 		if len(r.piece) < pieceBytes {
 			continue
@@ -90,7 +109,7 @@ func readText(in *input) error {
 		r.addLine(0, unitLine)
 	}
 	if in.err == nil && in.Format == OpenMetrics && endedAt == 0 {
-		in.err = in.invalid(in.number, fmt.Errorf("the last line is not %q", endMarker))
+		in.err = in.invalid(in.number, fmt.Errorf("the input may be cut off, because the last line is not %q", endMarker))
 	}
 	return r.parsePiece()
 }
@@ -103,7 +122,15 @@ func (r *textReader) addLine(number int, line []byte) {
 	if len(line) == 0 {
 		return
 	}
-	r.piece, r.numbers = append(r.piece, line...), append(r.numbers, number)
+	added := pieceLine{number: number, start: len(r.piece)}
+	if line[0] != '#' && !utf8.Valid(line) {
+		added.notUTF8 = string(line)
+		for i := range line {
+			line[i] = min(line[i], '~')
+		}
+	}
+	r.lines = append(r.lines, added)
+	r.piece = append(r.piece, line...)
 	// The parsers expect a space after the name even if the help or the unit is empty.
 	if line[0] == '#' && (isComment(line, "HELP") || isComment(line, "UNIT")) && len(bytes.Fields(line)) == 3 {
 		r.piece = append(r.piece, ' ')
@@ -121,20 +148,20 @@ func (r *textReader) parsePiece() error {
 	if err != nil {
 		return err
 	}
-	for _, number := range r.numbers {
+	for _, line := range r.lines {
 		entry, err := p.Next()
 		switch {
 		case err != nil:
-			return r.invalid(number, err)
+			return r.syntaxError(line, err)
 		case entry == textparse.EntrySeries:
-			if err := r.readSample(number, p); err != nil {
+			if err := r.readSample(line, p); err != nil {
 				return err
 			}
-		case number > 0:
+		case line.number > 0:
 			r.readMetadata(entry, p)
 		}
 	}
-	r.piece, r.numbers = r.piece[:0], r.numbers[:0]
+	r.piece, r.lines = r.piece[:0], r.lines[:0]
 	return nil
 }
 
@@ -160,27 +187,27 @@ func (r *textReader) readMetadata(entry textparse.Entry, p textparse.Parser) {
 	}
 }
 
-func (r *textReader) readSample(number int, p textparse.Parser) error {
+func (r *textReader) readSample(line pieceLine, p textparse.Parser) error {
 	text, t, v := p.Series()
-	s, err := r.lookUp(text, p)
+	s, err := r.lookUp(line, text, p)
+	if err == nil && line.number == r.unended {
+		err = r.checkUnendedSample(t)
+	}
 	if err != nil {
-		return r.invalid(number, err)
+		return r.invalid(line.number, err)
 	}
 	x := storage.Sample{T: r.Now, V: v}
 	if t != nil {
 		x.T = *t
 	}
-	if r.Format == Text && minSeconds <= x.T && x.T < maxSeconds {
-		return r.invalid(number, fmt.Errorf("the timestamp %d seems to be in seconds; use milliseconds, "+
-			"or end the input with the line %q to make it OpenMetrics", x.T, endMarker))
-	}
+	r.previous.time, r.previous.hasTimestamp = x.T, t != nil
 	if r.newMeta && r.Metadata != nil {
 		r.newMeta = false
 		if err := r.Metadata(r.family, r.meta); err != nil {
 			return err
 		}
 	}
-	if err := r.add(number, s, x); err != nil || r.Exemplar == nil || r.Format == Text {
+	if err := r.add(line.number, s, x); err != nil || r.Exemplar == nil || r.Format == Text {
 		return err
 	}
 	e := exemplar.Exemplar{Ts: x.T}
@@ -191,7 +218,19 @@ func (r *textReader) readSample(number int, p textparse.Parser) error {
 }
 
 // lookUp returns the series of the parser's current sample, and parses its labels only if it is new.
-func (r *textReader) lookUp(text []byte, p textparse.Parser) (*Series, error) {
+func (r *textReader) lookUp(line pieceLine, text []byte, p textparse.Parser) (*Series, error) {
+	// The parser reads "room-1 20" as the metric room, with the value -1 at the time 20.
+	after := r.piece[line.start+len(text)]
+	if (after == '.' || after == '-') && text[len(text)-1] != '}' {
+		return nil, errUnquotedName
+	}
+	original := line.notUTF8
+	if len(text) < len(original) { // A longer text includes the next line, and fails below.
+		if utf8.ValidString(original[:len(text)]) {
+			return nil, errors.New("the exemplar is not UTF-8")
+		}
+		return newInvalidSeries(notUTF8, original[:len(text)]), nil
+	}
 	s := r.last.next
 	if s == nil || s.text != string(text) {
 		s = r.known[string(text)]
@@ -202,16 +241,12 @@ func (r *textReader) lookUp(text []byte, p textparse.Parser) (*Series, error) {
 		}
 		var ls labels.Labels
 		p.Labels(&ls)
-		series, err := newSeries(ls)
-		if err != nil {
-			return nil, err
-		}
 		r.knownBytes += seriesBytes + 2*len(text)
 		if r.knownBytes > maxKnownBytes {
 			clear(r.known)
 			r.knownBytes = 0
 		}
-		s = &knownSeries{Series: series, text: string(text), state: r.state}
+		s = &knownSeries{Series: newSeries(ls), text: string(text), state: r.state}
 		r.known[s.text] = s
 	}
 	r.last.next, r.last = s, s

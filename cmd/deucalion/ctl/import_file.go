@@ -11,6 +11,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -23,27 +25,57 @@ import (
 	"github.com/deucaliondb/deucalion/storage/samplefile"
 )
 
-// sortBufferBytes limits the samples of a file that are in memory.
-const sortBufferBytes = 128 << 20
+const (
+	// sortBufferBytes limits the samples of a file that are in memory.
+	sortBufferBytes = 128 << 20
+	// conversionBytes is the soft memory limit of a conversion. The longest JSON line needs about half
+	// of it, but the garbage collector would let the heap grow to twice its live size.
+	conversionBytes = 768 << 20
+)
 
 // convertFile turns a file of samples into blocks in s.tempDir, which the caller removes.
-func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writer) (err error) {
+func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writer) error {
+	defects, err := s.sortFile(ctx, path)
+	switch {
+	case ctx.Err() != nil: // The program that writes to a pipe gets Ctrl-C too, which can cause any error.
+		return fmt.Errorf("nothing was imported: %w", context.Cause(ctx))
+	case err != nil:
+		return fmt.Errorf("nothing was imported: %w", err)
+	case len(s.dirs) == 0:
+		return fmt.Errorf("nothing was imported, because all samples are defective:\n  %s", strings.Join(defects, "\n  "))
+	case len(defects) > 0 && !s.acceptGaps:
+		return fmt.Errorf("nothing was imported, because the file has defective samples:\n  %s\n"+
+			"Correct the file, or pass --accept-gaps to import all other samples", strings.Join(defects, "\n  "))
+	}
+	for _, defect := range defects {
+		cli.PrintWarnings(stderr, []string{"left out: " + defect})
+	}
+	return nil
+}
+
+// sortFile writes the blocks of a file, and describes the samples that it has left out.
+func (s *importSet) sortFile(ctx context.Context, path string) (defects []string, err error) {
+	limit := debug.SetMemoryLimit(-1)
+	debug.SetMemoryLimit(min(limit, conversionBytes))
+	defer debug.SetMemoryLimit(limit)
 	_ = fileutil.SweepWorkDirs("") // Leftovers only waste space.
 	s.tempDir, err = fileutil.NewWorkDir("")
 	if err != nil {
-		return fmt.Errorf("importing a file needs a temporary directory; set TMPDIR to a writable one: %w", err)
+		return nil, fmt.Errorf("importing a file needs a temporary directory; set TMPDIR to a writable one: %w", err)
 	}
 	file, err := openSeekable(ctx, path, s.tempDir.Path)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer file.Close()
 	sorter := samplefile.NewSorter(s.tempDir.Path, sortBufferBytes)
 	defer sorter.Close()
 	now := time.Now()
-	options := samplefile.Options{Now: now.UnixMilli(), Newest: now.Add(peers.MaxAhead).UnixMilli()}
-	options.Add = func(series *samplefile.Series, x storage.Sample) error { return sorter.Add(ctx, series, x) }
-
+	options := samplefile.Options{
+		Now: now.UnixMilli(), Newest: now.Add(peers.MaxAhead).UnixMilli(),
+		Add:     func(series *samplefile.Series, x storage.Sample) error { return sorter.Add(ctx, series, x) },
+		Defects: &samplefile.Defects{},
+	}
 	err = readDecompressed(ctx, file, "Checking the format", func(r io.Reader) (err error) {
 		options.Format, err = samplefile.Detect(r)
 		return err
@@ -55,16 +87,13 @@ func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writ
 		s.dirs, err = sorter.Finish(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("nothing was imported: %w", err)
+		return nil, err
 	}
-	conflicts := sorter.Conflicts()
-	if conflicts != nil && !s.acceptGaps {
-		return fmt.Errorf("nothing was imported: %w; remove them from the file, or pass --accept-gaps to keep the first values", conflicts)
+	defects = options.Defects.Describe()
+	if err := sorter.Conflicts(); err != nil {
+		defects = append(defects, err.Error())
 	}
-	if conflicts != nil {
-		cli.PrintWarnings(stderr, []string{conflicts.Error()})
-	}
-	return nil
+	return defects, nil
 }
 
 // openSeekable opens a file that can be read twice. It copies a pipe to tempDir.
@@ -120,7 +149,7 @@ func readDecompressed(ctx context.Context, file *os.File, name string, read func
 		err = read(unzipped)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the compressed file is truncated: %w", err)
+		return fmt.Errorf("the compressed file is truncated, so repeat the export or the copy: %w", err)
 	}
 	return err
 }
