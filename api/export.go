@@ -36,6 +36,11 @@ type exportRequest struct {
 
 func (a *API) parseExport(r *http.Request) (e exportRequest, err error) {
 	params := form(r)
+	// VictoriaMetrics has other formats, and a client that asks for one cannot read JSON lines.
+	format := params.Get("format")
+	if format != "" && format != "json" {
+		return e, fmt.Errorf(`the format %q is not supported; remove the parameter "format" to get JSON lines`, format)
+	}
 	e.selectors, e.mint, e.maxt, err = parseDelete(r, a.cfg.Parser)
 	if err != nil || !params.Has("after") {
 		return e, err
@@ -63,13 +68,15 @@ func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	err = a.writeExport(r.Context(), request, out)
 	switch {
 	case err == nil:
-		out.finish("") // A proxy could hide a broken connection, so an empty line marks the end.
+		out.finish()
 	case !out.started:
 		respondError(w, err)
 	case querystats.FromContext(r.Context()).Canceled():
-		out.finish(fmt.Sprintf(`{"error":%q}`, querylimit.ErrCanceled.Error()))
+		out.fail(querylimit.ErrCanceled)
 	default:
-		// If the cause persists, the request that resumes the export gets it as its response.
+		// If the cause persists, the request that resumes the export gets it as its response. That
+		// needs the lines that are still in the compressor.
+		_ = http.NewResponseController(w).Flush()
 		a.logger.Warn("Export broke off", "err", err)
 		panic(http.ErrAbortHandler)
 	}

@@ -6,6 +6,7 @@ package api
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
 	"io"
 	"math"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/samplefile"
 )
 
 // exportBytes is the size at which a line ends, and at which lines are sent.
@@ -24,8 +26,8 @@ const exportBytes = 64 << 10
 // histograms, start timestamps for all or none, and at most one kind of NaN apart from stale markers.
 type exportWriter struct {
 	w       io.Writer
-	started bool // Whether anything has been sent.
-	lines   []byte
+	started bool   // Whether anything has been sent.
+	lines   []byte // The last one lacks its end, which depends on whether another follows.
 	metric  []byte
 
 	// The current line. Each element of its lists ends with a comma.
@@ -89,10 +91,13 @@ func (e *exportWriter) addHistogram(h writev2.Histogram) error {
 	return err
 }
 
-// endLine ends the current line if it has samples, and sends the lines once there are enough.
+// endLine adds the current line to the others, if it has samples.
 func (e *exportWriter) endLine(ctx context.Context) error {
 	if len(e.timestamps) == 0 {
 		return nil
+	}
+	if err := e.announceLine(ctx); err != nil {
+		return err
 	}
 	addList := func(name string, elements []byte) {
 		e.lines = append(append(append(e.lines, `,"`...), name...), `":[`...)
@@ -111,8 +116,17 @@ func (e *exportWriter) endLine(ctx context.Context) error {
 	if e.nan != 0 && e.nan != value.NormalNaN {
 		e.lines = append(strconv.AppendUint(append(e.lines, `,"nan":"`...), e.nan, 16), '"')
 	}
-	e.lines = append(e.lines, "}\n"...)
 	e.values, e.timestamps, e.starts, e.nan = e.values[:0], e.timestamps[:0], e.starts[:0], 0
+	return nil
+}
+
+// announceLine ends the previous line as one that is not the last, and sends the lines once there are
+// enough.
+func (e *exportWriter) announceLine(ctx context.Context) error {
+	if len(e.lines) == 0 {
+		return nil
+	}
+	e.lines = append(e.lines, samplefile.LineEnd...)
 	if len(e.lines) < exportBytes {
 		return nil
 	}
@@ -124,7 +138,15 @@ func (e *exportWriter) endLine(ctx context.Context) error {
 	return err
 }
 
-// finish sends the complete lines, and then the last one.
-func (e *exportWriter) finish(lastLine string) {
-	_, _ = e.w.Write(append(append(e.lines, lastLine...), '\n')) // It fails only if the client is gone.
+// finish ends a complete export. A proxy could hide a broken connection, so an empty line marks the end.
+func (e *exportWriter) finish() {
+	if len(e.lines) > 0 {
+		e.lines = append(e.lines, samplefile.LastLineEnd...)
+	}
+	_, _ = e.w.Write(append(e.lines, '\n')) // It fails only if the client is gone.
+}
+
+// fail ends an export with its error, in place of the lines that have not been sent.
+func (e *exportWriter) fail(err error) {
+	_, _ = fmt.Fprintf(e.w, "{\"error\":%q}\n", err.Error()) // It fails only if the client is gone.
 }

@@ -24,12 +24,30 @@ func withPooledGzip(next http.HandlerFunc) http.HandlerFunc {
 			next(w, r)
 			return
 		}
-		r.Header.Del("Accept-Encoding")
-		w.Header().Set("Content-Encoding", "gzip")
-		response := &gzipResponse{ResponseWriter: w}
-		next(response, r)
-		response.close()
+		serveGzip(w, r, next)
 	}
+}
+
+// withAnyGzip compresses with gzip even if the client lists other encodings first, as curl does. It is
+// for streams, whose end gzip lets the client verify.
+func withAnyGzip(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		for encoding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+			if strings.TrimSpace(encoding) == "gzip" {
+				serveGzip(w, r, next)
+				return
+			}
+		}
+		next(w, r)
+	}
+}
+
+func serveGzip(w http.ResponseWriter, r *http.Request, next http.HandlerFunc) {
+	r.Header.Del("Accept-Encoding")
+	w.Header().Set("Content-Encoding", "gzip")
+	response := &gzipResponse{ResponseWriter: w}
+	next(response, r)
+	response.close() // Not deferred, so that an aborted response does not look complete.
 }
 
 // minCompressedBytes is the size from which compression can save a network packet.
@@ -83,6 +101,14 @@ func (w *gzipResponse) begin(pool *sync.Pool) {
 	w.compressor.out.Reset(w.ResponseWriter)
 	w.compressor.Reset(w.compressor.out)
 	_, _ = w.compressor.Write(w.start) // It is only buffered.
+}
+
+// FlushError sends what has been written, for http.ResponseController.
+func (w *gzipResponse) FlushError() error {
+	if w.compressor == nil {
+		w.begin(fastCompressors)
+	}
+	return cmp.Or(w.compressor.Flush(), w.compressor.out.Flush(), http.NewResponseController(w.ResponseWriter).Flush())
 }
 
 // close ends the gzip stream. It ignores errors, which mean that the client has gone away.

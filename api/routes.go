@@ -128,7 +128,7 @@ func (a *API) ownRoutes(mux router) error {
 		}
 	}
 	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
-	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, queryText, a.export))))
+	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, queryText, withAnyGzip(a.export)))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.targets(path))
@@ -199,12 +199,18 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 		Registerer:    a.cfg.Registerer,
 	})
 	handle("POST", "/admin/tsdb/restore_metadata", admin{a}.guard(write.ServeRestore))
+	// VictoriaMetrics's push client uses GET. A load balancer may repeat that without the body, which
+	// would then succeed as an empty push.
+	handle("GET", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Allow", "POST, PUT")
+		http.Error(w, "nothing was stored: send the samples with the method POST or PUT, or have them scraped", http.StatusMethodNotAllowed)
+	})
 	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
 	if a.cfg.Write.EnableRemoteWrite {
 		handle("POST", "/write", a.whenReady(write.ServeHTTP))
-		handle("POST", "/import/prometheus", a.whenReady(write.ServeText))
+		handle("POST PUT", "/import/prometheus", a.whenReady(write.ServeText))
 	} else {
-		handle("POST", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {
+		handle("POST PUT", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "the text import needs to be enabled with --web.enable-remote-write-receiver", http.StatusNotFound)
 		})
 	}

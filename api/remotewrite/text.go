@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -64,14 +65,21 @@ func (h *Handler) readText(req *request, r *http.Request) ([]byte, samplefile.Fo
 	if r.URL.RawQuery != "" {
 		return nil, "", errors.New("this endpoint has no parameters; put labels and timestamps into the body")
 	}
+	contentType := strings.ToLower(r.Header.Get("Content-Type"))
+	if strings.Contains(contentType, "protobuf") {
+		return nil, "", fmt.Errorf("%w, or send remote write to /api/v1/write and OTLP to /api/v1/otlp/v1/metrics", samplefile.ErrProtobuf)
+	}
 	body, err := h.readGzip(req, r)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = fmt.Errorf("nothing was stored: the body is cut off: %w", err)
+	}
 	if errors.Is(err, ErrTooLarge) {
 		err = fmt.Errorf(`%w; "deucalion import FILE" takes files of any size`, err)
 	}
 	if err != nil {
 		return nil, "", err
 	}
-	if strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "application/openmetrics-text") {
+	if strings.HasPrefix(contentType, "application/openmetrics-text") {
 		return body, samplefile.OpenMetrics, nil
 	}
 	if bytes.HasPrefix(body, []byte(samplefile.GzipMagic)) {
@@ -110,8 +118,11 @@ func (d *decoder) text(body []byte, format samplefile.Format, now time.Time) err
 			return d.addMetadata(family, m.Type, m.Help, m.Unit)
 		},
 	})
-	if err != nil && len(body) > 0 && !bytes.Contains(body, []byte("\n")) {
+	switch {
+	case err != nil && len(body) > 0 && !bytes.Contains(body, []byte("\n")):
 		return fmt.Errorf("%w; the body has no line break, so if it had several lines, send it with curl --data-binary instead of -d", err)
+	case errors.Is(err, samplefile.ErrNoSamples): // A job may have nothing to report yet.
+		return nil
 	}
 	return err
 }

@@ -6,9 +6,9 @@ package ctl
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -44,7 +44,7 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 		if *consistency != "" {
 			e.params.Set("consistency", *consistency)
 		}
-		err := errors.Join(e.run(ctx, stderr), e.out.Flush())
+		err := e.finish(e.run(ctx, stderr))
 		cli.PrintWarnings(stderr, e.warnings)
 		switch {
 		case err != nil && e.lines > 0:
@@ -56,7 +56,8 @@ func exportCommand(stdout, stderr io.Writer) cli.Job {
 	}}
 }
 
-// export copies whole lines from /api/v1/export, and resumes after the last one.
+// export copies whole lines from /api/v1/export, and resumes after the last one. It holds back the end
+// of that line until it knows what follows, so the output looks complete only once it is.
 type export struct {
 	from     client.Endpoint
 	params   url.Values
@@ -123,14 +124,40 @@ func (e *export) request(ctx context.Context) error {
 		case len(line) == 1 && strings.Contains(resp.Header.Get("Content-Type"), "json"):
 			e.ended = true
 		case bytes.HasPrefix(line, []byte(`{"metric":`)):
-			_, e.failure = e.out.Write(line)
-			e.lines, e.lastLine = e.lines+1, line
-			e.step.Add(int64(len(line)))
+			e.failure = e.write(line)
 		default:
 			e.failure = fmt.Errorf("the server has sent %s", cli.Printable(fmt.Sprintf("%.300s", bytes.TrimSpace(line))))
 		}
 	}
 	return nil
+}
+
+func (e *export) write(line []byte) error {
+	if e.lines > 0 {
+		_, _ = e.out.WriteString(samplefile.LineEnd) // An error recurs at the next write.
+	}
+	e.lines++
+	e.lastLine = line
+	e.step.Add(int64(len(line)))
+	unended, ok := bytes.CutSuffix(line, []byte(samplefile.LineEnd))
+	if !ok {
+		unended = bytes.TrimSuffix(line, []byte(samplefile.LastLineEnd))
+	}
+	_, err := e.out.Write(unended)
+	return err
+}
+
+// finish ends the output of an export that has failed with err, or succeeded. After a failure, the last
+// line stays invalid JSON, so that other programs notice it too.
+func (e *export) finish(err error) error {
+	end := samplefile.LastLineEnd
+	if err != nil {
+		end = "\n"
+	}
+	if e.lines > 0 {
+		_, _ = e.out.WriteString(end) // An error recurs in Flush.
+	}
+	return cmp.Or(err, e.out.Flush())
 }
 
 func postForm(ctx context.Context, base client.Endpoint, path string, params url.Values) (*http.Response, error) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -71,5 +72,6 @@ func TestExportFailsIfItIsCanceled(t *testing.T) {
 	const line = `{"metric":{"__name__":"a"},"values":[1],"timestamps":[1]}` + "\n"
 	_, out, code := runWithResponse(t, http.StatusOK, line+`{"error":"canceled"}`+"\n", "export", "--match=a")
 	require.Equal(t, 1, code)
-	require.Equal(t, line+`Error exporting: the output is incomplete: the server has sent {"error":"canceled"}`+"\n", out)
+	unfinished := strings.TrimSuffix(line, "}\n") + "\n"
+	require.Equal(t, unfinished+`Error exporting: the output is incomplete: the server has sent {"error":"canceled"}`+"\n", out)
 }
