@@ -14,7 +14,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-const pollInterval = 500 * time.Millisecond
+const (
+	// maxBalancerWait bounds the wait from the start of the shutdown. It covers two failed checks at
+	// the 30 s that AWS uses by default, and leaves the later steps a part of ShutdownTimeout.
+	maxBalancerWait = time.Minute + noticeMargin
+	pollInterval    = 500 * time.Millisecond
+)
 
 // balancedNode is what Wait needs to know of a cluster.Node.
 type balancedNode struct {
@@ -24,21 +29,48 @@ type balancedNode struct {
 	pollMembers func(context.Context) []peers.Status
 }
 
-// Wait returns once the load balancers have noticed that n has failed its readiness checks since
-// stoppedAt. It returns earlier if ctx is done, or if the wait would help nobody.
-func (c *balancerChecks) Wait(ctx context.Context, n balancedNode, stoppedAt time.Time, logger *slog.Logger) {
-	for logged := false; ctx.Err() == nil; logged = true {
-		remaining := time.Until(c.noticedAt(stoppedAt))
-		isRemoved := !errors.Is(n.ready(), cluster.ErrDraining)
-		// A stopping leader evaluates no rules, so it must make way at once.
-		if remaining <= 0 || isRemoved || n.isLeader() || !othersHaveQuorum(n.id, n.pollMembers(ctx)) {
+// Wait returns once the load balancers have stopped sending to n, which has failed its readiness
+// checks since stoppedAt. It returns earlier if ctx is done, after maxBalancerWait, or if the wait
+// would help nobody.
+func (w *balancerWatch) Wait(ctx context.Context, n balancedNode, stoppedAt time.Time, logger *slog.Logger) {
+	ctx, cancel := context.WithDeadline(ctx, stoppedAt.Add(maxBalancerWait))
+	defer cancel()
+	waited := func() time.Duration { return time.Since(stoppedAt).Round(100 * time.Millisecond) }
+	for isWaiting := false; ; isWaiting = true {
+		balancer, found := w.awaited(stoppedAt)
+		if !found {
+			if isWaiting {
+				logger.Info("The load balancers have stopped sending requests", "after", waited())
+			}
 			return
 		}
-		if !logged {
-			logger.Info("Serving requests until the load balancers have noticed the shutdown", "remaining", remaining.Round(time.Second))
+		about := logger.With("balancer", balancer.address, "user_agent", balancer.agent, "reason", balancer.reason)
+		obstacle := n.obstacleToWaiting(ctx)
+		if obstacle != "" {
+			about.Info("Shutting down although a load balancer may still send requests, because "+obstacle, "after", waited())
+			return
 		}
-		timeutil.Sleep(ctx, min(remaining, pollInterval))
+		if !isWaiting {
+			about.Info("Serving requests until the load balancers have noticed the shutdown", "limit", maxBalancerWait)
+		}
+		timeutil.Sleep(ctx, pollInterval)
 	}
+}
+
+// obstacleToWaiting returns why n must not wait for its load balancers, or "".
+func (n balancedNode) obstacleToWaiting(ctx context.Context) string {
+	members := n.pollMembers(ctx)
+	switch {
+	case ctx.Err() != nil:
+		return "the time limit is reached"
+	case !errors.Is(n.ready(), cluster.ErrDraining):
+		return "this node was removed from the cluster"
+	case !othersHaveQuorum(n.id, members):
+		return "the other nodes have no quorum without this one"
+	case n.isLeader():
+		return "this node is still the leader, and evaluates no rules"
+	}
+	return ""
 }
 
 // othersHaveQuorum reports whether the cluster keeps its quorum without node self. If not, as with a

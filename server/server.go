@@ -65,7 +65,7 @@ type Server struct {
 	queries     *queryPath
 	monitoring  *monitoring
 	shutdown    Shutdown
-	readyChecks balancerChecks
+	balancers   balancerWatch
 
 	reloadRequests chan struct{} // see Reload
 	quit           chan struct{} // closed by a request to /-/quit
@@ -166,8 +166,8 @@ func (s *Server) Wait(ctx context.Context) error {
 
 // Stop shuts the server down gracefully, which takes at most about 90 seconds. It must be called
 // only once. A node of a cluster keeps serving until the load balancers that check /-/ready have
-// noticed. In a deleted Kubernetes pod, Stop first waits until the quorum no longer needs the node,
-// as far as the grace period allows.
+// stopped sending. In a deleted Kubernetes pod, Stop first waits until the quorum no longer needs
+// the node, as far as the grace period allows.
 //
 // After a fatal error, such as a failed disk, Stop returns immediately and the caller must exit the
 // process. Nothing is flushed and leadership is not transferred, because the disk or the state

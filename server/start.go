@@ -94,7 +94,7 @@ func (s *Server) start() (err error) {
 	var stoppedAt time.Time
 	env.Shutdown.DeferTimeout(maxBalancerWait, func(ctx context.Context) error {
 		n := s.replication.Cluster
-		s.readyChecks.Wait(ctx, balancedNode{n.ID(), n.Roster.IsLeader, n.Ready, n.Reporter.PollMembers}, stoppedAt, s.logger)
+		s.balancers.Wait(ctx, balancedNode{n.ID(), n.Roster.IsLeader, n.Ready, n.Reporter.PollMembers}, stoppedAt, s.logger)
 		return nil
 	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
@@ -130,7 +130,7 @@ func (s *Server) start() (err error) {
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	env.Shutdown.DeferFunc(s.pushed.startFollowing())
-	front.finish(handler)
+	front.finish(s.balancers.ObserveRequests(handler))
 	s.logger.Info("Serving the HTTP API")
 	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	s.restartGate.Started()

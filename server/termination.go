@@ -28,6 +28,8 @@ const (
 	// terminationPatience is how long the wait outlasts a lost quorum, which may only be a slow
 	// response, and how long the first list of pods may take.
 	terminationPatience = 10 * time.Second
+	// serviceRemovalTime is how long Kubernetes may take to remove a deleted pod from its Services.
+	serviceRemovalTime = 5 * time.Second
 	// maxStayingLag is the number of log entries that a voter may lack and still replace this node
 	// in the quorum. Writes would stall until it has caught up.
 	maxStayingLag = 256
@@ -98,7 +100,7 @@ func (t *termination) wait() {
 			t.logger.Warn("Shutting down without further delay because the quorum is already lost")
 			return
 		case votes.selfIsLast && votes.staying >= peers.Majority(votes.voters-1):
-			if time.Since(start) < minBalancerWait {
+			if time.Since(start) < serviceRemovalTime {
 				continue // A removed node refuses requests, and the Services may still list this pod.
 			}
 			// A scale-down passes through an even number of voters, where the others may be unable

@@ -84,7 +84,7 @@ func TestTermination(t *testing.T) {
 		"scale down, between removals": {self: 2, first: "up up deleted gone", then: "up up deleted", want: change},
 		"scale down, pod down":         {self: 3, first: "down up up deleted deleted", then: "down up up deleted", want: change, leaves: true},
 		"scale down to one":            {self: 1, first: "up deleted gone", then: "up deleted", want: change, leaves: true},
-		"scale down from two":          {self: 1, first: "up deleted", want: minBalancerWait, leaves: true},
+		"scale down from two":          {self: 1, first: "up deleted", want: serviceRemovalTime, leaves: true},
 		"all pods deleted":             {self: 0, first: "deleted deleted deleted"},
 		"all pods replaced":            {self: 0, first: "deleted deleted deleted", replicas: 3},
 		"update to one, surplus pod":   {self: 1, first: "deleted deleted gone", then: "deleted deleted", replicas: 1, want: change, leaves: true},

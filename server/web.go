@@ -93,7 +93,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Retention = s.retentionOptions(repl)
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.NoConfiguration = s.pushed.missing
-	c.Status.ObserveCheck = s.readyChecks.Observe
+	c.Status.ObserveCheck = s.balancers.ObserveCheck
 	c.Status.Notifications = s.notifications
 	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.Maintenance.DiskWarning
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
@@ -21,6 +22,11 @@ const maxCachedPasswords = 1024
 
 // proxyHeaders mark a request as forwarded. A client that forges one can only lose roles.
 var proxyHeaders = [...]string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"}
+
+// IsForwarded reports whether a proxy has marked r.
+func IsForwarded(r *http.Request) bool {
+	return slices.ContainsFunc(proxyHeaders[:], func(name string) bool { return r.Header[name] != nil })
+}
 
 // authenticator applies the web configuration file to each request, and adds the Caller to
 // its context. It does not reject a missing or wrong password: next must do that, because the
@@ -66,9 +72,7 @@ func (a *authenticator) identify(c *webConfig, r *http.Request) Caller {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		caller.Certificate = r.TLS.VerifiedChains[0][0]
 	}
-	for _, name := range proxyHeaders {
-		caller.Forwarded = caller.Forwarded || r.Header[name] != nil
-	}
+	caller.Forwarded = IsForwarded(r)
 	switch user, password, sent := r.BasicAuth(); {
 	case len(c.Users) == 0 && !sent:
 		caller.Password = PasswordUnused

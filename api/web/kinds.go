@@ -67,6 +67,12 @@ func kindOf(r *http.Request) kind {
 	return kindOther
 }
 
+// IsMonitoring reports whether r asks for the health, metrics or status of the node itself.
+func IsMonitoring(r *http.Request) bool {
+	k := kindOf(r)
+	return k == kindHealthCheck || k == kindStatus
+}
+
 // Share returns the number of connections that each kind of request can always use.
 func Share(limit int) int { return max(limit/shareDivisor, 1) }
 
