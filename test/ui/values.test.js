@@ -354,7 +354,7 @@ test('the axis shows the range, whatever the step', async () => {
   await close(page);
 });
 
-test('an invalid range or step is refused with a message, also in a link', async () => {
+test('an invalid value is refused with a message, also in a link', async () => {
   const page = await open(graph('vector(1)', { range_input: '2h', step_input: '1m' }));
   for (const name of ['Range', 'Step']) {
     const field = page.getByRole('textbox', { name });
@@ -368,6 +368,10 @@ test('an invalid range or step is refused with a message, also in a link', async
   for (const where of [graph('up', { range_input: '1.5h' }), 'explore?metric=up&range_input=1.5h', 'cardinality?range=1.5h']) {
     await navigate(page, where);
     await page.getByRole('alert').getByText('"1.5h" is not a positive duration').waitFor();
+  }
+  for (const where of ['alerts?state', 'rules?show', 'targets?health', 'service-discovery?show']) {
+    await navigate(page, `${where}=broken`);
+    await page.getByRole('alert').getByText('"broken" is not one of').waitFor();
   }
   await close(page);
 });

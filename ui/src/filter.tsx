@@ -6,7 +6,7 @@ import type { Ref } from 'preact';
 import { useId, useRef } from 'preact/hooks';
 import { useShortcut } from './hooks';
 import { parseFilter, withLabel } from './matcher';
-import { setQuery, useRoute } from './router';
+import { currentQuery, setQuery, useRoute } from './router';
 
 export { matcher } from './matcher';
 
@@ -17,7 +17,7 @@ export function useSearch(): string {
 
 /** Narrows the filter of the page to the entries that have the given label. */
 export function filterByLabel(name: string, value: string) {
-  const search = new URLSearchParams(location.search).get('search') ?? '';
+  const search = currentQuery().get('search') ?? '';
   setQuery({ search: withLabel(search, name, value) });
 }
 

@@ -6,6 +6,8 @@ import { Empty, IncrementalList, Notice, RequestStatus, SegmentedControl, Served
 import { Search, useSearch } from '../filter';
 import * as f from '../format';
 import { useData } from '../hooks';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { href, setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup } from '../types';
 import { AlertCard } from './alert-card';
@@ -28,10 +30,10 @@ const filters: { value: StateFilter; text: string; rare?: boolean }[] = [
 export default function AlertsPage() {
   const response = useData<{ groups: RuleGroup[] }>('/rules', { type: 'alert' }, 10_000);
   const search = useSearch();
-  const { query } = useRoute();
+  const link = new LinkReader(useRoute().query);
   const all = useMemo(() => entriesOf(response.data?.groups ?? []), [response.data]);
   const found = useMemo(() => filterByText(all, search), [all, search]);
-  const requested = filters.find(({ value }) => value === query.get('state'))?.value;
+  const requested = link.choice('state', filters.map(({ value }) => value));
   const state = requested ?? (countByState(found, 'active') ? 'active' : 'all');
   const shown = useMemo(() => sortEntries(filterByState(found, state)), [found, state]);
   const rules = all.map((e) => e.rule);
@@ -50,6 +52,7 @@ export default function AlertsPage() {
         <Search hint={'Filter by text or matchers, such as severity=~"page|critical"'} />
         <ServedBy of={response} />
       </div>
+      <LinkProblems of={link.problems} />
       <RequestStatus of={response} subject="alerts" />
       {all.length > 0 && <DeliveryNotice />}
       <ReloadNotice />

@@ -6,6 +6,8 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, ServedBy, commonLabels, Dialog, Empty, IncrementalList, LabelSet, Notice, RequestStatus } from '../components';
 import { filterByLabel, matcher, Search, useSearch } from '../filter';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { setQuery, useRoute } from '../router';
 import { Clipped } from '../truncated';
 import type { Labels, RelabelRule, RelabelStep, Targets } from '../types';
@@ -22,8 +24,8 @@ const describe = (p: PoolCounts) => `${f.count(p.active)} active, ${f.count(p.dr
 
 export default function DiscoveryPage() {
   const search = useSearch();
-  const { query } = useRoute();
-  const show = (['kept', 'dropped'] as const).find((v) => v === query.get('show')) ?? 'all';
+  const link = new LinkReader(useRoute().query);
+  const show = link.choice('show', ['all', 'kept', 'dropped']) ?? 'all';
   const state = ({ all: 'any', kept: 'active', dropped: 'dropped' } as const)[show];
   const pools = usePools('any', state === 'any' ? 'discovered' : state, { state }, 30_000);
   const data = pools.list?.data;
@@ -63,6 +65,7 @@ export default function DiscoveryPage() {
         <Search hint={pools.overview ? 'Filter by pool' : 'Filter by labels'} />
         <ServedBy of={pools.list ?? pools.counts} />
       </div>
+      <LinkProblems of={link.problems} />
       <PoolOverview pools={pools} columns={[['Active', 'active'], ['Dropped', 'dropped']]} />
       {data && <UnlistedTargets list={data} pool={pools.listedPool} />}
       {data && !groups.length && none && !pools.errors.length && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}

@@ -6,6 +6,8 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, Empty, IncrementalList, ServedBy, Notice, RequestStatus, Time } from '../components';
 import { filterByLabel, matcher, Search, useSearch } from '../filter';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
 import { ReloadNotice } from './reload';
@@ -24,7 +26,8 @@ export default function RulesPage() {
   const loaded = useMemo(() => new Set(sources?.stored.filter((g) => !g.error).map((g) => groupKey(g.namespace, g.name))), [sources]);
   const failed = sources?.stored.filter((g) => g.error) ?? [];
   const search = useSearch();
-  const show = (useRoute().query.get('show') ?? 'all') as Filter;
+  const link = new LinkReader(useRoute().query);
+  const show: Filter = link.choice('show', ['all', 'err', 'held', 'alerting', 'recording']) ?? 'all';
   const all = response.data?.groups;
   const rules = useMemo(() => all?.flatMap((g) => g.rules) ?? [], [all]);
   const groups = useMemo(() => {
@@ -55,6 +58,7 @@ export default function RulesPage() {
         <Search hint="Filter by name, expression or label" />
         <ServedBy of={response} />
       </div>
+      <LinkProblems of={link.problems} />
       <RequestStatus of={response} subject="rules" />
       <ReloadNotice />
       <HeldNotice rules={rules} />

@@ -7,6 +7,8 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, Notice, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, ServedBy, RequestStatus, Time, Loading, type Tone } from '../components';
 import { filterByLabel, matcher, Search, useSearch } from '../filter';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { setQuery, useRoute } from '../router';
 import type { Target } from '../types';
 import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
@@ -18,8 +20,8 @@ const order: Target['health'][] = ['down', 'unknown', 'up'];
 
 export default function TargetsPage() {
   const search = useSearch();
-  const { query } = useRoute();
-  const health = order.find((h) => h === query.get('health'));
+  const link = new LinkReader(useRoute().query);
+  const health = link.choice('health', order);
   const pools = usePools('active', health ?? 'active', { health }, 10_000);
   const all = pools.list?.data?.activeTargets;
   const groups = useMemo(() => {
@@ -54,6 +56,7 @@ export default function TargetsPage() {
         <Search hint={pools.overview ? 'Filter by pool' : 'Filter by endpoint, labels or node'} />
         <ServedBy of={pools.list ?? pools.counts} />
       </div>
+      <LinkProblems of={link.problems} />
       <WaitingTargets />
       <PoolOverview pools={pools} columns={[['Down', 'down'], ['Unknown', 'unknown'], ['Up', 'up']]} />
       {all && !groups.length && none && !pools.errors.length && (
