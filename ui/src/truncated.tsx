@@ -61,7 +61,7 @@ export function Clipped({ text }: { text: string }) {
     <>
       {text.slice(0, maxTextLength)}…{' '}
       <button type="button" class="link" onClick={() => setExpanded(true)}>
-        Show all {f.count(text.length)} characters
+        Show all
       </button>
     </>
   );

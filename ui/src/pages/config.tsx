@@ -58,20 +58,22 @@ function Rollout({ cluster, id }: { cluster: Cluster; id: string }) {
     );
   }
   const own = cluster.configuration.nodes.find((n) => n.id === id);
-  if (!own || own.state === 'reload_failed') return null;
+  if (!own) return null;
   if (own.state !== 'unreachable' && !hasQuorum(cluster)) {
     return <Notice tone="warn" title={`Without a quorum, this text of ${id} cannot be compared with that of the majority.`} />;
   }
   const others = cluster.configuration.nodes.filter((n) => n !== own && (n.state === 'differs' || n.state === 'pending'));
   const hashes = new Set(cluster.nodes.filter((n) => !n.reload_error).map((n) => n.config_hash).filter(Boolean));
-  if (own.state === 'agrees' && !others.length && hashes.size < 2) return null;
+  const needsNoDetail = own.state === 'agrees' || own.state === 'reload_failed';
+  if (needsNoDetail && !others.length && hashes.size < 2) return null;
   const titles = {
     agrees: `This text of ${id} is in effect.`,
     differs: `The files of ${id} are not in effect.`, // Its text has the external labels that are.
+    reload_failed: `This is the previous text of ${id}.`,
     pending: `This text of ${id} is not in effect yet.`,
     unreachable: `It is not known whether this text of ${id} is in effect.`,
   };
-  const deviating = own.state === 'agrees' ? others : [own, ...others];
+  const deviating = needsNoDetail ? others : [own, ...others];
   return (
     <Notice tone={own.state === 'agrees' ? 'info' : 'warn'} title={titles[own.state]}>
       {!deviating.length && 'The files differ between nodes, but only in parts that each node applies on its own.'}
