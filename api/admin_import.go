@@ -39,20 +39,20 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	if err != nil {
 		return res, badData(err)
 	}
-	ctx, options := r.Context(), imports.Options{Dedup: dedup}
+	ctx, options := r.Context(), imports.Options{Dedup: dedup, Waivers: &imports.Waivers{}, Choice: a.cfg.Retention.Choice()}
 	isSet := func(name string) bool { return params.Get(name) == "true" }
 	if isSet("batch") {
 		options.Batch = &imports.Batch{SecondReplica: isSet("second_replica"), Verified: isSet("verified")}
 	}
-	if !isSet("accept_gaps") {
-		options.RefuseGaps = new(a.cfg.Retention.Choice())
+	for waiver, accepted := range options.Waivers.ByName() {
+		*accepted = isSet(waiver.Param())
 	}
 	report, err := a.cfg.Admin.Imports.Import(ctx, options, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {
 		res = adminResult{index: report.Index, data: report}
 	}
 	// The caller of a batch checks the sum of the reports.
-	if err == nil && !isSet("accept_gaps") && !isSet("batch") {
+	if err == nil && !options.Waivers.AcceptSizeLimit && !isSet("batch") {
 		if err := report.CheckSizeLimit(); err != nil {
 			return res, postCommitError(res.index, http.StatusUnprocessableEntity, err)
 		}

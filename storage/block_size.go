@@ -28,19 +28,25 @@ const (
 )
 
 // SetRetentionSize sets the function that returns the retention size in bytes, or 0 if there is
-// none. It only limits the size of compacted blocks.
+// none. The store itself only limits the size of compacted blocks with it.
 func (s *Store) SetRetentionSize(bytes func() int64) { s.retentionSize.Store(&bytes) }
 
 // SetRetentionTime sets the function that returns the retention time, or 0 if there is none. It only
 // limits the time span of new blocks.
 func (s *Store) SetRetentionTime(age func() time.Duration) { s.retentionTime.Store(&age) }
 
+// RetentionSize returns the retention size in bytes, or 0 if there is none.
+func (s *Store) RetentionSize() int64 {
+	size := s.retentionSize.Load()
+	if size == nil {
+		return 0
+	}
+	return (*size)()
+}
+
 // maxBlockBytes returns the size that the output of a compaction must not exceed.
 func (s *Store) maxBlockBytes() int64 {
-	var retained int64
-	if size := s.retentionSize.Load(); size != nil {
-		retained = (*size)()
-	}
+	retained := s.RetentionSize()
 	if retained <= 0 {
 		return s.disk.MaxBlockBytes()
 	}

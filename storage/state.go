@@ -200,21 +200,32 @@ func (s *storeState) BlockMetas() []tsdb.BlockMeta {
 	return ms
 }
 
-// CutoffForSize returns the lowest cutoff that reduces the total size of the blocks to at most
-// limit bytes. ok is false if the blocks are already within the limit.
-func (s *storeState) CutoffForSize(limit int64) (cutoff int64, ok bool) {
+// CutoffForSize returns the lowest cutoff that reduces the total size of the installed and the added
+// blocks to at most limit bytes. ok is false if the blocks are already within the limit.
+func (s *storeState) CutoffForSize(limit int64, added ...BlockSize) (cutoff int64, ok bool) {
+	all := slices.Clone(added)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	size := s.blocksSizeLocked()
-	byEnd := slices.SortedFunc(slices.Values(s.blocks), func(a, b *block) int { return cmp.Compare(a.MaxTime(), b.MaxTime()) })
-	for _, b := range byEnd {
-		if size <= limit {
-			break
-		}
-		size -= b.Size()
-		cutoff, ok = b.MaxTime(), true
+	for _, b := range s.blocks {
+		all = append(all, BlockSize{MaxTime: b.MaxTime(), Bytes: b.Size()})
 	}
-	return cutoff, ok
+	return CutoffToFit(all, limit)
+}
+
+// BlockSize is what the size limit needs to know of a block.
+type BlockSize struct{ MaxTime, Bytes int64 }
+
+// CutoffToFit is like CutoffForSize, for the given blocks alone. It sorts them.
+func CutoffToFit(all []BlockSize, limit int64) (cutoff int64, ok bool) {
+	slices.SortFunc(all, func(a, b BlockSize) int { return cmp.Compare(b.MaxTime, a.MaxTime) })
+	var size int64
+	for _, b := range all {
+		size += b.Bytes
+		if size > limit {
+			return b.MaxTime, true
+		}
+	}
+	return 0, false
 }
 
 // Interrupt cancels running flushes, compactions and tombstone cleanups, which return an error, and

@@ -17,7 +17,7 @@ type Batch struct {
 	// SecondReplica reports that an earlier batch was deduplicated as a second HA replica.
 	SecondReplica bool
 	// Verified reports that the caller applies the retention itself, and compares the cluster's samples
-	// with its own afterward, as a restore does. Options.RefuseGaps then refuses only ErrOtherHistory.
-	// Without it, the import does not look for conflicts, which can take a read of the bucket.
+	// with its own afterward, as a restore does. Conflicts are then refused with ErrOtherHistory. If
+	// gaps are accepted, the import does not look for conflicts, which can take a read of the bucket.
 	Verified bool
 }

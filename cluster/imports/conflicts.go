@@ -56,7 +56,7 @@ func (j *preparation) writeResolved(ctx context.Context, p storage.Prepared, dir
 	var open openBlocks
 	defer open.closeAndRecover(&err)
 	mint, maxt := p.MinTime, p.MaxTime-1
-	if j.opts.RefuseGaps == nil || j.uploadOld == nil {
+	if j.waivers.AcceptGaps || j.uploadOld == nil {
 		// No snapshot has older samples, and an import may be meant to replace unreadable ones.
 		mint = max(mint, j.fsm.Cutoff())
 	}
@@ -119,7 +119,7 @@ func (j *preparation) countConflicts(ctx context.Context, existing, added blockd
 // of its series. Such samples rarely conflict, because each server scrapes at its own timestamps, and a
 // restore does not deduplicate them.
 func (j *preparation) checkSameServer(ctx context.Context, p storage.Prepared) (err error) {
-	if j.opts.RefuseGaps == nil || !j.isVerified() {
+	if j.waivers.AcceptGaps || !j.isVerified() {
 		return nil
 	}
 	var open openBlocks
@@ -154,13 +154,13 @@ func (j *preparation) reportConflicts() error {
 	}
 	problem := fmt.Sprintf("%d samples conflict with another value that is stored or in an earlier block, such as %s", r.Conflicts, j.firstConflict)
 	if j.isVerified() {
-		return fmt.Errorf("%w: %w: %s", ErrRejected, ErrOtherHistory, problem)
+		return fmt.Errorf("%w: %s", ErrOtherHistory, problem)
 	}
 	const replace = "to replace stored values, remove them with deucalion delete-series and import again"
 	// The rules of two HA replicas record their own values at the same timestamps.
 	isSecondReplica := j.reason != ""
-	if j.opts.RefuseGaps != nil && !isSecondReplica {
-		return fmt.Errorf("%w: %s; %s, %s", ErrRejected, problem, replace, orAcceptGaps)
+	if !j.waivers.AcceptGaps && !isSecondReplica {
+		return &Loss{Waiver: WaiverGaps, Cause: errors.New(problem), Remedy: replace}
 	}
 	r.Warnings = append(r.Warnings, problem+", and the earlier values stay; "+replace)
 	j.logger.Warn("Imported samples conflict with earlier values, which stay", "id", j.entry.ID, "samples", r.Conflicts, "first", j.firstConflict)

@@ -41,17 +41,18 @@ type installedBlock struct {
 
 // reportExpired adjusts the report of a committed import for samples that are outside the
 // retention.
-func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []installedBlock) error {
-	if m.uploadOld != nil {
+func (j *preparation) reportExpired(ctx context.Context) error {
+	if j.uploadOld != nil {
 		return nil
 	}
-	now := m.Retention()
-	r.ExpectedCutoff = m.sizeCutoff()
-	for _, k := range blocks {
+	r := j.report
+	now := j.Retention()
+	r.ExpectedCutoff = j.sizeCutoff()
+	for _, k := range j.installs {
 		// Lowering the cutoff deletes the samples below it, so the higher of the two values
 		// applies.
 		b, cutoff := &r.Blocks[k.report], max(k.cutoff, now.Cutoff)
-		if err := m.checkBucket(k.name, b.MinTime, cutoff); err != nil {
+		if err := j.checkBucket(k.name, b.MinTime, cutoff); err != nil {
 			return err
 		}
 		switch {
@@ -67,9 +68,9 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 			r.Samples -= expired.Samples
 			b.Samples -= expired.Samples
 			b.MinTime = min(cutoff, b.MaxTime)
-		case b.MinTime < now.Expected && !m.fsm.Settings().Bucket:
-			r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the retention is about to drop its samples before %s; %s",
-				k.name, timeutil.FormatMillis(now.Expected), raiseRetention))
+		case b.MinTime < now.Expected && !j.fsm.Settings().Bucket:
+			j.warnOfBlock(k.name, fmt.Sprintf(": the retention is about to drop its samples before %s; %s",
+				timeutil.FormatMillis(now.Expected), raiseRetention))
 		}
 	}
 	return nil
@@ -98,11 +99,11 @@ const raiseRetention = "to keep these samples, raise the retention on all nodes 
 
 // reportBucketRetention warns of a block that starts before the retention of the object storage.
 func (j *preparation) reportBucketRetention(name string, minTime int64) {
-	oldest := j.limits.oldestKept(time.Now())
+	oldest := j.limits.oldestKept(j.began)
 	if j.limits.Bucket && minTime < oldest {
-		j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(
-			"block %s: the retention of the object storage drops its samples before %s; to keep them, raise --objstore.retention and import again",
-			name, timeutil.FormatMillis(oldest)))
+		j.warnOfBlock(name, fmt.Sprintf(
+			": the retention of the object storage drops its samples before %s; to keep them, raise --objstore.retention and import again",
+			timeutil.FormatMillis(oldest)))
 	}
 }
 

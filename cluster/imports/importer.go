@@ -65,10 +65,11 @@ type Options struct {
 	Dedup Dedup
 	// Batch is set if the import is a part of a larger one.
 	Batch *Batch
-	// RefuseGaps, if set, makes the import fail, before it stores anything, if it would leave out
-	// samples that the user has not chosen to lose. Imports that the server starts itself have nobody
-	// to ask, so they report such samples instead.
-	RefuseGaps *Choice
+	// Waivers, if set, makes the import fail, before it stores anything, if it would cause any other
+	// loss. Imports that the server starts itself have nobody to ask, so they only report their losses.
+	Waivers *Waivers
+	// Choice tells whether the retention is the default one.
+	Choice Choice
 	// DeletesApplied is set for old samples that nobody has asked to restore. The caller has applied
 	// the deletes up to this log index to them. The import fails instead of undoing a later delete,
 	// and the caller may then apply that one too and try again.
@@ -256,7 +257,7 @@ func (m *Importer) run(ctx context.Context, from source, o Options) (*Report, er
 	if err == nil {
 		err = job.uploadRemainder(ctx, before)
 	}
-	err = errors.Join(err, m.reportExpired(ctx, report, job.installs))
+	err = errors.Join(err, job.reportExpired(ctx))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {
 		report.Duplicates += st.Refused
 	}

@@ -5,13 +5,21 @@ package imports
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // DefaultRetention is the retention time of a server on which none is configured.
@@ -39,12 +47,10 @@ var ErrDefaultRetention = errors.New("the cluster has the default retention of 1
 type Limits struct {
 	// Local and InBucket are the retention times of the nodes and of object storage.
 	Local, InBucket time.Duration
-	// OtherSeries is how long the retention policy keeps the series that match none of its rules, if
-	// that is shorter than the retention time.
-	OtherSeries time.Duration
-	SizeBytes   int64
-	Cutoff      int64 // See Retention.Cutoff.
-	Bucket      bool
+	Policy          expiry.Policy
+	SizeBytes       int64
+	Cutoff          int64 // See Retention.Cutoff.
+	Bucket          bool
 	// Chosen reports that a flag or the configuration file sets the retention time to DefaultRetention.
 	Chosen bool
 }
@@ -52,7 +58,7 @@ type Limits struct {
 // IsDefault reports whether samples expire after DefaultRetention only because nobody has set a
 // retention. A forgotten setting is no decision to drop history.
 func (l Limits) IsDefault() bool {
-	return !l.Bucket && !l.Chosen && cmp.Or(l.OtherSeries, l.Local) == DefaultRetention
+	return !l.Bucket && !l.Chosen && cmp.Or(l.Policy.DefaultRetention(), l.Local) == DefaultRetention
 }
 
 // Longest returns how long the nodes or the bucket keep samples.
@@ -80,19 +86,20 @@ func OldestUsual(now time.Time) int64 {
 	return now.Add(-toleratedPause - prometheusHeadSpan - DefaultRetention - prometheusBlockSpan).UnixMilli()
 }
 
-// Check returns an error if an import of the blocks would leave out samples that the user has not
-// chosen to lose. The blocks must be all those of the import.
-func (l Limits) Check(blocks []Meta, now time.Time) error {
+// Losses returns the losses that are certain before an import of the blocks, which must be all those
+// of the import. Some may be nil. The error is for an import that no waiver makes useful.
+func (l Limits) Losses(ctx context.Context, blocks []Meta, now time.Time) ([]*Loss, error) {
 	raw := rawBlocks(blocks)
+	if err := l.checkAllExpired(raw, now); err != nil {
+		return nil, err
+	}
 	_, end := timeRange(raw)
 	pause := toleratedPause
 	if end < now.Add(-toleratedPause-prometheusHeadSpan).UnixMilli() { // No Prometheus has just stopped.
 		pause = 0
 	}
-	return errors.Join(
-		cmp.Or(l.checkAllExpired(raw, now), l.checkDefault(raw, now, pause), l.checkSize(raw, now)),
-		l.checkDownsampled(blocks, now),
-	)
+	byDefault, err := l.lossByDefault(ctx, raw, now, pause)
+	return []*Loss{byDefault, l.lossBySize(ctx, raw, now), l.lossByDownsampling(blocks, now)}, err
 }
 
 func rawBlocks(blocks []Meta) []Meta {
@@ -123,21 +130,90 @@ func (l Limits) checkAllExpired(raw []Meta, now time.Time) error {
 	return fmt.Errorf("all samples are older than the retention, which reaches back to %s; %s", timeutil.FormatMillis(l.oldestKept(now)), remedy)
 }
 
-// checkDefault tolerates the expired samples of a Prometheus that has stopped at most pause ago.
-func (l Limits) checkDefault(raw []Meta, now time.Time, pause time.Duration) error {
-	// Under a policy, only the labels of a series tell whether the default applies to it.
-	if !l.IsDefault() || l.OtherSeries != 0 {
-		return nil
+// lossByDefault tolerates the expired samples of a Prometheus that has stopped at most pause ago.
+func (l Limits) lossByDefault(ctx context.Context, raw []Meta, now time.Time, pause time.Duration) (*Loss, error) {
+	if !l.IsDefault() {
+		return nil, nil
+	}
+	if l.Policy.DefaultRetention() != 0 {
+		return l.lossOfOtherSeries(ctx, raw, now)
 	}
 	oldest, end := timeRange(raw)
 	stoppedAt := min(max(end, now.Add(-pause).UnixMilli()), now.UnixMilli())
 	deletedBefore := stoppedAt - (prometheusHeadSpan + DefaultRetention).Milliseconds()
-	wouldBeDeleted := func(b Meta) bool { return b.MaxTime < deletedBefore }
+	wouldBeDeleted := func(b Meta) bool { return b.MaxTime < deletedBefore || b.FromFile && b.MinTime < deletedBefore }
 	if oldest >= OldestUsual(now) && !slices.ContainsFunc(raw, wouldBeDeleted) {
+		return nil, nil
+	}
+	return DefaultRetentionLoss(describeBefore(ctx, raw, l.oldestKept(now))), nil
+}
+
+// lossOfOtherSeries finds the old samples that no rule of the retention policy keeps. It reads the
+// blocks, because only the labels of a series tell whether the default applies to it.
+func (l Limits) lossOfOtherSeries(ctx context.Context, raw []Meta, now time.Time) (*Loss, error) {
+	var example labels.Labels
+	count := func(cutoff int64) (total uint64, _ error) {
+		for _, b := range raw {
+			if b.MinTime >= cutoff {
+				continue
+			}
+			n, err := blockfile.SamplesBefore(ctx, b.Dir, func(ls labels.Labels) int64 {
+				i := l.Policy.Find(ls)
+				if i >= 0 && !l.Policy[i].IsDefault() {
+					return math.MinInt64
+				}
+				if example.IsEmpty() {
+					example = ls.Copy()
+				}
+				return cutoff
+			})
+			if err != nil {
+				return 0, fmt.Errorf("count the old samples of block %s: %w", b.ULID, err)
+			}
+			total += n
+		}
+		return total, nil
+	}
+	unusual, err := count(OldestUsual(now))
+	if err != nil || unusual == 0 {
+		return nil, err
+	}
+	cutoff := now.Add(-DefaultRetention).UnixMilli()
+	dropped, err := count(cutoff)
+	loss := DefaultRetentionLoss(fmt.Sprintf("%s before %s of the series that match no rule of its policy, such as %.200s",
+		english.Plural(int(dropped), "sample", ""), timeutil.FormatMillis(cutoff), example))
+	loss.Remedy = "add a rule or " + loss.Remedy
+	return loss, err
+}
+
+// describeBefore describes the samples of the blocks that are older than cutoff.
+func describeBefore(ctx context.Context, raw []Meta, cutoff int64) string {
+	var dropped, total uint64
+	for _, b := range raw {
+		total += b.Stats.NumSamples
+		switch {
+		case b.MaxTime <= cutoff:
+			dropped += b.Stats.NumSamples
+		case b.MinTime < cutoff:
+			part, _ := blockfile.CountSamples(ctx, b.Dir, b.MinTime, cutoff-1) // The import reports an unreadable block.
+			dropped += part.Samples
+		}
+	}
+	first := slices.MinFunc(raw, func(a, b Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
+	text := fmt.Sprintf("%d of the %d samples, from %s to %s", dropped, total, timeutil.FormatMillis(first.MinTime), timeutil.FormatMillis(cutoff))
+	if first.FromFile { // The user has never seen the block.
+		return text
+	}
+	return text + ", such as those of block " + first.ULID
+}
+
+// CheckCutoff fails while the replicated cutoff has yet to follow a longer retention, and would drop
+// samples of the blocks. That needs a retry, and no waiver.
+func (l Limits) CheckCutoff(blocks []Meta, now time.Time) error {
+	if l.SizeBytes != 0 || !l.cutsEarly(rawBlocks(blocks), now) {
 		return nil
 	}
-	return fmt.Errorf("%w, which would drop the samples from %s to %s; set --storage.tsdb.retention.time on all nodes%s, %s",
-		ErrDefaultRetention, timeutil.FormatMillis(oldest), timeutil.FormatMillis(l.oldestKept(now)), orInFile, orAcceptGaps)
+	return fmt.Errorf("the longer retention is not in effect yet, so the nodes still drop the samples before %s; retry later", timeutil.FormatMillis(l.Cutoff))
 }
 
 // cutsEarly reports whether the replicated cutoff drops samples of the blocks that the retention time
@@ -147,30 +223,33 @@ func (l Limits) cutsEarly(raw []Meta, now time.Time) bool {
 	return !l.Bucket && l.Cutoff > max(oldest, l.oldestKept(now)+cutoffSlack.Milliseconds())
 }
 
-// checkSize finds the losses to the size limit that are certain. Report.CheckSizeLimit finds the others.
-func (l Limits) checkSize(raw []Meta, now time.Time) error {
+// lossBySize finds the losses to the size limit that do not depend on the stored blocks. See
+// lossByEviction for the others.
+func (l Limits) lossBySize(ctx context.Context, raw []Meta, now time.Time) *Loss {
 	if l.Bucket || l.SizeBytes == 0 {
 		return nil
 	}
+	if l.cutsEarly(raw, now) {
+		return SizeLimitLoss(describeBefore(ctx, raw, l.Cutoff))
+	}
+	retained := slices.DeleteFunc(slices.Clone(raw), func(b Meta) bool { return b.MinTime < l.oldestKept(now) })
+	var sizes []storage.BlockSize
 	var bytes int64
-	for _, b := range raw {
-		if b.MinTime >= l.oldestKept(now) {
-			bytes += b.Bytes
-		}
+	for _, b := range retained {
+		sizes = append(sizes, storage.BlockSize{MaxTime: b.MaxTime, Bytes: b.Bytes})
+		bytes += b.Bytes
 	}
-	const remedy = "raise --storage.tsdb.retention.size, " + orAcceptGaps
-	switch {
-	case l.cutsEarly(raw, now):
-		return fmt.Errorf("the size limit drops the samples before %s; %s", timeutil.FormatMillis(l.Cutoff), remedy)
-	case bytes > l.SizeBytes:
-		return fmt.Errorf("the size limit drops the oldest samples, because the blocks have %d bytes and it allows %d; %s", bytes, l.SizeBytes, remedy)
+	cutoff, exceeded := storage.CutoffToFit(sizes, l.SizeBytes)
+	if !exceeded {
+		return nil
 	}
-	return nil
+	return SizeLimitLoss(fmt.Sprintf("at least %s, because the blocks have %s and it allows %s",
+		describeBefore(ctx, raw, cutoff), humanize.IBytes(uint64(bytes)), humanize.IBytes(uint64(l.SizeBytes))))
 }
 
-// checkDownsampled fails for a downsampled block whose samples are in no raw block of the import.
+// lossByDownsampling finds the downsampled blocks whose samples are in no raw block of the import.
 // Thanos usually keeps downsampled blocks for longer than raw ones.
-func (l Limits) checkDownsampled(blocks []Meta, now time.Time) error {
+func (l Limits) lossByDownsampling(blocks []Meta, now time.Time) *Loss {
 	inRaw := map[string]bool{}
 	for _, b := range rawBlocks(blocks) {
 		for _, id := range b.Compaction.Sources {
@@ -190,6 +269,10 @@ func (l Limits) checkDownsampled(blocks []Meta, now time.Time) error {
 		return nil
 	}
 	oldest, end := timeRange(lost)
-	return fmt.Errorf("samples from %s to %s are only in blocks that were downsampled by Thanos, such as %s, which cannot be imported; add the raw blocks, %s",
-		timeutil.FormatMillis(oldest), timeutil.FormatMillis(end), lost[0].ULID, orAcceptGaps)
+	return &Loss{
+		Waiver: WaiverGaps,
+		Cause: fmt.Errorf("samples from %s to %s are only in %s that Thanos has downsampled, such as %s, which cannot be imported",
+			timeutil.FormatMillis(oldest), timeutil.FormatMillis(end), english.Plural(len(lost), "block", ""), lost[0].ULID),
+		Remedy: "add the raw blocks",
+	}
 }

@@ -15,13 +15,18 @@ import (
 type Meta struct {
 	ULID             string
 	MinTime, MaxTime int64
+	Stats            struct{ NumSamples uint64 }
 	Compaction       struct{ Sources []string }
 	Thanos           struct {
 		Labels     map[string]string
 		Downsample struct{ Resolution int64 }
 	}
-	// Bytes is the size of the block's files. The other fields are from its meta.json.
-	Bytes int64 `json:"-"`
+
+	// The following fields are not from its meta.json.
+	Dir   string `json:"-"`
+	Bytes int64  `json:"-"` // The size of the block's files.
+	// FromFile reports that the block was made of a file of samples, and not by a server.
+	FromFile bool `json:"-"`
 }
 
 // ReadMeta describes the block in dir. It ignores errors, because the import reports them when it
@@ -31,6 +36,7 @@ func ReadMeta(dir string) (m Meta) {
 	if err != nil || json.Unmarshal(text, &m) != nil {
 		m = Meta{}
 	}
+	m.Dir = dir
 	files, _ := BlockFiles(dir)
 	for _, name := range files {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {

@@ -50,7 +50,7 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 		return nil, err
 	}
 	job, staged := m.newPreparation(x, from, o, before), m.stagedBlocks(uploadDir, n)
-	if err := job.checkLimits(staged); err != nil {
+	if err := job.checkLimits(ctx, staged); err != nil {
 		return nil, err
 	}
 	step := progress.Begin(ctx, "Verifying the blocks", int64(n), "blocks")
@@ -63,19 +63,21 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 	}
 	step.End()
 	r := job.report
+	if len(x.Blocks) > 0 {
+		if err := job.combineBlocks(ctx); err != nil {
+			return nil, m.explainDiskFull(err, "a working copy of several blocks")
+		}
+	}
+	if err := job.checkPrepared(); err != nil {
+		return nil, err
+	}
 	if len(r.Blocks) == 0 && o.Batch == nil {
 		return nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
-	}
-	if err := job.reportConflicts(); err != nil {
-		return nil, err
 	}
 	job.reportDedup()
 	job.reportPolicy()
 	if len(x.Blocks) == 0 {
 		return job, os.RemoveAll(m.path(x.ID))
-	}
-	if err := job.combineBlocks(ctx); err != nil {
-		return nil, m.explainDiskFull(err, "a working copy of several blocks")
 	}
 	return job, m.finish(*x)
 }
@@ -83,7 +85,6 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 // stagedBlock is a block as the source provided it.
 type stagedBlock struct {
 	Meta
-	dir     string
 	replica string // The replica labels in its Thanos metadata, if it has any.
 	origin  string // Its other labels.
 }
@@ -95,8 +96,7 @@ func (m *Importer) stagedBlocks(dir string, n int) []stagedBlock {
 	all := make([]stagedBlock, n)
 	for i := range all {
 		b := &all[i]
-		b.dir = filepath.Join(dir, strconv.Itoa(i))
-		b.Meta = ReadMeta(b.dir)
+		b.Meta = ReadMeta(filepath.Join(dir, strconv.Itoa(i)))
 		if ls := labels.FromMap(b.Thanos.Labels).MatchLabels(true, names...); !ls.IsEmpty() {
 			b.replica = ls.String()
 		}
@@ -114,13 +114,17 @@ type preparation struct {
 	opts               Options
 	uploadDir          string
 	before             int64
+	began              time.Time
 	safeUntil, maxTime time.Time // See peers.Clock.Newest.
 	limits             Limits
+	waivers            Waivers // All of them if opts has none.
 	// compareWith has the samples with which the blocks can conflict. It is nil if the caller compares them.
 	compareWith promstorage.Queryable
 
 	firstConflict string // Its series and time.
+	firstInvalid  string // Its series, time and defect.
 	report        *Report
+	blockWarnings map[string]*blockWarning // By their text.
 	installs      []installedBlock
 	old           []blocks.Files // The blocks for the bucket, in uploadDir and in order of precedence.
 	dedupState
@@ -129,13 +133,16 @@ type preparation struct {
 func (m *Importer) newPreparation(x *entry.Import, from source, o Options, before int64) *preparation {
 	j := &preparation{Importer: m, entry: x, from: from, opts: o, before: before, uploadDir: m.path(x.ID) + uploadSuffix, report: &Report{}}
 	j.safeUntil, j.maxTime = m.cluster.Clock.Newest()
-	j.limits = m.Limits(*cmp.Or(o.RefuseGaps, &Choice{}))
+	j.began = time.Now()
+	j.limits = m.Limits(o.Choice)
+	j.waivers = *cmp.Or(o.Waivers, &Waivers{AcceptGaps: true, AcceptDefaultRetention: true, AcceptSizeLimit: true})
+	j.blockWarnings = map[string]*blockWarning{}
 	batch := cmp.Or(o.Batch, &Batch{})
 	if batch.SecondReplica {
 		j.reason = "like the earlier blocks of the import"
 	}
 	switch {
-	case batch.Verified && o.RefuseGaps == nil:
+	case batch.Verified && j.waivers.AcceptGaps:
 	case !from.trusted:
 		j.compareWith = m.preceding
 	case o.Dedup != DedupNever && m.uploadOld != nil:
@@ -149,22 +156,41 @@ func (m *Importer) newPreparation(x *entry.Import, from source, o Options, befor
 // isVerified reports whether the import is a batch with Batch.Verified.
 func (j *preparation) isVerified() bool { return j.opts.Batch != nil && j.opts.Batch.Verified }
 
-func (j *preparation) skip(format string, args ...any) {
-	reason := fmt.Sprintf(format, args...)
-	j.report.Warnings = append(j.report.Warnings, reason)
-	j.logger.Warn("Skipping a block of an import", "id", j.entry.ID, "reason", reason)
+func (j *preparation) skip(block, reason string) {
+	j.warnOfBlock(block, " is skipped: "+reason)
+	j.logger.Warn("Skipping a block of an import", "id", j.entry.ID, "block", block, "reason", reason)
+}
+
+// blockWarning is a warning that applies to one or more blocks.
+type blockWarning struct {
+	position int // In Report.Warnings.
+	first    string
+	others   int
+}
+
+// warnOfBlock adds a warning in which text follows the name of a block. All blocks with the same text
+// share one warning, because a year has hundreds of blocks.
+func (j *preparation) warnOfBlock(block, text string) {
+	w, ok := j.blockWarnings[text]
+	if !ok {
+		j.blockWarnings[text] = &blockWarning{position: len(j.report.Warnings), first: block}
+		j.report.Warnings = append(j.report.Warnings, "block "+block+text)
+		return
+	}
+	w.others++
+	j.report.Warnings[w.position] = fmt.Sprintf("block %s (and %d more)%s", w.first, w.others, text)
 }
 
 // add prepares one block and adds it to the import.
 func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	if b.isDownsampled() {
-		j.skip("block %s is skipped: it was downsampled by Thanos; import the raw blocks instead", b.ULID)
+		j.skip(b.ULID, "it was downsampled by Thanos; import the raw blocks instead")
 		return nil
 	}
 	parent, r := j.path(j.entry.ID), j.report
 	whole, err := j.prepareValid(ctx, b, parent)
 	if errors.Is(err, storage.ErrNoSamples) {
-		j.skip("block %s is skipped: all of its samples are deleted", b.ULID)
+		j.skip(b.ULID, "all of its samples are deleted")
 		return nil
 	}
 	if errors.Is(err, storage.ErrImport) {
@@ -174,7 +200,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 		return err
 	}
 	// Only one block at a time is on the disk twice.
-	if err := os.RemoveAll(b.dir); err != nil {
+	if err := os.RemoveAll(b.Dir); err != nil {
 		return err
 	}
 	if whole.MaxTime-1 > j.safeUntil.UnixMilli() {
@@ -187,12 +213,9 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	}
 	beyondRetention, canUpload := whole.MaxTime <= cutoff, j.uploadOld != nil
 	if beyondRetention && !canUpload {
-		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, timeutil.FormatMillis(cutoff), raiseRetention)
+		j.skip(b.ULID, fmt.Sprintf("it ends before the retention cutoff at %s; %s", timeutil.FormatMillis(cutoff), raiseRetention))
 		r.Expired += whole.Samples
 		return os.RemoveAll(whole.Dir(parent))
-	}
-	if err := j.checkOtherSeries(ctx, b.ULID, whole); err != nil {
-		return err
 	}
 	if err := j.checkSameServer(ctx, whole); err != nil {
 		return err
@@ -216,32 +239,29 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	r.Samples += whole.Samples
 	r.Blocks = append(r.Blocks, Block{p.ULID.String(), whole.MinTime, whole.MaxTime, whole.Series, whole.Samples})
 	if ls := b.labels(j.fsm.Settings().ExternalLabels); !ls.IsEmpty() {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("block %s: the Thanos external labels %s are not added to its series", b.ULID, ls))
+		j.warnOfBlock(b.ULID, fmt.Sprintf(": the Thanos external labels %s are not added to its series", ls))
 		j.logger.Warn("Thanos external labels are not added to the series of an imported block",
 			"id", j.entry.ID, "block", b.ULID, "labels", ls)
 	}
 	return nil
 }
 
-// prepareValid prepares a staged block in the directory dst. Unless gaps are refused, it leaves out
-// the histograms that a write would reject, so that they do not keep the other samples out.
+// prepareValid prepares a staged block in the directory dst. It leaves out and counts the histograms
+// that a write would reject. See lossOfInvalid.
 func (j *preparation) prepareValid(ctx context.Context, b stagedBlock, dst string) (storage.Prepared, error) {
-	p, err := j.prepare(ctx, b.dir, dst, j.maxTime, j.from.trusted)
+	p, err := j.prepare(ctx, b.Dir, dst, j.maxTime, j.from.trusted)
 	if !errors.Is(err, storage.ErrInvalidHistogram) {
 		return p, err
 	}
-	if j.opts.RefuseGaps != nil {
-		return p, fmt.Errorf("%w; remove those samples from the block, %s", err, orAcceptGaps)
-	}
-	dropped, err := dropInvalidHistograms(ctx, b.dir)
+	dropped, err := dropInvalidHistograms(ctx, b.Dir)
 	if err != nil {
 		return p, err
 	}
 	j.report.Invalid += dropped.Count
-	j.report.Warnings = append(j.report.Warnings, fmt.Sprintf("block %s: %s", b.ULID, dropped))
+	j.firstInvalid = cmp.Or(j.firstInvalid, dropped.First)
 	j.logger.Warn("Leaving out the invalid histograms of an imported block",
 		"id", j.entry.ID, "block", b.ULID, "samples", dropped.Count, "first", dropped.First)
-	return j.prepare(ctx, b.dir, dst, j.maxTime, j.from.trusted)
+	return j.prepare(ctx, b.Dir, dst, j.maxTime, j.from.trusted)
 }
 
 // dropInvalidHistograms converts panics to errors, like prepare.

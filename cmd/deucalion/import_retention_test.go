@@ -49,7 +49,7 @@ func TestImportNeedsAChosenRetention(t *testing.T) {
 				_, stderr, code = runCLI(t, args...)
 				require.NotZero(t, code)
 				require.Contains(t, stderr, "nothing was imported: the cluster has the default retention")
-				args = append(args, "--accept-gaps")
+				args = append(args, "--accept-default-retention")
 			}
 			stdout, stderr, code := runCLI(t, args...)
 			require.Zero(t, code, stderr)

@@ -17,15 +17,12 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 	"github.com/deucaliondb/deucalion/internal/progress"
-	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
-	"github.com/deucaliondb/deucalion/storage/compaction"
 )
 
 // exclusionCounter counts the samples that a restore leaves out on purpose: because of
@@ -161,66 +158,11 @@ func (c *exclusionCounter) recordExclusions(oldest int64) {
 	if p := c.target.policy(); p.HighestCutoff() > oldest {
 		c.report.result.Policy = p
 	}
-	if c.exceedsSizeLimit() {
-		c.report.result.Gaps = append(c.report.result.Gaps, Gap{
-			MinTime: oldest, MaxTime: max(c.target.cutoff(), c.report.result.OverSizeBefore.UnixMilli()),
-			Cause: "the samples do not fit within the size limit of the target cluster; raise --storage.tsdb.retention.size",
-		})
-	}
-	if c.dropsByDefault(oldest) {
-		c.report.result.Gaps = append(c.report.result.Gaps, Gap{
-			MinTime: oldest, MaxTime: cutoffFor(imports.DefaultRetention),
-			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
-		})
-	}
-}
-
-// dropsByDefault reports whether a retention that nobody has chosen drops samples of the source, whose
-// first block starts at oldest.
-func (c *exclusionCounter) dropsByDefault(oldest int64) bool {
-	return c.target.retentionUnset && oldest < cutoffFor(imports.DefaultRetention) && c.sourceKeptLonger(oldest)
-}
-
-// checkDefaultRetention refuses a restore for which dropsByDefault holds, unless gaps are accepted.
-func (c *exclusionCounter) checkDefaultRetention(oldest int64) error {
-	if c.opts.AcceptGaps || !c.dropsByDefault(oldest) {
-		return nil
-	}
-	return fmt.Errorf("no samples were restored: %w, and those from %s to %s are older than the retention; "+
-		"set --storage.tsdb.retention.time on all nodes or in prometheus.yml, or restore only the newer samples with --accept-gaps",
-		imports.ErrDefaultRetention, timeutil.FormatMillis(oldest), timeutil.FormatMillis(cutoffFor(imports.DefaultRetention)))
-}
-
-// exceedsSizeLimit reports whether the target's size limit drops samples of the source. It may have
-// dropped them before the restore, for example during an earlier attempt. That does not count if the
-// target is the source cluster itself, whose oldest samples are bound to expire after a backup.
-func (c *exclusionCounter) exceedsSizeLimit() bool {
-	t := c.target
-	limitedBySize := !t.hasBucket() && t.localCutoff() > cutoffFor(t.localRetention)+expiryMargin.Milliseconds()
-	isSource := c.source.backup != nil && c.source.backup.ClusterID == t.state.ClusterID
-	droppedBefore := limitedBySize && !isSource && c.report.result.Expired > 0
-	return droppedBefore || c.report.result.OverSize > 0
 }
 
 // skipsExpired reports whether whole blocks, present or not, are outside the target's retention.
 func (c *exclusionCounter) skipsExpired() bool {
 	return c.report.plan.Expired > 0 || slices.ContainsFunc(c.report.result.Uncounted, func(g Gap) bool { return g.Cause == causeAged })
-}
-
-// sourceKeptLonger reports whether the source, whose first block starts at oldest, had a longer
-// retention than the target.
-func (c *exclusionCounter) sourceKeptLonger(oldest int64) bool {
-	b := c.source.backup
-	switch {
-	case b == nil:
-		return true
-	case b.Retention.Longest != 0:
-		// A policy can extend the retention time beyond that of the series without a rule.
-		otherSeries := cmp.Or(b.RetentionPolicy.DefaultRetention(), b.Retention.Longest)
-		return b.Retention.Longest > c.target.localRetention || otherSeries > imports.DefaultRetention
-	}
-	// The first block starts up to one partition before the cutoff, which itself lags.
-	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*compaction.Partition
 }
 
 // recordDeleted adds the number of samples of long-term storage that the later deletes leave out to

@@ -238,9 +238,11 @@ func TestDefaultRetentionIsNoDecision(t *testing.T) {
 		target.RetentionChosen = c.chosen
 		if c.fails {
 			require.ErrorContains(t, target.restore(s.bucket, Restore{}), "default retention")
+			others := Restore{AcceptGaps: true, AcceptSizeLimit: true}
+			require.ErrorContains(t, target.restore(s.bucket, others), "--accept-default-retention")
 			require.Zero(t, target.imports)
 		}
-		require.NoError(t, target.restore(s.bucket, Restore{AcceptGaps: c.fails}))
+		require.NoError(t, target.restore(s.bucket, Restore{AcceptDefaultRetention: c.fails}))
 		require.Equal(t, "recent", target.restored())
 	}
 }

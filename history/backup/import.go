@@ -215,7 +215,7 @@ func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (m
 // already counted as expired.
 func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64, isLast bool, advanceTo func(float64)) error {
 	node, newest := r.target.node, staged[len(staged)-1].maxt
-	options := client.ImportOptions{Dedup: imports.DedupNever, AcceptGaps: r.opts.AcceptGaps, Batch: &imports.Batch{Verified: true}}
+	options := client.ImportOptions{Dedup: imports.DedupNever, Waivers: r.opts.Waivers, Batch: &imports.Batch{Verified: true}}
 	var report *imports.Report
 	var conflict string
 	done, err := r.units.run(ctx, staged[0].mint, newest, func() error {

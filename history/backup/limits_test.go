@@ -137,6 +137,18 @@ func TestRestoreFailsAgainWhileTheSizeLimitIsTooLow(t *testing.T) {
 	}
 }
 
+func TestRestoreThatExceedsTheSizeLimitStoresNothing(t *testing.T) {
+	s := newSource(t, samples{"m": {1, 2}}, samples{"m": {121}})
+	made := s.backUp(s.bucket)
+	target := newCluster(t, "new", "eu")
+	target.Retention = &client.Retention{SizeBytes: made.Blocks[1].Bytes}
+	err := target.restore(s.bucket, Restore{AcceptGaps: true, AcceptDefaultRetention: true})
+	require.ErrorContains(t, err, "in 1 block, such as "+made.Blocks[0].ULID.String())
+	require.ErrorContains(t, err, "--accept-size-limit")
+	require.Zero(t, target.imports)
+	require.NoError(t, target.restore(s.bucket, Restore{AcceptSizeLimit: true}))
+}
+
 func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
 	// The cluster has one exemplar of each age, and each takes a little more than exemplarBytes.
 	const exemplarBytes = 1000

@@ -42,9 +42,9 @@ type Restore struct {
 	LongTerm objstore.Bucket
 	// IgnoreLaterDeletes also restores the samples that were deleted after the backup.
 	IgnoreLaterDeletes bool
-	// AcceptGaps lets the restore succeed despite Result.Gaps and Result.Unreadable. It also restores
-	// the other samples of a batch that conflicts with the target.
-	AcceptGaps bool
+	// Waivers are the accepted losses. AcceptGaps lets the restore succeed despite Result.Gaps and
+	// Result.Unreadable. It also restores the other samples of a batch that conflicts with the target.
+	imports.Waivers
 	// SkipRuleGroups leaves out the groups of the rules API.
 	SkipRuleGroups bool
 	// OnlyRuleGroups restores nothing but those groups.
@@ -103,8 +103,7 @@ type Result struct {
 	Policy expiry.Policy
 	// SizeLimit reports that the target's nodes drop their oldest samples when they exceed a size.
 	SizeLimit bool
-	// OverSize estimates how many restored samples that limit drops. They are before OverSizeBefore,
-	// and also count as a gap.
+	// OverSize estimates how many restored samples that limit drops. They are before OverSizeBefore.
 	OverSize       int64
 	OverSizeBefore time.Time
 	// Expired counts the samples that the target's retention excludes, and ExpiredByPolicy the other
@@ -221,7 +220,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	}
 	// A cluster without its history must still alert. A wrong argument, however, changes nothing.
 	wantsRuleGroups := b != nil && !r.opts.SkipRuleGroups
-	isRefused := errors.Is(err, errAllLater) || errors.Is(err, errRefused) || errors.Is(err, imports.ErrDefaultRetention)
+	isRefused := errors.Is(err, errAllLater) || errors.Is(err, errRefused)
 	if wantsRuleGroups && ctx.Err() == nil && !isRefused && !r.mayBeWrongSource() {
 		err = errors.Join(err, r.target.restoreRuleGroups(ctx, b))
 	}
@@ -258,9 +257,6 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if err := r.target.readRetention(ctx); err != nil {
 		return err
 	}
-	if err := r.excluded.checkDefaultRetention(oldest); err != nil {
-		return err
-	}
 	if err := r.source.findInheritedDeletes(ctx); err != nil {
 		return err
 	}
@@ -270,6 +266,10 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	}
 	r.gaps.findGaps(ctx)
 	r.gaps.findHoles(all)
+	// This follows the search for gaps, so that a refusal names all needed waivers.
+	if err := r.excluded.checkLimits(ctx, parts, oldest); err != nil {
+		return err
+	}
 	parts = r.prepare(ctx, parts)
 	if r.excluded.skipsExpired() && r.report.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
@@ -284,10 +284,11 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if err := r.importAll(ctx, parts); err != nil {
 		return err
 	}
+	overSize := r.excluded.checkOverSize()
 	if r.source.backup == nil || r.mayBeWrongSource() {
-		return nil
+		return overSize
 	}
-	return r.target.writeExemplarsAndMetadata(ctx, r.source.wantedExemplars(), r.source.backup.Metadata)
+	return errors.Join(overSize, r.target.writeExemplarsAndMetadata(ctx, r.source.wantedExemplars(), r.source.backup.Metadata))
 }
 
 // prepare fills in the plan and returns the block ranges to download.

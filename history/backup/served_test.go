@@ -119,7 +119,7 @@ func TestRestoreReportsExclusions(t *testing.T) {
 	byAge.Retention.BucketRetention, bySize.Retention = time.Since(cutoff), &client.Retention{Cutoff: cutoff.UnixMilli()}
 	for _, target := range []*fakeCluster{byAge, bySize} {
 		var result Result
-		require.NoError(t, target.restore(s.bucket, Restore{AcceptGaps: target == bySize, Finished: func(r Result) { result = r }}))
+		require.NoError(t, target.restore(s.bucket, Restore{AcceptSizeLimit: target == bySize, Finished: func(r Result) { result = r }}))
 		require.Equal(t, "b", target.restored())
 		require.WithinDuration(t, cutoff, result.ExpiredBefore, time.Minute)
 		require.EqualValues(t, 2, result.Expired)
@@ -182,10 +182,11 @@ func TestRestoreCountsLaterAndOversizeSamples(t *testing.T) {
 	target.retention, target.Retention, target.report.ExpectedCutoff = "1GiB", &client.Retention{}, 130*minute
 	identical := 0
 	flags := Restore{Until: time.UnixMilli(150 * minute), Finished: func(r Result) {
-		require.Len(t, r.Gaps, 1)
-		require.Equal(t, Result{Identical: identical, AfterUntil: 4, SizeLimit: true, OverSize: 3, OverSizeBefore: time.UnixMilli(130 * minute), Gaps: r.Gaps}, r)
+		require.Equal(t, Result{Identical: identical, AfterUntil: 4, SizeLimit: true, OverSize: 3, OverSizeBefore: time.UnixMilli(130 * minute)}, r)
 	}}
 	require.ErrorContains(t, target.restore(s.bucket, flags), "raise --storage.tsdb.retention.size")
 	flags.AcceptGaps, identical = true, 1
+	require.ErrorContains(t, target.restore(s.bucket, flags), "--accept-size-limit")
+	flags.AcceptSizeLimit = true
 	require.NoError(t, target.restore(s.bucket, flags))
 }

@@ -42,6 +42,7 @@ type restoreTarget struct {
 	localRetention time.Duration
 	retentionUnset bool // See imports.Limits.IsDefault.
 	sizeLimit      bool // See Result.SizeLimit.
+	sizeBytes      int64
 }
 
 // readRetention reads the local retention limits of the target cluster.
@@ -57,6 +58,7 @@ func (t *restoreTarget) readRetention(ctx context.Context) error {
 		return err
 	})
 	t.localRetention, t.retentionUnset, t.sizeLimit = limits.Local, limits.IsDefault(), limits.SizeBytes > 0
+	t.sizeBytes = limits.SizeBytes
 	t.report.plan.Retention, t.report.plan.Bucket = t.longestRetention(), t.hasBucket()
 	return err
 }

@@ -9,9 +9,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -99,6 +101,9 @@ func (u *unitRunner) finishUnit() { u.skipsInARow = 0 }
 func affectsAllUnits(err error) bool {
 	status, ok := errors.AsType[*client.StatusError](err)
 	if ok && (status.Code == http.StatusUnauthorized || status.Code == http.StatusForbidden) {
+		return true
+	}
+	if ok && strings.Contains(status.Message, imports.ErrSizeLimit.Error()) {
 		return true
 	}
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, errClusterChanged) || errors.Is(err, errWrongCluster)

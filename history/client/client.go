@@ -93,8 +93,7 @@ func (p Progress) Write(b []byte) (int, error) {
 // ImportOptions are the parameters of an import. The zero value has the defaults of the server.
 type ImportOptions struct {
 	Dedup imports.Dedup
-	// AcceptGaps lets the import succeed although it leaves out samples. See imports.Options.
-	AcceptGaps bool
+	imports.Waivers
 	// Batch is set for one batch of a larger import.
 	Batch *imports.Batch
 }
@@ -104,8 +103,10 @@ func (o ImportOptions) params() url.Values {
 	if o.Dedup != "" && o.Dedup != imports.DedupAuto {
 		params.Set("dedup", string(o.Dedup))
 	}
-	if o.AcceptGaps {
-		params.Set("accept_gaps", "true")
+	for waiver, accepted := range o.ByName() {
+		if *accepted {
+			params.Set(waiver.Param(), "true")
+		}
 	}
 	if o.Batch != nil {
 		params.Set("batch", "true")

@@ -21,7 +21,7 @@ const retentionTimeFlag = "storage.tsdb.retention.time"
 // time in a new cluster, whose leader has not recorded it yet.
 func ReadLimits(ctx context.Context, base Endpoint, h *History) (imports.Limits, error) {
 	l := imports.Limits{
-		InBucket: h.Retention.BucketRetention, OtherSeries: h.RetentionPolicy.DefaultRetention(),
+		InBucket: h.Retention.BucketRetention, Policy: h.RetentionPolicy,
 		Cutoff: h.Retention.Cutoff, Bucket: h.Retention.Bucket, Chosen: h.RetentionChosen,
 	}
 	info, err := Get[struct {

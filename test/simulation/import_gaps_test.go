@@ -220,12 +220,12 @@ func TestImportRefusesTheDefaultRetention(t *testing.T) {
 		recent := hourly(5*time.Hour, 2*time.Hour)
 		dirs := []string{w.blockOf(orders, hourly(40*day, 40*day-time.Hour)), w.blockOf(orders, recent)}
 		for _, batch := range []*imports.Batch{nil, {}} {
-			_, err := w.importByAPI(apiclient.ImportOptions{Batch: batch}, dirs...)
+			_, err := w.importByAPI(apiclient.ImportOptions{Batch: batch, AcceptGaps: true, AcceptSizeLimit: true}, dirs...)
 			require.ErrorContains(w, err, "default retention")
 			w.requireSamples(orders, nil)
 		}
 		time.Sleep(time.Minute)
-		_, err := w.importByAPI(apiclient.ImportOptions{AcceptGaps: true}, dirs...)
+		_, err := w.importByAPI(apiclient.ImportOptions{AcceptDefaultRetention: true}, dirs...)
 		require.NoError(w, err)
 		w.requireSamples(orders, recent)
 
@@ -233,7 +233,7 @@ func TestImportRefusesTheDefaultRetention(t *testing.T) {
 		w.machines[0].loadPolicy("rules: [{match: refunds, retention: 1y}]", imports.DefaultRetention)
 		w.restart(0)
 		old := hourly(40*day, 40*day-time.Hour)
-		_, err = w.importByAPI(apiclient.ImportOptions{}, w.blockOf(orders, old))
+		_, err = w.importByAPI(apiclient.ImportOptions{AcceptGaps: true}, w.blockOf(orders, old))
 		require.ErrorContains(w, err, "match no rule")
 		w.must(func(context.Context, *process) error {
 			_, err := w.importByAPI(apiclient.ImportOptions{}, w.blockOf(refunds, old))
@@ -254,7 +254,7 @@ func TestImportRefusesToMixServers(t *testing.T) {
 			require.NoError(w, os.WriteFile(filepath.Join(dir, "meta.json"), text, 0o666))
 			return dir
 		}
-		_, err := w.importByAPI(apiclient.ImportOptions{}, blockFrom("eu", orders, 0), blockFrom("us", orders, time.Minute))
+		_, err := w.importByAPI(apiclient.ImportOptions{AcceptGaps: true}, blockFrom("eu", orders, 0), blockFrom("us", orders, time.Minute))
 		require.ErrorContains(w, err, "have the same series")
 		w.requireSamples(orders, nil)
 		_, err = w.importByAPI(apiclient.ImportOptions{}, blockFrom("eu", orders, 0), blockFrom("us", refunds, time.Minute))

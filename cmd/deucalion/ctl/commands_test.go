@@ -200,7 +200,7 @@ func TestImportCommand(t *testing.T) {
 	out, code := call(dir)
 	require.Zero(t, code, out)
 	require.Contains(t, out, "warning: block X: beware\n")
-	require.Contains(t, out, "X  1970-01-01T00:00:00Z to 1970-01-01T00:00:01Z  2 series  30 samples")
+	require.Contains(t, out, "time range: 1970-01-01T00:00:00Z to 1970-01-01T00:00:01Z, in 1 block\n")
 	require.Contains(t, out, "imported at log index 9: 30 samples, of which 4 were already stored")
 	var want []string
 	for _, name := range []string{"/meta.json", "/index", "/tombstones", "/chunks/000001"} {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -26,7 +27,8 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	dedup := app.Flag("dedup", "Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples: auto (if the data proves it), always or never.").
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
-	acceptGaps := app.Flag("accept-gaps", "Import the other samples, and exit with 0, even if some conflict with stored values, exceed the default retention or the size limit, are invalid histograms, or are only in downsampled blocks.").Bool()
+	var waivers imports.Waivers
+	addWaiverFlags(app, &waivers)
 	path := app.Arg("path", "A file of samples, - for the standard input, a block, a directory of blocks, "+
 		"or the data directory of a stopped Prometheus, including its write-ahead log.").Required().String()
 	isDir := false
@@ -42,7 +44,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		return err
 	})
 	return cli.Job{App: app, Node: node, Action: "importing", ReadsStdin: true, Work: func(ctx context.Context) error {
-		set := importSet{acceptGaps: *acceptGaps}
+		set := importSet{acceptGaps: waivers.AcceptGaps, waivers: waivers, isFile: !isDir}
 		defer set.removeTempDir()
 		collect := set.convertFile
 		if isDir {
@@ -51,30 +53,17 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		if err := collect(ctx, *path, stderr); err != nil {
 			return err
 		}
-		if err := set.checkLimits(ctx, node.Endpoint, stderr); err != nil {
-			return err
+		limits, err := set.checkLimits(ctx, node.Endpoint, stderr)
+		if err != nil {
+			return askForAdmin(err)
 		}
 		report, err := set.send(ctx, node.Endpoint, imports.Dedup(*dedup), stderr)
 		if err != nil {
 			return err
 		}
-		for _, b := range report.Blocks {
-			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, timeutil.FormatMillis(b.MinTime), timeutil.FormatMillis(b.MaxTime), b.Series, b.Samples)
-		}
-		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
-		if report.Conflicts > 0 {
-			fmt.Fprintf(stdout, "kept the earlier values of %d samples that conflict with them\n", report.Conflicts)
-		}
-		if report.Deduplicated > 0 {
-			fmt.Fprintf(stdout, "left out %d of those samples as copies from a second HA replica\n", report.Deduplicated)
-		}
-		if report.Expired > 0 {
-			fmt.Fprintf(stdout, "skipped %d samples that are older than the retention\n", report.Expired)
-		}
-		err = report.CheckSizeLimit()
-		if err != nil && *acceptGaps {
-			fmt.Fprintf(stderr, "warning: %v\n", err)
-			err = nil
+		printImportReport(stdout, report, limits.Cutoff)
+		if !waivers.AcceptSizeLimit {
+			err = report.CheckSizeLimit()
 		}
 		if len(set.unreadable) > 0 {
 			err = errors.Join(err, fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...)))
@@ -83,11 +72,35 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 	}}
 }
 
+// printImportReport prints the summary of an import. cutoff is that of the cluster before the import.
+func printImportReport(w io.Writer, report *imports.Report, cutoff int64) {
+	fmt.Fprintf(w, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
+	oldest, end := int64(math.MaxInt64), int64(math.MinInt64)
+	for _, b := range report.Blocks {
+		oldest, end = min(oldest, b.MinTime), max(end, b.MaxTime)
+	}
+	fmt.Fprintf(w, "time range: %s to %s, in %s\n", timeutil.FormatMillis(oldest), timeutil.FormatMillis(end), countBlocks(len(report.Blocks)))
+	if report.Conflicts > 0 {
+		fmt.Fprintf(w, "kept the earlier values of %d samples that conflict with them\n", report.Conflicts)
+	}
+	if report.Deduplicated > 0 {
+		fmt.Fprintf(w, "left out %d of those samples as copies from a second HA replica\n", report.Deduplicated)
+	}
+	if report.Expired > 0 {
+		fmt.Fprintf(w, "skipped %d samples that are older than the retention\n", report.Expired)
+	}
+	if report.ExpectedCutoff != 0 && report.ExpectedCutoff > cutoff {
+		fmt.Fprintf(w, "the size limit now drops all samples before %s, whether imported or stored earlier\n", timeutil.FormatMillis(report.ExpectedCutoff))
+	}
+}
+
 // importSet holds the blocks that the import command sends.
 type importSet struct {
 	dirs       []string          // oldest first
+	isFile     bool              // whether the blocks are made of a file of samples
 	unreadable []error           // data that exists but cannot be read
 	tempDir    *fileutil.WorkDir // temporary directory, if any
+	waivers    imports.Waivers
 	acceptGaps bool
 }
 

@@ -13,38 +13,49 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
-// checkLimits fails if the cluster would leave out samples of the blocks. The node checks that too,
-// but it sees only one batch at a time, and only after the upload.
-func (s *importSet) checkLimits(ctx context.Context, to client.Endpoint, stderr io.Writer) error {
-	if s.acceptGaps {
-		return nil
+// checkLimits fails for the losses that are not waived, and prints the others. The node checks them
+// too, but it sees only one batch at a time, and only after the upload.
+func (s *importSet) checkLimits(ctx context.Context, to client.Endpoint, stderr io.Writer) (limits imports.Limits, _ error) {
+	var blocks []imports.Meta
+	for _, dir := range s.dirs {
+		b := imports.ReadMeta(dir)
+		b.FromFile = s.isFile
+		blocks = append(blocks, b)
 	}
-	var limits imports.Limits
-	retrier := client.Retrier{Logger: commandLogger(stderr)}
-	err := retrier.Do(ctx, func() error {
+	read := func() error {
 		target, err := client.ReadHistory(ctx, to, url.Values{"partitions": {"false"}, "start": {"0"}, "end": {"0"}})
 		if err == nil {
 			limits, err = client.ReadLimits(ctx, to, target)
 		}
 		return err
+	}
+	retrier := client.Retrier{Logger: commandLogger(stderr)}
+	if err := retrier.Do(ctx, read); err != nil {
+		return limits, err
+	}
+	losses, err := limits.Losses(ctx, blocks, time.Now())
+	accepted, refused := s.waivers.Judge(losses...)
+	if err := errors.Join(err, refused); err != nil {
+		return limits, fmt.Errorf("nothing was imported: %w", err)
+	}
+	cli.PrintWarnings(stderr, accepted)
+	if limits.CheckCutoff(blocks, time.Now()) == nil {
+		return limits, nil
+	}
+	err = retrier.Do(ctx, func() error {
+		if err := read(); err != nil {
+			return err
+		}
+		return limits.CheckCutoff(blocks, time.Now())
 	})
-	if err != nil {
-		return err
-	}
-	var blocks []imports.Meta
-	for _, dir := range s.dirs {
-		blocks = append(blocks, imports.ReadMeta(dir))
-	}
-	if err := limits.Check(blocks, time.Now()); err != nil {
-		return fmt.Errorf("nothing was imported: %w", err)
-	}
-	return nil
+	return limits, err
 }
 
 // send imports the blocks, in batches if they exceed importLimit, and prints the warnings. It returns
@@ -52,7 +63,7 @@ func (s *importSet) checkLimits(ctx context.Context, to client.Endpoint, stderr 
 func (s *importSet) send(ctx context.Context, to client.Endpoint, dedup imports.Dedup, stderr io.Writer) (*imports.Report, error) {
 	blocks := readImportBlocks(s.dirs)
 	size := sizeOfBlocks(blocks)
-	run := &importRun{to: to, dedup: dedup, acceptGaps: s.acceptGaps, stderr: stderr, retrier: client.Retrier{Logger: commandLogger(stderr)}}
+	run := &importRun{to: to, dedup: dedup, waivers: s.waivers, stderr: stderr, retrier: client.Retrier{Logger: commandLogger(stderr)}}
 	if size.Within(importLimit) {
 		return &run.total, run.send(ctx, blocks)
 	}
@@ -125,13 +136,13 @@ func hashBatches(batches [][]importBlock) string {
 
 // importRun sends the batches of one import.
 type importRun struct {
-	to         client.Endpoint
-	dedup      imports.Dedup
-	acceptGaps bool
-	isSplit    bool
-	stderr     io.Writer
-	retrier    client.Retrier
-	total      imports.Report // The sum of the finished batches, without their warnings.
+	to      client.Endpoint
+	dedup   imports.Dedup
+	waivers imports.Waivers
+	isSplit bool
+	stderr  io.Writer
+	retrier client.Retrier
+	total   imports.Report // The sum of the finished batches, without their warnings.
 }
 
 // resume takes over the result of an interrupted run, and returns the number of its batches.
@@ -201,7 +212,7 @@ func (r *importRun) request(ctx context.Context, dirs []string, size int64) (*im
 			step.End()
 		}
 	}
-	options := client.ImportOptions{Dedup: r.dedup, AcceptGaps: r.acceptGaps}
+	options := client.ImportOptions{Dedup: r.dedup, Waivers: r.waivers}
 	if r.isSplit {
 		options.Batch = &imports.Batch{SecondReplica: r.total.Deduplicated > 0}
 	}

@@ -49,7 +49,7 @@ func restoreCommand(stdout, stderr io.Writer) cli.Job {
 	app.Flag("until", "Skip samples after this time: "+pastTimeFormats+".").SetValue(&until)
 	openLongTerm := longTermFlag(app)
 	app.Flag("ignore-later-deletes", "Also restore the samples that were deleted after the backup.").BoolVar(&r.IgnoreLaterDeletes)
-	app.Flag("accept-gaps", "Restore the other samples and exit with 0, even if some are possibly missing, corrupt or in conflict with the cluster's. The summary lists them.").BoolVar(&r.AcceptGaps)
+	addWaiverFlags(app, &r.Waivers)
 	app.Flag("skip-rule-groups", "Do not restore the rule groups of the rules API.").BoolVar(&r.SkipRuleGroups)
 	app.Flag("only-rule-groups", "Restore only the rule groups of the rules API.").BoolVar(&r.OnlyRuleGroups)
 	app.Flag("skip-config", "Do not restore the pushed configuration. By default, a cluster with --config.source=cluster that has none gets that of the backup.").BoolVar(&r.SkipConfig)
@@ -85,7 +85,7 @@ func restoreCommand(stdout, stderr io.Writer) cli.Job {
 		} else {
 			printDeletedAndUncounted(stdout, result)
 		}
-		return explainDenied(explainLoginOnNode(err, node.options.ConfigFile, nodeBackupLogin))
+		return explainDenied(explainLoginOnNode(askForAdmin(err), node.options.ConfigFile, nodeBackupLogin))
 	})}
 }
 
