@@ -120,7 +120,7 @@ var groups = []group{
 		{name: "guides", packages: "test/deploy/guides", except: "TestPage.*|TestAlertsFire", programs: serverWith(), setup: imageRoot, load: 50},
 		// promtool keeps a core busy for minutes, unlike the other guides.
 		{name: "alert-rules", packages: "test/deploy/guides", only: "TestAlertsFire", programs: serverWith(), load: core},
-		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(), load: 50},
+		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(framework.VictoriaMetrics, framework.VMAgent), load: 50},
 		{
 			name: "compose", packages: "test/deploy/compose", parallel: 3, load: containerLoad,
 			programs: []framework.Program{framework.Release(framework.LastRelease)},

@@ -36,12 +36,12 @@ func TestMigrateFromVictoriaMetrics(t *testing.T) {
 	require.NoError(t, victoria.Start())
 	harness.WaitReady(t, victoria)
 
-	// The history needs several lines per series, and ends at the guide's time.
+	// The history needs several lines per series.
 	const samples, step = 25_000, 60_000
 	end := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC).UnixMilli()
 	series := prompb.TimeSeries{Labels: client.Labels("__name__", "room.temperature", "room", "Küche \"2\"")}
 	var values, timestamps []string
-	for i := range int64(samples + 1) {
+	for i := range int64(samples) {
 		at, v := end+(i+1-samples)*step, float64(i%1000)/4-20
 		text := fmt.Sprint(v)
 		switch i {
@@ -51,9 +51,7 @@ func TestMigrateFromVictoriaMetrics(t *testing.T) {
 			v, text = math.Float64frombits(value.StaleNaN), "null"
 		}
 		series.Samples = append(series.Samples, prompb.Sample{Timestamp: at, Value: v})
-		if at <= end {
-			values, timestamps = append(values, text), append(timestamps, fmt.Sprint(at))
-		}
+		values, timestamps = append(values, text), append(timestamps, fmt.Sprint(at))
 	}
 	source := victoria.Client()
 	defer source.Close()

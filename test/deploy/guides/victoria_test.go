@@ -1,0 +1,153 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package guides_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+)
+
+const (
+	victoriaAddr = "127.0.0.1:8428"
+	// A sender switches by going from the vmagent that writes only to VictoriaMetrics to the one that
+	// has the flags of the page.
+	oldAgent, switchedAgent = "127.0.0.1:8429", "127.0.0.1:8430"
+)
+
+// sentSample is a sample that a sender has written.
+type sentSample struct {
+	series   labels.Labels
+	t        int64
+	v        float64
+	switched bool // Whether the cluster has received it directly.
+}
+
+// victoriaHistory returns the samples of three senders, which switch at different times.
+func victoriaHistory(now time.Time) (all []sentSample) {
+	add := func(sender string, at time.Time, step int, switched bool) {
+		// With 15 digits, VictoriaMetrics rounds the value, but vmagent still parses it exactly.
+		sum := float64(123456789012345+step*98765432109) / 1e11
+		for series, v := range map[string]float64{
+			"request_seconds_sum": sum, "request_seconds_bucket": float64(step), "scrape_duration_seconds": 0.25, "quota": math.Inf(1),
+		} {
+			ls := labels.NewBuilder(labels.FromStrings("__name__", series, "job", "migrated", "sender", sender))
+			if series == "request_seconds_bucket" {
+				ls.Set("le", "1")
+			}
+			all = append(all, sentSample{ls.Labels(), at.UnixMilli(), v, switched})
+		}
+	}
+	for sender, hasSwitched := range map[string]func(step int) bool{
+		"early": func(step int) bool { return step >= 10 },
+		"late":  func(step int) bool { return step >= 60 },
+		// Its samples in the cluster alternate with the missing ones, as those of a second replica would.
+		"rolled back": func(step int) bool { return step >= 70 || step%4 == 3 },
+	} {
+		add(sender, now.AddDate(0, 0, -25), 0, false) // Older than the default retention.
+		for step := 1; step <= 90; step++ {
+			add(sender, now.Add(time.Duration(step-90)*20*time.Second), step, hasSwitched(step))
+		}
+	}
+	return all
+}
+
+// push sends samples in the text format to a vmagent.
+func (s *site) push(agent, text string) {
+	s.Helper()
+	file := filepath.Join(s.TempDir(), "samples.prom")
+	require.NoError(s, os.WriteFile(file, []byte(text), 0o644))
+	s.await("curl -sS "+agent+"/health", "OK")
+	s.run("curl -sS --fail --data-binary @" + file + " " + agent + "/api/v1/import/prometheus")
+}
+
+// exported returns the migrated samples of a node by their series and time.
+func (s *site) exported(node string) map[string]float64 {
+	s.Helper()
+	out := s.workstation.Must(s.T, operatorShell+`deucalion export --match='{job="migrated"}' --url=https://`+node+":9090 2>/dev/null")
+	got := map[string]float64{}
+	for line := range strings.Lines(strings.TrimSpace(out)) {
+		var row struct {
+			Metric     map[string]string
+			Values     []json.RawMessage
+			Timestamps []int64
+		}
+		require.NoError(s, json.Unmarshal([]byte(line), &row), line)
+		for i, at := range row.Timestamps {
+			v, err := strconv.ParseFloat(strings.Trim(string(row.Values[i]), `"`), 64)
+			require.NoError(s, err)
+			got[fmt.Sprint(labels.FromMap(row.Metric), at)] = v
+		}
+	}
+	return got
+}
+
+// TestPageVictoriaMetrics migrates from a real VictoriaMetrics, and compares every sample.
+func TestPageVictoriaMetrics(t *testing.T) {
+	victoria, agent := harness.Build(t, framework.VictoriaMetrics), harness.BuildVMAgent(t)
+	s := newSite(t)
+	s.run(installNodes, startNodes, pushConfig)
+	p := s.procedure("start/migrate-from-victoriametrics.md", "## Steps")
+	local := strings.NewReplacer("victoria:8428", victoriaAddr).Replace
+	start := func(name, program, addr string, flags ...string) {
+		s.run("cd operator", fmt.Sprintf("%s -httpListenAddr=%s -memory.allowedBytes=100MB %s </dev/null >~/%s.log 2>&1 &",
+			program, addr, local(strings.Join(flags, " ")), name))
+	}
+	start("victoria", victoria, victoriaAddr, "-storageDataPath=$HOME/victoria")
+	s.await("curl -sS "+victoriaAddr+"/health", "OK")
+	start("old", agent, oldAgent, "-remoteWrite.tmpDataPath=$HOME/old", "-remoteWrite.url=http://victoria:8428/api/v1/write")
+
+	s.run(addToTSDBSection("    retention: {time: 31d}\n"), pushConfig)
+	flags := regexp.MustCompile(`(?m)^ *-remoteWrite\..*$`).FindAllString(p.text, -1)
+	start("switched", agent, switchedAgent, append(flags, "-remoteWrite.tmpDataPath=$HOME/switched")...)
+
+	now := time.Now()
+	history := victoriaHistory(now)
+	texts, counts := map[bool]string{}, map[bool]int{}
+	for _, x := range history {
+		series := x.series.Get("__name__") + x.series.DropReserved(func(name string) bool { return name == "__name__" }).String()
+		texts[x.switched] += fmt.Sprintln(series, x.v, x.t)
+		counts[x.switched]++
+	}
+	latin1 := fmt.Sprintf("temperature{job=\"migrated\",room=\"K\xfcche\"} 21 %d\n", now.UnixMilli())
+	s.push(oldAgent, texts[false]+latin1)
+	s.push(switchedAgent, texts[true])
+	// This takes the place of the ten minutes that the page waits.
+	s.await("curl -sS "+victoriaAddr+"/internal/force_flush; curl -sS "+victoriaAddr+`/api/v1/export -d 'match[]={job="migrated"}' |`+
+		`grep -ao '"timestamps":.*' | tr , '\n' | wc -l`, strconv.Itoa(len(history)+1))
+	s.await(`deucalion export --match='{job="migrated"}' | jq -s 'map(.timestamps | length) | add'`, strconv.Itoa(counts[true]))
+
+	out := s.run(local(p.command("api/v1/export -H")), p.command("deucalion import")+" 2>&1")
+	require.Contains(t, out, "samples conflict", "VictoriaMetrics has rounded the values")
+	require.Contains(t, out, "temperature", "the output names the series that is left out")
+
+	for _, node := range nodeNames {
+		got := s.exported(node)
+		require.Len(t, got, len(history), node)
+		for _, x := range history {
+			key := fmt.Sprint(x.series, x.t)
+			require.Contains(t, got, key, node)
+			if x.switched || math.IsInf(x.v, 0) {
+				require.Equal(t, x.v, got[key], "%s on %s", key, node)
+			} else {
+				require.InEpsilon(t, x.v+1, got[key]+1, 1e-10, "%s on %s", key, node)
+			}
+		}
+	}
+}
