@@ -32,7 +32,11 @@ func TestDuplicateDoesNotWaiveTheDefaultRetention(t *testing.T) {
 	file := fileOfSamples(t, text.String())
 
 	const loss = "the default retention of 15d, which drops 45 of the 60 samples"
-	_, stderr, code := runCLI(t, "import", url, file, "--accept-gaps")
+	_, stderr, code := runCLI(t, "import", url, file)
+	require.NotZero(t, code)
+	require.Regexp(t, "(?s)--accept-gaps.*--accept-default-retention", stderr, "one run names both waivers")
+
+	_, stderr, code = runCLI(t, "import", url, file, "--accept-gaps")
 	require.NotZero(t, code)
 	require.Contains(t, stderr, loss)
 	require.Contains(t, stderr, "--accept-default-retention")

@@ -4,6 +4,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		return err
 	})
 	return cli.Job{App: app, Node: node, Action: "importing", ReadsStdin: true, Work: func(ctx context.Context) error {
-		set := importSet{acceptGaps: waivers.AcceptGaps, waivers: waivers, isFile: !isDir}
+		set := importSet{waivers: waivers, isFile: !isDir}
 		defer set.removeTempDir()
 		collect := set.convertFile
 		if isDir {
@@ -55,15 +56,17 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		}
 		limits, err := set.checkLimits(ctx, node.Endpoint, stderr)
 		if err != nil {
-			return askForAdmin(err)
+			return fmt.Errorf("nothing was imported: %w", err)
 		}
 		report, err := set.send(ctx, node.Endpoint, imports.Dedup(*dedup), stderr)
 		if err != nil {
 			return err
 		}
-		printImportReport(stdout, report, limits.Cutoff)
-		if !waivers.AcceptSizeLimit {
-			err = report.CheckSizeLimit()
+		printImportReport(stdout, report)
+		err = cmp.Or(report.CheckSizeLimit(), checkEviction(report, limits.Cutoff))
+		if err != nil && waivers.AcceptSizeLimit {
+			cli.PrintWarnings(stderr, []string{err.Error()})
+			err = nil
 		}
 		if len(set.unreadable) > 0 {
 			err = errors.Join(err, fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...)))
@@ -72,8 +75,17 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 	}}
 }
 
-// printImportReport prints the summary of an import. cutoff is that of the cluster before the import.
-func printImportReport(w io.Writer, report *imports.Report, cutoff int64) {
+// checkEviction fails if the size limit has raised the cutoff during an import. The node has checked
+// for room, but the cluster keeps growing, and a node of the previous release does not check.
+func checkEviction(report *imports.Report, cutoffBefore int64) error {
+	if report.ExpectedCutoff == 0 || report.ExpectedCutoff <= cutoffBefore {
+		return nil
+	}
+	return fmt.Errorf("the import is stored, but %w the cluster's earlier samples before %s; raise --storage.tsdb.retention.size",
+		imports.ErrSizeLimit, timeutil.FormatMillis(report.ExpectedCutoff))
+}
+
+func printImportReport(w io.Writer, report *imports.Report) {
 	fmt.Fprintf(w, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
 	oldest, end := int64(math.MaxInt64), int64(math.MinInt64)
 	for _, b := range report.Blocks {
@@ -89,9 +101,6 @@ func printImportReport(w io.Writer, report *imports.Report, cutoff int64) {
 	if report.Expired > 0 {
 		fmt.Fprintf(w, "skipped %d samples that are older than the retention\n", report.Expired)
 	}
-	if report.ExpectedCutoff != 0 && report.ExpectedCutoff > cutoff {
-		fmt.Fprintf(w, "the size limit now drops all samples before %s, whether imported or stored earlier\n", timeutil.FormatMillis(report.ExpectedCutoff))
-	}
 }
 
 // importSet holds the blocks that the import command sends.
@@ -101,7 +110,9 @@ type importSet struct {
 	unreadable []error           // data that exists but cannot be read
 	tempDir    *fileutil.WorkDir // temporary directory, if any
 	waivers    imports.Waivers
-	acceptGaps bool
+	// defects refuses the defective samples of the file. checkLimits returns it, together with the
+	// other losses that need a waiver.
+	defects error
 }
 
 func (s *importSet) removeTempDir() {

@@ -38,12 +38,12 @@ func (s *importSet) checkLimits(ctx context.Context, to client.Endpoint, stderr 
 	}
 	retrier := client.Retrier{Logger: commandLogger(stderr)}
 	if err := retrier.Do(ctx, read); err != nil {
-		return limits, err
+		return limits, errors.Join(s.defects, askForAdmin(err))
 	}
 	losses, err := limits.Losses(ctx, blocks, time.Now())
 	accepted, refused := s.waivers.Judge(losses...)
-	if err := errors.Join(err, refused); err != nil {
-		return limits, fmt.Errorf("nothing was imported: %w", err)
+	if err := errors.Join(s.defects, err, refused); err != nil {
+		return limits, err
 	}
 	cli.PrintWarnings(stderr, accepted)
 	if limits.CheckCutoff(blocks, time.Now()) == nil {
