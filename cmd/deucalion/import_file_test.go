@@ -89,6 +89,28 @@ func TestImportNamesAllDefectsAtOnce(t *testing.T) {
 	require.Contains(t, stderr, "all samples are defective")
 }
 
+func TestAnExportOf1970NeedsConfirmation(t *testing.T) {
+	at := "--url=" + launch(t, t.TempDir(), "--web.enable-admin-api", "--storage.tsdb.retention.time=100y").ready(t)
+	const line = `{"metric":{"__name__":"a"},"values":[1,2],"timestamps":[0,1700000000]}` + "\n"
+	_, stderr, code := runCLI(t, "import", fileWith(t, line), "--accept-gaps", at)
+	require.Equal(t, 1, code)
+	require.Contains(t, stderr, "--milliseconds")
+	mustRun(t, "import", fileWith(t, line), "--milliseconds", at)
+	require.Equal(t, line, mustRun(t, "export", "--match=a", at))
+}
+
+// One block holds the samples on both sides of the retention's end.
+func TestALongBlockHidesNoExpiredSamples(t *testing.T) {
+	at := "--url=" + launch(t, t.TempDir(), "--web.enable-admin-api").ready(t)
+	var text string
+	for day := range 17 {
+		text += fmt.Sprintf("rain 1 %d\n", time.Now().Add(-time.Duration(day)*24*time.Hour).UnixMilli())
+	}
+	_, stderr, code := runCLI(t, "import", fileWith(t, text), at)
+	require.Equal(t, 1, code)
+	require.Contains(t, stderr, "default retention")
+}
+
 func TestInterruptedImportSaysSo(t *testing.T) {
 	node := httptest.NewServer(http.NotFoundHandler())
 	defer node.Close()

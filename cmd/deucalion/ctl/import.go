@@ -30,6 +30,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		Default(string(imports.DedupAuto)).Enum(string(imports.DedupAuto), string(imports.DedupAlways), string(imports.DedupNever))
 	var waivers imports.Waivers
 	addWaiverFlags(app, &waivers)
+	milliseconds := app.Flag("milliseconds", "Take the timestamps of a text or JSON file for milliseconds even if they look like seconds, as those of early 1970 do.").Bool()
 	path := app.Arg("path", "A file of samples, - for the standard input, a block, a directory of blocks, "+
 		"or the data directory of a stopped Prometheus, including its write-ahead log.").Required().String()
 	isDir := false
@@ -45,7 +46,7 @@ func importCommand(stdout, stderr io.Writer) cli.Job {
 		return err
 	})
 	return cli.Job{App: app, Node: node, Action: "importing", ReadsStdin: true, Work: func(ctx context.Context) error {
-		set := importSet{waivers: waivers, isFile: !isDir}
+		set := importSet{milliseconds: *milliseconds, waivers: waivers, isFile: !isDir}
 		defer set.removeTempDir()
 		collect := set.convertFile
 		if isDir {
@@ -112,7 +113,8 @@ type importSet struct {
 	waivers    imports.Waivers
 	// defects refuses the defective samples of the file. checkLimits returns it, together with the
 	// other losses that need a waiver.
-	defects error
+	defects      error
+	milliseconds bool // see samplefile.Options
 }
 
 func (s *importSet) removeTempDir() {

@@ -73,7 +73,7 @@ func (s *importSet) sortFile(ctx context.Context, path string) (defects []string
 	defer sorter.Close()
 	now := time.Now()
 	options := samplefile.Options{
-		Now: now.UnixMilli(), Newest: now.Add(peers.MaxAhead).UnixMilli(),
+		Now: now.UnixMilli(), Newest: now.Add(peers.MaxAhead).UnixMilli(), Milliseconds: s.milliseconds,
 		Add:     func(series *samplefile.Series, x storage.Sample) error { return sorter.Add(ctx, series, x) },
 		Defects: &samplefile.Defects{},
 	}
