@@ -6,7 +6,9 @@
 package balancers_test
 
 import (
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -15,6 +17,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -41,6 +46,43 @@ func TestHAProxyRepeatsFailedAttempt(t *testing.T) {
 	defer cl.Close()
 	_, err := cl.Get(t.Context(), "/api/v1/query", nil)
 	require.NoError(t, err)
+}
+
+// The call stays on its node, as on a frozen one, until HAProxy marks that node as down. HAProxy 2.6
+// then retries the call. Version 3.0 refuses its stream, after which gRPC retries it.
+func TestShardRetriesCallOnFailedNode(t *testing.T) {
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	protocols.SetHTTP1(true) // For the checks.
+
+	var froze atomic.Bool
+	var servers []*local.Server
+	for range 3 {
+		node := new(fakeNodes)
+		node.serve = func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			if !froze.Swap(true) {
+				node.noQuorum.Store(true)
+				<-r.Context().Done()
+				return
+			}
+			w.Header().Set("Content-Type", "application/grpc")
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+			_, _ = w.Write(make([]byte, 5)) // An empty message.
+			_ = http.NewResponseController(w).Flush()
+		}
+		s := httptest.NewUnstartedServer(node)
+		s.Config.Protocols = &protocols
+		s.Start()
+		t.Cleanup(s.Close)
+		servers = append(servers, &local.Server{Addr: s.Listener.Addr().String()})
+	}
+	b := harness.LaunchBalancer(t, "../../../deploy/sharding/haproxy.cfg", servers)
+	awaitListening(t, b.Addr)
+	conn, err := grpc.NewClient(b.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	defer conn.Close()
+	require.NoError(t, conn.Invoke(t.Context(), "/thanos.Store/LabelNames", new(emptypb.Empty), new(emptypb.Empty)))
 }
 
 func testTwoCrashes(t *testing.T, secrets *secrets) {
