@@ -31,50 +31,58 @@ const (
 	oldAgent, switchedAgent = "127.0.0.1:8429", "127.0.0.1:8430"
 )
 
+// route says which systems have received a sample.
+type route int
+
+const (
+	toVictoria route = iota
+	toBoth
+	toCluster
+)
+
 // sentSample is a sample that a sender has written.
 type sentSample struct {
-	series   labels.Labels
-	t        int64
-	v        float64
-	switched bool // Whether the cluster has received it directly.
+	series labels.Labels
+	t      int64
+	v      float64
+	route  route
 }
 
 // victoriaHistory returns the samples of three senders, which switch at different times.
 func victoriaHistory(now time.Time) (all []sentSample) {
-	add := func(sender string, at time.Time, step int, switched bool) {
+	add := func(sender string, at time.Time, step int, to route) {
 		// With 15 digits, VictoriaMetrics rounds the value, but vmagent still parses it exactly.
 		sum := float64(123456789012345+step*98765432109) / 1e11
-		for series, v := range map[string]float64{
-			"request_seconds_sum": sum, "request_seconds_bucket": float64(step), "scrape_duration_seconds": 0.25, "quota": math.Inf(1),
-		} {
-			ls := labels.NewBuilder(labels.FromStrings("__name__", series, "job", "migrated", "sender", sender))
-			if series == "request_seconds_bucket" {
-				ls.Set("le", "1")
-			}
-			all = append(all, sentSample{ls.Labels(), at.UnixMilli(), v, switched})
+		for name, v := range map[string]float64{"request_seconds_sum": sum, "scrape_duration_seconds": 0.25, "quota": math.Inf(1)} {
+			all = append(all, sentSample{labels.FromStrings("__name__", name, "job", "migrated", "sender", sender), at.UnixMilli(), v, to})
+		}
+		if to != toCluster { // The text endpoint would change the spelling of le.
+			bucket := labels.FromStrings("__name__", "request_seconds_bucket", "job", "migrated", "sender", sender, "le", "1")
+			all = append(all, sentSample{bucket, at.UnixMilli(), float64(step), to})
 		}
 	}
-	for sender, hasSwitched := range map[string]func(step int) bool{
-		"early": func(step int) bool { return step >= 10 },
-		"late":  func(step int) bool { return step >= 60 },
-		// Its samples in the cluster alternate with the missing ones, as those of a second replica would.
-		"rolled back": func(step int) bool { return step >= 70 || step%4 == 3 },
-	} {
-		add(sender, now.AddDate(0, 0, -25), 0, false) // Older than the default retention.
+	for sender, switchStep := range map[string]int{"early": 10, "late": 60, "flaky": 70} {
+		add(sender, now.AddDate(0, 0, -25), 0, toVictoria) // Older than the default retention.
 		for step := 1; step <= 90; step++ {
-			add(sender, now.Add(time.Duration(step-90)*20*time.Second), step, hasSwitched(step))
+			to := toVictoria
+			switch {
+			case step >= switchStep:
+				to = toBoth
+			case sender == "flaky" && step%2 == 0: // The samples alternate, as those of two replicas would.
+				to = toCluster
+			}
+			add(sender, now.Add(time.Duration(step-90)*20*time.Second), step, to)
 		}
 	}
 	return all
 }
 
-// push sends samples in the text format to a vmagent.
-func (s *site) push(agent, text string) {
+// push sends samples in the text format to a vmagent or a node.
+func (s *site) push(url, text string) {
 	s.Helper()
 	file := filepath.Join(s.TempDir(), "samples.prom")
 	require.NoError(s, os.WriteFile(file, []byte(text), 0o644))
-	s.await("curl -sS "+agent+"/health", "OK")
-	s.run("curl -sS --fail --data-binary @" + file + " " + agent + "/api/v1/import/prometheus")
+	s.run("curl -sS --fail --data-binary @" + file + " " + url + "/api/v1/import/prometheus")
 }
 
 // exported returns the migrated samples of a node by their series and time.
@@ -108,9 +116,9 @@ func TestPageVictoriaMetrics(t *testing.T) {
 	start := func(name, program, addr string, flags ...string) {
 		s.run("cd operator", fmt.Sprintf("%s -httpListenAddr=%s -memory.allowedBytes=100MB %s </dev/null >~/%s.log 2>&1 &",
 			program, addr, local(strings.Join(flags, " ")), name))
+		s.await("curl -sS "+addr+"/health", "OK")
 	}
 	start("victoria", victoria, victoriaAddr, "-storageDataPath=$HOME/victoria")
-	s.await("curl -sS "+victoriaAddr+"/health", "OK")
 	start("old", agent, oldAgent, "-remoteWrite.tmpDataPath=$HOME/old", "-remoteWrite.url=http://victoria:8428/api/v1/write")
 
 	s.run(addToTSDBSection("    retention: {time: 31d}\n"), pushConfig)
@@ -119,19 +127,20 @@ func TestPageVictoriaMetrics(t *testing.T) {
 
 	now := time.Now()
 	history := victoriaHistory(now)
-	texts, counts := map[bool]string{}, map[bool]int{}
+	texts, counts := map[route]string{}, map[route]int{}
 	for _, x := range history {
 		series := x.series.Get("__name__") + x.series.DropReserved(func(name string) bool { return name == "__name__" }).String()
-		texts[x.switched] += fmt.Sprintln(series, x.v, x.t)
-		counts[x.switched]++
+		texts[x.route] += fmt.Sprintln(series, x.v, x.t)
+		counts[x.route]++
 	}
 	latin1 := fmt.Sprintf("temperature{job=\"migrated\",room=\"K\xfcche\"} 21 %d\n", now.UnixMilli())
-	s.push(oldAgent, texts[false]+latin1)
-	s.push(switchedAgent, texts[true])
+	s.push(oldAgent, texts[toVictoria]+latin1)
+	s.push(switchedAgent, texts[toBoth])
+	s.push("-K operator/curlrc https://node1:9090", texts[toCluster])
 	// This takes the place of the ten minutes that the page waits.
 	s.await("curl -sS "+victoriaAddr+"/internal/force_flush; curl -sS "+victoriaAddr+`/api/v1/export -d 'match[]={job="migrated"}' |`+
-		`grep -ao '"timestamps":.*' | tr , '\n' | wc -l`, strconv.Itoa(len(history)+1))
-	s.await(`deucalion export --match='{job="migrated"}' | jq -s 'map(.timestamps | length) | add'`, strconv.Itoa(counts[true]))
+		`grep -ao '"timestamps":.*' | tr , '\n' | wc -l`, strconv.Itoa(counts[toVictoria]+counts[toBoth]+1))
+	s.await(`deucalion export --match='{job="migrated"}' | jq -s 'map(.timestamps | length) | add'`, strconv.Itoa(counts[toBoth]+counts[toCluster]))
 
 	out := s.run(local(p.command("api/v1/export -H")), p.command("deucalion import")+" 2>&1")
 	require.Contains(t, out, "samples conflict", "VictoriaMetrics has rounded the values")
@@ -143,7 +152,7 @@ func TestPageVictoriaMetrics(t *testing.T) {
 		for _, x := range history {
 			key := fmt.Sprint(x.series, x.t)
 			require.Contains(t, got, key, node)
-			if x.switched || math.IsInf(x.v, 0) {
+			if x.route != toVictoria || math.IsInf(x.v, 0) {
 				require.Equal(t, x.v, got[key], "%s on %s", key, node)
 			} else {
 				require.InEpsilon(t, x.v+1, got[key]+1, 1e-10, "%s on %s", key, node)
