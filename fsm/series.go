@@ -61,8 +61,8 @@ func (f *FSM) cardinalityLoop(ctx context.Context) {
 }
 
 // Stats returns the cardinality statistics that Prometheus reports for its head block. They are
-// computed from the replicated series table, so nodes differ only in when they last counted. label
-// selects the label by whose values CardinalityMetricsStats counts series.
+// computed from the replicated series table, so all nodes have the same. label selects the label by
+// whose values CardinalityMetricsStats counts series.
 func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
 	start, err := f.StartTime()
 	return &tsdb.Stats{

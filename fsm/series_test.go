@@ -44,3 +44,17 @@ func TestStats(t *testing.T) {
 		require.Equal(t, got.IndexPostingStats.LabelValuePairsStats[:1], largest.IndexPostingStats.LabelValuePairsStats)
 	}
 }
+
+func TestStatsFollowADeleteAtOnce(t *testing.T) {
+	f, l := newCurrentNode(t)
+	metrics := func() []index.Stat {
+		stats, err := f.Stats(model.MetricNameLabel, 10)
+		require.NoError(t, err)
+		return stats.IndexPostingStats.CardinalityMetricsStats
+	}
+	put(t, f, l, labels.FromStrings(model.MetricNameLabel, "kept"), base, 1)
+	put(t, f, l, labels.FromStrings(model.MetricNameLabel, "large"), base, 1)
+	require.Len(t, metrics(), 2)
+	l.apply(t, deleteWhere(model.MetricNameLabel, "large"))
+	require.Equal(t, []index.Stat{{Name: "kept", Count: 1}}, metrics())
+}

@@ -16,9 +16,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// statsTTL is how long the result of Stats is cached, as in Prometheus.
-const statsTTL = 30 * time.Second
-
 // Cardinality counts the series of a Table by label. A full count takes a second per million
 // series, so the counts are updated incrementally, and Count can be called ahead of requests. The
 // zero value is ready to use. Safe for concurrent use, except for Rank.
@@ -32,8 +29,7 @@ type Cardinality struct {
 	series int
 	label  string
 	limit  int
-	at     time.Time
-	stats  *index.PostingsStats
+	stats  *index.PostingsStats // The ranking for label and limit, until the counts change.
 
 	// recent holds the label that was last counted at each position, during one call of count. It saves
 	// a lookup, because consecutive series mostly have the same names.
@@ -49,14 +45,15 @@ type namedCounts struct {
 	counts *valueCounts
 }
 
-// Stats returns the cardinality statistics of t for Prometheus's TSDB status API. See Rank. The
-// result is cached for 30 seconds.
+// Stats returns the cardinality statistics of t for Prometheus's TSDB status API. See Rank.
 func (c *Cardinality) Stats(t *Table, label string, limit int) *index.PostingsStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stats == nil || c.label != label || c.limit != limit || time.Since(c.at) > statsTTL {
-		c.count(t.share())
-		c.label, c.limit, c.at, c.stats = label, limit, time.Now(), c.Rank(label, limit)
+	c.count(t.share())
+	if c.stats == nil || c.label != label || c.limit != limit {
+		c.label = label
+		c.limit = limit
+		c.stats = c.Rank(label, limit)
 	}
 	return c.stats
 }
@@ -106,6 +103,7 @@ func (c *Cardinality) replace(old, now rowCursor) {
 
 func (c *Cardinality) add(s *Series, n int) {
 	c.series += n
+	c.stats = nil
 	position := 0
 	s.Labels.Range(func(l labels.Label) {
 		recent := &c.recent[position%len(c.recent)]
