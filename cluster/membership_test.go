@@ -153,6 +153,8 @@ func TestRemovePeerWithoutQuorum(t *testing.T) {
 		_, err := leader.Membership.RemovePeer(ctx, rest[0].ID())
 		require.ErrorIs(t, err, cluster.ErrNoLeader)
 		require.ErrorContains(t, err, "start the other nodes with their data")
+		require.ErrorContains(t, err, "a removal needs a quorum, but only 1 of 3 voters are available")
+		require.Equal(t, 1, strings.Count(err.Error(), ";"), "one cause and one remedy: %v", err)
 		require.Len(t, leader.Reporter.PollMembers(t.Context()), 3)
 	})
 }

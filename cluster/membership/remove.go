@@ -79,11 +79,9 @@ func (m *Manager) remove(ctx context.Context, req raftnode.AdminRequest) (*Remov
 		return &Removal{}, nil
 	case errors.Is(err, raftnode.ErrNoLeader):
 		q := m.peers.Quorum(m.raft.Voters(), m.id)
-		if q.Missing(id) {
-			err = fmt.Errorf("%w; the vote of node %s is needed to remove it: start it again, and remove it while it runs", err, id)
-		}
 		if q.Lost() {
-			err = fmt.Errorf("%w; %s", err, q.Warning())
+			err = fmt.Errorf("%w: a removal needs a quorum, but only %d of %d voters are available; "+
+				"start the other nodes with their data, or use deucalion recover if it is lost", raftnode.ErrNoLeader, q.Reachable, q.Voters)
 		}
 	}
 	return nil, err

@@ -135,6 +135,3 @@ func (w *QuorumWatch) warningDue(q Quorum, now time.Time) bool {
 	w.nextWarning = now.Add(missingVoterRepeat)
 	return true
 }
-
-// Missing reports whether the voter id is unavailable.
-func (q Quorum) Missing(id string) bool { return slices.Contains(q.missing, id) }
