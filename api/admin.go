@@ -49,11 +49,16 @@ type admin struct{ *API }
 // headerWarning carries the warnings of an admin call whose response has no body in Prometheus.
 const headerWarning = "X-Deucalion-Warning"
 
+// headerNote is like headerWarning, for what does not make the call incomplete. Scripts repeat a
+// cleanup until it has no warning.
+const headerNote = "X-Deucalion-Note"
+
 // adminResult is the result of an admin call.
 type adminResult struct {
 	index    uint64 // Raft index of the committed entry, even on error; 0 if there is none
 	data     any    // response data; nil for 204 No Content
 	warnings []string
+	note     string // sent in headerNote
 }
 
 // adminCall implements an admin endpoint. It returns its result, and admin.serve writes the
@@ -125,6 +130,9 @@ func respondWith(call adminCall) http.HandlerFunc {
 		res, err := call(w, r)
 		if res.index != 0 {
 			w.Header().Set(headerIndex, strconv.FormatUint(res.index, 10))
+		}
+		if res.note != "" {
+			w.Header().Set(headerNote, res.note)
 		}
 		switch {
 		case err != nil:

@@ -45,7 +45,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	defer a.backfills.Done()
 	defer a.backfilled.Release()
 	// Another node may have imported the previous slice.
-	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+	if err := a.awaitLatest(ctx); err != nil {
 		return res, err
 	}
 	groups, err := a.backfillGroups(r)

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -39,7 +40,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, fmt.Errorf("wait for other dry runs on this node: %w", err)
 	}
 	defer a.dryRuns.Done()
-	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+	if err := a.awaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
@@ -77,8 +78,27 @@ func (a admin) countDelete(ctx context.Context, d DryRunDelete, text string) (*D
 		d.Maxt = math.MaxInt64
 		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
 	}
+	// A metric that was named is no accident, even if it is the only one in a short time range.
+	if err == nil && !spares && nameMetrics(d.Selectors) {
+		d.Mint = math.MinInt64
+		d.Maxt = math.MaxInt64
+		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable())
+	}
 	result.MatchesEverything = !spares
 	return result, cmp.Or(read.Err(), err)
+}
+
+// nameMetrics reports whether each selector has the exact name of a metric.
+func nameMetrics(selectors [][]*labels.Matcher) bool {
+	isName := func(m *labels.Matcher) bool {
+		return m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual && m.Value != ""
+	}
+	for _, matchers := range selectors {
+		if !slices.ContainsFunc(matchers, isName) {
+			return false
+		}
+	}
+	return true
 }
 
 // hiddenMaxTime returns DryRunResult.HiddenMaxTime.

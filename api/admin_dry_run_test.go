@@ -64,6 +64,7 @@ func TestDryRunCounts(t *testing.T) {
 		{`match[]=a&end=1`, 0, 0, false, "matches no series"},
 		{fmt.Sprintf("match[]=a&start=%d", last-1), 1, 2, false, ""},
 		{fmt.Sprintf(`match[]={job="j"}&end=%d`, last-1), 1, 2, true, ""},
+		{fmt.Sprintf("match[]=a&end=%d", last-1), 1, 2, false, ""},
 	} {
 		r := i.dryRun(t, tc.params)
 		require.Equal(t, []any{tc.series, tc.samples, tc.everything}, []any{r.Series, r.Samples, r.MatchesEverything}, tc.params)
@@ -106,7 +107,10 @@ func TestDryRunErrors(t *testing.T) {
 		require.Equal(t, i.form(http.MethodPost, deletePath, params).text, r.text)
 	}
 	i.Set(state{ReadIndexErr: errors.New("no quorum")})
-	require.Equal(t, http.StatusServiceUnavailable, i.form(http.MethodPost, deletePath+"/preview", "match[]=a&consistency=local").code)
+	r := i.form(http.MethodPost, deletePath+"/preview", "match[]=a&consistency=local")
+	require.Equal(t, http.StatusServiceUnavailable, r.code)
+	require.Contains(t, r.text, "needs a quorum")
+	require.NotContains(t, r.text, "consistency=local", "a dry run ignores that parameter")
 }
 
 func TestGuessedDryRunParameterChangesNothing(t *testing.T) {

@@ -55,7 +55,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if err != nil {
 		return adminResult{}, badData(err)
 	}
-	if err := a.awaitConsistency(r.Context(), Linearizable, 0); err != nil {
+	if err := a.awaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}

@@ -48,14 +48,20 @@ func (a admin) snapshotPeerRoutes(mux *http.ServeMux) {
 
 // listSnapshots returns the user snapshots of all nodes. It needs no quorum.
 func (a admin) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
-	defer cancel()
-	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
-	res := adminResult{data: usersnapshot.Merge(a.cfg.FSM, copies)}
+	list, failures, err := a.allSnapshots(r.Context())
+	res := adminResult{data: list}
 	for _, failure := range failures {
 		res.warnings = append(res.warnings, "missing the snapshots of "+failure.Error())
 	}
 	return res, err
+}
+
+// allSnapshots merges the lists of the nodes that respond. See askAll for the other results.
+func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []nodeError, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
+	return usersnapshot.Merge(a.cfg.FSM, copies), failures, err
 }
 
 // deleteSnapshot deletes the user snapshot in the name parameter on all nodes.

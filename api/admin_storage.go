@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -87,7 +88,30 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 		res.warnings = append(res.warnings, fmt.Sprintf("deleted series or their selectors are still on disk: %v; "+
 			"repeat the cleanup once that is resolved", cause))
 	}
+	res.note = a.snapshotNote(ctx)
 	return res, nil
+}
+
+// snapshotNote names the user snapshots, which a cleanup leaves as they are. It returns "" if there
+// are none. Even a snapshot from after a delete has the samples, because it links whole blocks.
+func (a admin) snapshotNote(ctx context.Context) string {
+	const maxNamed = 3
+	list, _, err := a.allSnapshots(ctx)
+	if err != nil {
+		return fmt.Sprintf("cannot list the user snapshots, which may still hold the deleted samples: %v", err)
+	}
+	var names []string
+	for _, s := range list[:min(len(list), maxNamed)] {
+		names = append(names, s.Name)
+	}
+	if len(list) > maxNamed {
+		names = append(names, fmt.Sprintf("and %d more", len(list)-maxNamed))
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("user snapshots may still hold the deleted samples and their disk space (%s); "+
+		"delete those that you do not need, on the Cluster page or with deucalion snapshot delete", strings.Join(names, ", "))
 }
 
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its

@@ -212,12 +212,31 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	return nil
 }
 
+// staleError refuses a read because this node's state may be too old. Its text advises a weaker
+// consistency level.
+type staleError struct {
+	error
+	reason error // The error without the advice.
+}
+
+func (e staleError) Unwrap() error { return e.error }
+
 // refuseStale adds the remedy to the reason for which this node's state may be too old for a read.
 func (a *API) refuseStale(reason error) error {
 	if a.cfg.Status.Island() != "" {
-		return errors.New(a.islandAdvice())
+		return staleError{errors.New(a.islandAdvice()), reason}
 	}
-	return fmt.Errorf("%w; use consistency=local to read stale data", reason)
+	return staleError{fmt.Errorf("%w; use consistency=local to read stale data", reason), reason}
+}
+
+// awaitLatest is like awaitConsistency, for a request that has no choice of the level, and is always
+// linearizable.
+func (a *API) awaitLatest(ctx context.Context) error {
+	err := a.awaitConsistency(ctx, Linearizable, 0)
+	if stale, ok := errors.AsType[staleError](err); ok {
+		return fmt.Errorf("this request needs a quorum: %w", stale.reason)
+	}
+	return err
 }
 
 // awaitIndex blocks until this node has applied index. It gives up as soon as the node knows that

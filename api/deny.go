@@ -186,7 +186,7 @@ func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (k
 		return adminResult{}, fmt.Errorf("wait for other changes of the deny rules: %w", err)
 	}
 	defer a.denyChanges.Done()
-	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+	if err := a.awaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	changes, err := plan(a.cfg.FSM.DenyRules().Rules)

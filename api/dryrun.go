@@ -48,7 +48,8 @@ type DryRunResult struct {
 	// HiddenMaxTime is set if a change of the retention may hide samples in the time range. They are
 	// not counted, and none is newer than this.
 	HiddenMaxTime *int64 `json:"hidden_max_time,omitempty"`
-	// MatchesEverything reports that the time range has samples, and that none would be left.
+	// MatchesEverything reports that the time range has samples, and that none would be left. It is
+	// false if the selectors name their metrics, and the nodes have other series at other times.
 	MatchesEverything bool `json:"matches_everything"`
 	// UnstoredLabels names the external and replica labels in the selectors that make them select
 	// other series than they would in Thanos or at the sender. Stored series lack those labels.

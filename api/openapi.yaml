@@ -1002,7 +1002,7 @@
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
             responses:
-                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range. hidden_max_time is set if a change of the retention may hide uncounted samples in the range, up to that time. more_samples is true if the count has stopped at a billion samples. samples is then a lower bound, and max_time an upper bound.'}
+                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range, unless the selectors name their metrics and other series exist at other times. hidden_max_time is set if a change of the retention may hide uncounted samples in the range, up to that time. more_samples is true if the count has stopped at a billion samples. samples is then a lower bound, and max_time an upper bound.'}
                 "400": {description: delete_series would reject these parameters.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'The count needs more memory than the node has for queries, or a block is corrupt.'}

@@ -128,7 +128,7 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if err != nil {
 		return adminResult{}, badData(fmt.Errorf("invalid retention policy: %w", err))
 	}
-	if err := a.awaitConsistency(r.Context(), Linearizable, 0); err != nil {
+	if err := a.awaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
 	if !a.previewing.CompareAndSwap(false, true) {

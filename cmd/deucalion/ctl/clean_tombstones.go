@@ -55,6 +55,7 @@ func (c *tombstoneCleanup) run(ctx context.Context) error {
 	if resp.StatusCode != http.StatusNoContent {
 		return client.ResponseError(resp)
 	}
+	cli.PrintWarnings(c.stderr, resp.Header.Values("X-Deucalion-Note"))
 	warnings := resp.Header.Values("X-Deucalion-Warning")
 	if len(warnings) > 0 {
 		return fmt.Errorf("the blocks of the live nodes are clean, but the cleanup is incomplete:\n  %s", strings.Join(warnings, "\n  "))
