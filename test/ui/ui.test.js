@@ -1153,7 +1153,7 @@ test('without a quorum, the pages show the local data and say so', async () => {
     await page.locator(result).first().waitFor();
   }
   await navigate(page, 'cluster');
-  await page.getByText('0 of 3 nodes agree, and 3 are unreachable or pending.').waitFor();
+  await page.getByText("The nodes' configurations cannot be compared without a quorum.").waitFor();
   await page.getByRole('link', { name: 'Query' }).click();
   await page.locator('.cm-content').pressSequentially('app_build_i');
   await page.getByRole('option', { name: /app_build_info/ }).first().waitFor();

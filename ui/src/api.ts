@@ -104,8 +104,9 @@ const noQuorumWarning = /^Node \S+ has no quorum|^This node has reached no major
  * they are the only sign of a local answer.
  */
 function markLocal<T>(response: APIResponse<T>): APIResponse<T> {
-  const warnings = response.warnings.filter((w) => !noQuorumWarning.test(w));
-  return warnings.length < response.warnings.length ? { ...response, warnings, local: true } : response;
+  const local = response.local || response.warnings.some((w) => noQuorumWarning.test(w));
+  const saysTheSame = (w: string) => noQuorumWarning.test(w) || w.startsWith('this node is in island mode');
+  return local ? { ...response, local, warnings: response.warnings.filter((w) => !saysTheSame(w)) } : response;
 }
 
 /** Reports whether the node itself says that it cannot reach a quorum. */
@@ -152,11 +153,11 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
     const evaluated = response.headers.has('X-Deucalion-Index');
     throw new APIError(reason || unexplained, body.errorType ?? 'http', response.status, node, evaluated);
   }
-  // A response without a body has its warnings in a header.
-  const warning = response.headers.get('X-Deucalion-Warning');
+  // A response without a body has its warnings in headers.
+  const headerWarnings = ['X-Deucalion-Warning', 'X-Deucalion-Note'].flatMap((name) => response.headers.get(name) ?? []);
   return {
     data: body.data as T,
-    warnings: body.warnings ?? (warning ? [warning] : []),
+    warnings: body.warnings ?? headerWarnings,
     infos: body.infos ?? [],
     node,
   };

@@ -45,3 +45,9 @@ export function periods(nodes: ClusterNode[], now: number): Period[] {
   }
   return all;
 }
+
+/** Counts how often the leadership has passed to another node. A re-election is no change. */
+export function leaderChanges(all: Period[]): number {
+  const leaders = all.map((period) => period.leader).filter(Boolean);
+  return leaders.filter((leader, i) => i > 0 && leader !== leaders[i - 1]).length;
+}

@@ -123,17 +123,25 @@ function HealthSummary({ findings }: { findings: Finding[] }) {
   );
 }
 
+/** Says how many nodes have the configuration in effect. */
+function describeAgreement(cluster: Cluster): string {
+  const { agreed, nodes } = cluster.configuration;
+  if (agreed) return 'All nodes agree.';
+  if (!hasQuorum(cluster)) return "The nodes' configurations cannot be compared without a quorum.";
+  const count = (state: RolloutState) => nodes.filter((n) => n.state === state).length;
+  // During an outage, the first count alone would suggest that the configurations differ.
+  const unknown = (['pending', 'unreachable'] as const).filter(count).map((state) => ` ${f.plural(count(state), 'is', 'are')} ${state}.`);
+  return `${count('agrees')} of ${f.plural(nodes.length, 'node')} agree.${unknown.join('')}`;
+}
+
 /** Shows which configuration is in effect, and how many nodes have it. */
-function RolloutSummary({ cluster: { configuration: c } }: { cluster: Cluster }) {
-  const agreeing = c.nodes.filter((n) => n.state === 'agrees').length;
-  // During an outage, the count alone would suggest that the configurations differ.
-  const unknown = c.nodes.filter((n) => n.state === 'unreachable' || n.state === 'pending').length;
-  const rest = unknown ? `, and ${f.plural(unknown, 'is', 'are')} unreachable or pending` : '';
+function RolloutSummary({ cluster }: { cluster: Cluster }) {
+  const c = cluster.configuration;
   return (
     <p class="dim">
       Configuration in effect: {c.in_effect ? <span class="mono">{c.in_effect}</span> : "each node's own"}.{' '}
       {c.version ? `Pushed version ${c.version}. ` : ''}
-      {c.agreed ? 'All nodes agree.' : `${agreeing} of ${f.plural(c.nodes.length, 'node')} agree${rest}.`}
+      {describeAgreement(cluster)}
     </p>
   );
 }

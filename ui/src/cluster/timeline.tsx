@@ -6,7 +6,7 @@ import { useNow } from '../hooks';
 import { Time } from '../components';
 import { Expandable } from '../truncated';
 import type { ClusterNode } from '../types';
-import { periods } from './leadership';
+import { leaderChanges, periods } from './leadership';
 
 /** Shows the leadership history as a bar, and the latest changes as a list. until is the time of stale data. */
 export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: number }) {
@@ -15,14 +15,13 @@ export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: numbe
   if (!all.length) return null;
   const start = all[0].from;
   const span = Math.max(now - start, 1);
-  const terms = new Set(all.filter((r) => r.leader).map((r) => r.term));
   const ids = nodes.map((n) => n.id);
   return (
     <section class="card timeline">
       <header>
         <h2>Leadership history</h2>
         <span class="dim">
-          {f.plural(Math.max(terms.size - 1, 0), 'leader change')} in the last {f.age(span)}
+          {f.plural(leaderChanges(all), 'leader change')} in the last {f.age(span)}
         </span>
       </header>
       <div class="body">
@@ -38,7 +37,7 @@ export function Timeline({ nodes, until }: { nodes: ClusterNode[]; until?: numbe
             </span>
           ))}
         </div>
-        <Expandable items={all.toReversed()} limit={8} noun="changes">
+        <Expandable items={all.toReversed()} limit={8} noun="periods">
           {(shown) => (
             <ol class="elections">
               {shown.map((r, i) => (

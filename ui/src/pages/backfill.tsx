@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { useAction } from '../action';
 import { call, type APIResponse, type Params } from '../api';
 import { serverNow } from '../clock';
 import { ServedBy, type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
@@ -81,24 +82,30 @@ function describe({ rules, repair }: Report): string | Outcome {
   return { tone: 'warn', title: 'Some rules returned no samples', text: `${text} ${remedy}` };
 }
 
+const abandoned: Outcome = { tone: 'warn', title: 'Stopped', text: 'The backfill has stopped, because you have left its page. Start it again to write the rest.' };
+
 /** Runs a backfill until it ends, or until the user stops it or leaves. */
 function useBackfill() {
-  const [job, setJob] = useState<{ params: Params; total?: Report; busy?: boolean; stopped?: boolean; outcome?: Outcome }>({ params: {} });
+  const [job, setJob] = useState<{ params: Params; total?: Report; stopped?: boolean }>({ params: {} });
+  const action = useAction();
   const running = useRef<AbortController>(undefined);
   const stop = () => running.current?.abort();
-  useEffect(() => stop, []);
-  const run = async (params: Params, earlier?: Report) => {
+  useEffect(() => () => running.current?.abort(abandoned), []);
+  const backfill = async (params: Params, earlier?: Report) => {
     running.current = new AbortController();
     const { signal } = running.current;
-    const show = (total?: Report) => setJob({ params, total, busy: true });
+    const show = (total?: Report) => setJob({ params, total });
     show(earlier);
     const outcome = await outcomeOf(requestSlices(params, earlier, signal, show), describe);
-    setJob(({ total }) => ({ params, total, stopped: signal.aborted, outcome: signal.aborted ? undefined : outcome }));
+    setJob(({ total }) => ({ params, total, stopped: signal.aborted }));
+    if (signal.reason === abandoned) return abandoned;
+    return signal.aborted ? undefined : outcome;
   };
+  const run = (params: Params, earlier?: Report) => action.run('Backfilling', () => backfill(params, earlier));
   const unfinished = job.total ? !isDone(job.total) : job.stopped;
-  const resume = unfinished && !job.busy ? () => run(job.params, job.total) : undefined;
+  const resume = unfinished && !action.busy ? () => run(job.params, job.total) : undefined;
   const repeat = (start: number, end: number) => run({ ...job.params, start: start / 1000, end: end / 1000 });
-  return { ...job, run, stop, resume, repeat };
+  return { ...job, busy: action.busy, outcome: action.outcome, run, stop, resume, repeat };
 }
 
 const example = `groups:

@@ -2,11 +2,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useMemo, useState } from 'preact/hooks';
-import { call, message, type APIResponse } from '../api';
+import { call, type APIResponse } from '../api';
 import { Badge, Copy, Dialog, Empty, ExportCSV, ServedBy, Notice, RequestStatus, SegmentedControl, Table, Time } from '../components';
 import { matcher, Search, useSearch } from '../filter';
 import * as f from '../format';
 import { useData } from '../hooks';
+import { ErrorMessage } from '../message';
 import { setQuery, useRoute } from '../router';
 
 interface Metric {
@@ -126,23 +127,23 @@ function Metrics({ rows, picked, onPick }: { rows: Metric[]; picked: ReadonlySet
 
 /** A button that shows the relabeling rules for the named metrics. */
 function DropRules({ names }: { names: string[] }) {
-  const [state, setState] = useState<{ busy?: boolean; rules?: APIResponse<{ yaml: string }>; error?: string }>({});
+  const [state, setState] = useState<{ busy?: boolean; rules?: APIResponse<{ yaml: string }>; error?: unknown }>({});
   const { busy, rules, error } = state;
   const show = () => {
     setState({ busy: true });
     call<{ yaml: string }>(`${path}/drop_rules`, { 'metric[]': names }, { method: 'POST' }).then(
       (response) => setState({ rules: response }),
-      (e) => setState({ error: message(e) }),
+      (error) => setState({ error }),
     );
   };
   return (
     <>
-      <button type="button" class="btn" disabled={busy || !names.length} onClick={show}>
+      <button type="button" class="btn" disabled={!names.length} aria-disabled={busy} onClick={show}>
         Show drop rules ({f.count(names.length)} selected)
       </button>
-      {(rules || error) && (
+      {(rules || !!error) && (
         <Dialog title="Drop rules" onClose={() => setState({})}>
-          {error && <Notice tone="bad">{error}</Notice>}
+          {!!error && <Notice tone="bad"><ErrorMessage of={error} /></Notice>}
           {rules && (
             <>
               <p>Add this to each scrape job that collects these metrics. It does not drop samples that are pushed or recorded by a rule.</p>

@@ -3,9 +3,9 @@
 
 // Explains a binary operator: which series it matches, or which series make it fail.
 import { useMemo } from 'preact/hooks';
-import { message } from '../api';
 import { Notice, Series } from '../components';
 import * as f from '../format';
+import { ErrorMessage } from '../message';
 import { Expandable, isTruncated, Truncated } from '../truncated';
 import type { InstantSeries, Labels } from '../types';
 import { preview, serialize, valueType, type Binary, type Node } from './ast';
@@ -71,7 +71,7 @@ function VectorMatching({ node, time, failed }: Props) {
   const right = useOperand(node.rhs, time);
   const found = useMemo(() => left.series && right.series && match(node, left.series, right.series), [left.series, right.series]);
   const error = left.error ?? right.error;
-  if (error && !failed) return <Notice tone="bad">{message(error)}</Notice>;
+  if (error && !failed) return <Notice tone="bad"><ErrorMessage of={error} /></Notice>;
   if (!found) return null;
   return (
     <>

@@ -3,9 +3,9 @@
 
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { message } from '../api';
 import { serverNow } from '../clock';
 import * as f from '../format';
+import { ErrorMessage } from '../message';
 import { useData } from '../hooks';
 import { Empty, LocalAnswer, Notice, Loading, ServedBy, Time } from '../components';
 import { LoadError, useLazy } from '../lazy';
@@ -142,7 +142,7 @@ function Subexpression({ node, time, failed }: { node: Node; time: number; faile
   const run = useRun<{ result: InstantSeries[] }>('/query', params, [node, time]);
   return (
     <>
-      {!!run.error && !failed && <Notice tone="bad">{message(run.error)}</Notice>}
+      {!!run.error && !failed && <Notice tone="bad"><ErrorMessage of={run.error} /></Notice>}
       <About node={node} time={time} failed={failed || !!run.error} />
       {run.response && !run.loading && <LabelsOf series={run.response.data.result} />}
       {!run.loading && isTruncated(run.response) && <Truncated shown={maxSeries} noun="series">The labels of the others are not counted.</Truncated>}
