@@ -3,13 +3,14 @@
 
 // Starts a three-node cluster with data for every page of the UI: targets (one of them down),
 // exemplars, native histograms, rules and alerts. A fake Alertmanager records notifications.
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import net from 'node:net';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { setDefaultCACertificates } from 'node:tls';
 
 const root = path.join(import.meta.dirname, '../..');
 export const binary = process.env.DEUCALION_BIN || path.join(root, 'bin/deucalion');
@@ -73,12 +74,31 @@ async function serve(port, handle) {
   return s;
 }
 
+export const admin = { username: 'ann', password: 'test' };
+const adminHash = '$2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlgWj81Ay';
+
+/**
+ * Writes cert.pem and key.pem to dir, and makes this process trust that certificate. It returns the
+ * flags of a node that uses TLS, lets everybody read, and has one administrator.
+ */
+export function secureFlags(dir) {
+  const file = (name) => path.join(dir, name);
+  execFileSync('openssl', [
+    'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj', '/CN=127.0.0.1',
+    '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', file('key.pem'), '-out', file('cert.pem'),
+  ], { stdio: 'ignore' });
+  setDefaultCACertificates([readFileSync(file('cert.pem'), 'utf8')]);
+  writeFileSync(file('web.yml'), `tls_server_config: {cert_file: cert.pem, key_file: key.pem}\nbasic_auth_users: {${admin.username}: ${adminHash}}\n`);
+  writeFileSync(file('roles.yml'), `users: {${admin.username}: [admin]}\nanonymous: [read]\n`);
+  return [`--web.config.file=${file('web.yml')}`, `--web.roles.file=${file('roles.yml')}`, '--web.public-health-checks'];
+}
+
 export class Cluster {
   /**
    * Starts the cluster and waits until it is ready. prefix is the path of --web.external-url, such
-   * as "/metrics-db".
+   * as "/metrics-db". With secure, the nodes have secureFlags.
    */
-  static async start(dir, prefix) {
+  static async start(dir, prefix, { secure = false } = {}) {
     if (!existsSync(binary)) throw new Error(`${binary} is missing: run "make build", or set DEUCALION_BIN`);
     const c = new Cluster();
     const ports = await freePorts(9);
@@ -107,9 +127,11 @@ export class Cluster {
     ];
     mkdirSync(dir, { recursive: true });
     const web = ports.slice(0, 3);
+    const scheme = secure ? 'https' : 'http';
+    const accessFlags = secure ? secureFlags(dir) : [];
     writeFileSync(path.join(dir, 'rules.yml'), rules);
     writeFileSync(path.join(dir, 'objstore.yml'), `type: FILESYSTEM\nconfig: {directory: ${path.join(dir, 'bucket')}}\n`);
-    writeFileSync(path.join(dir, 'prometheus.yml'), config(web, app, broken, alertmanager, prefix));
+    writeFileSync(path.join(dir, 'prometheus.yml'), config(web, app, broken, alertmanager, prefix, secure));
     c.nodes = web.map((port, i) => {
       const name = `n${i + 1}`;
       const peers = ports.slice(3, 6).filter((_, j) => j !== i);
@@ -119,15 +141,16 @@ export class Cluster {
         `--config.file=${path.join(dir, 'prometheus.yml')}`,
         `--objstore.config-file=${path.join(dir, 'objstore.yml')}`,
         `--web.listen-address=127.0.0.1:${port}`,
-        `--web.external-url=http://127.0.0.1:${web[0]}${prefix}`,
+        `--web.external-url=${scheme}://127.0.0.1:${web[0]}${prefix}`,
         '--web.enable-admin-api',
         '--web.enable-rules-api',
         `--cluster.listen-address=127.0.0.1:${ports[3 + i]}`,
         '--cluster.bootstrap-expect=3',
         '--cluster.insecure',
+        ...accessFlags,
         ...peers.map((p) => `--cluster.peer=127.0.0.1:${p}`),
       ]);
-      node.url = `http://127.0.0.1:${port}${prefix}`;
+      node.url = `${scheme}://127.0.0.1:${port}${prefix}`;
       return node;
     });
     c.nodes.forEach((n) => n.start());
@@ -181,7 +204,7 @@ const rules = `groups:
     expr: label_replace(app_requests_total, "code", "", "", "") + on () group_left () app_requests_total
 `;
 
-const config = (web, app, broken, alertmanager, prefix) => `global: {scrape_interval: 1s, evaluation_interval: 1s, external_labels: {cluster: test}}
+const config = (web, app, broken, alertmanager, prefix, secure) => `global: {scrape_interval: 1s, evaluation_interval: 1s, external_labels: {cluster: test}}
 rule_files: [rules.yml]
 alerting:
   alertmanagers: [{static_configs: [{targets: ['127.0.0.1:${alertmanager}']}]}]
@@ -190,6 +213,7 @@ scrape_configs:
   scrape_interval: 4s # These scrapes take most of the nodes' CPU time.
   scrape_native_histograms: true
   metrics_path: ${prefix}/metrics
+${secure ? '  scheme: https\n  tls_config: {ca_file: cert.pem}' : ''}
   static_configs: [{targets: [${web.map((p) => `'127.0.0.1:${p}'`)}]}]
 - job_name: app
   static_configs: [{targets: ['127.0.0.1:${app}', '127.0.0.1:${broken}'], labels: {__meta_zone: north}}, {targets: ['dropped:1'], labels: {__meta_zone: south}}]

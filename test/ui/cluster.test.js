@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import { freePorts, Node, until } from './cluster.js';
-import { accessible, close, cluster, dir, editResponses, follower, greenElements, navigate, open, openIsolated, pages, pollNow, setUp } from './suite.js';
+import { admin, freePorts, Node, secureFlags, until } from './cluster.js';
+import { accessible, close, cluster, dir, editResponses, expose, follower, greenElements, navigate, open, openIsolated, pages, pollNow, setUp } from './suite.js';
 
 setUp();
 
@@ -78,6 +78,120 @@ test('snapshots can be created and deleted, and their list follows the cluster',
   await close(page);
 });
 
+/** Holds back the requests to an admin path until the returned function is called. */
+async function holdBack(page, path, respond = (route) => route.continue()) {
+  const { promise, resolve } = Promise.withResolvers();
+  await page.route(`**/api/v1/admin/${path}`, (route) => promise.then(() => respond(route)), { times: 1 });
+  return resolve;
+}
+
+const focused = (page) => page.evaluate(() => (document.activeElement.closest('dialog') ? 'dialog' : document.activeElement.innerText));
+
+test('an outcome appears on the page if its dialog was closed or its page was left', async () => {
+  const page = await open('cluster');
+  let release = await holdBack(page, 'cluster/digest');
+  await button(page, 'Check consistency').click();
+  await button(page, 'Run check').click();
+  await button(page, 'Close').click();
+  await page.locator('main .notice', { hasText: 'Checking consistency…' }).waitFor();
+  release();
+  await page.locator('main .notice.ok', { hasText: 'All nodes have identical data' }).waitFor();
+  await accessible(page, 'outcome');
+  await button(page, 'Dismiss').click();
+  await page.locator('main .notice').waitFor({ state: 'detached' });
+
+  await navigate(page, 'tsdb-status');
+  release = await holdBack(page, 'tsdb/clean_tombstones', (route) => route.fulfill({ status: 500, body: 'n3: disk full' }));
+  await button(page, 'Clean tombstones').click();
+  await button(page, 'Clean').click();
+  await navigate(page, 'flags');
+  release();
+  await page.getByRole('alert').filter({ hasText: /Cleaning tombstones: Operation failed.*n3: disk full/s }).waitFor();
+
+  await navigate(page, 'backfill');
+  await page.route('**/admin/rules/backfill', () => {});
+  await page.getByLabel('Rule groups').selectOption({ index: 1 });
+  await page.getByLabel('Start (').fill('1h');
+  await button(page, 'Start backfill').click();
+  await button(page, 'Stop').waitFor();
+  await navigate(page, 'flags');
+  await page.getByText('Backfilling: Stopped').waitFor();
+  await close(page);
+});
+
+test('a dialog survives a selection that ends outside, and keeps and returns the focus', async () => {
+  const page = await open('cluster');
+  const dialog = page.getByRole('dialog');
+  await button(page, 'Check consistency').press('Enter');
+  await dialog.getByText('Every node reads').hover();
+  await page.mouse.down();
+  await page.mouse.move(5, 400);
+  await page.mouse.up();
+  const release = await holdBack(page, 'cluster/digest');
+  await button(dialog, 'Run check').press('Enter');
+  await dialog.getByRole('status').waitFor();
+  assert.equal(await focused(page), 'dialog');
+  release();
+  await dialog.locator('.notice').waitFor();
+  assert.equal(await focused(page), 'dialog');
+  await button(dialog, 'Close').press('Enter');
+  await dialog.waitFor({ state: 'detached' });
+  assert.equal(await focused(page), 'Check consistency');
+
+  await page.keyboard.press('Enter');
+  await dialog.waitFor();
+  await page.mouse.click(5, 400);
+  await dialog.waitFor({ state: 'detached' });
+  await close(page);
+});
+
+test('a delete repeats its selector and range, changes all figures, and a cleanup names the snapshot', async (t) => {
+  await expose(t, ...Array.from({ length: 2000 }, (_, i) => `largest{i="${i}"} 1`));
+  cluster.moreMetrics = '';
+  await until('the metric has ended', async () => !(await cluster.api(follower, '/query?query=largest')).result.length);
+  const page = await open('tsdb-status');
+  const ranked = page.getByRole('link', { name: 'largest', exact: true });
+  await ranked.waitFor();
+  await page.getByLabel('Selectors').fill('largest');
+  await page.getByLabel('End (').fill('2100-01-02 03:04');
+  await button(page, 'Preview').click();
+  assert.match(await page.getByRole('dialog').innerText(), /Selector\s+largest\s+Start \(UTC\)\s+The oldest sample\s+End \(UTC\)\s+2100-01-02 03:04:00/);
+  await button(page, 'Delete').click();
+  await page.getByText(/^Deleted \d/).waitFor();
+  await ranked.waitFor({ state: 'detached' });
+
+  const [{ name }] = await cluster.api(follower, '/admin/tsdb/snapshots');
+  await button(page, 'Clean tombstones').click();
+  await button(page, 'Clean').click();
+  await page.locator('.notice.warn', { hasText: `snapshots may still hold the deleted samples and their disk space (${name})` }).waitFor();
+  await close(page);
+});
+
+test('a snapshot or a query that is already gone is no failure', async () => {
+  const page = await open('about:blank');
+  await editResponses(page, '/admin/tsdb/snapshots', (list) => list.splice(0, Infinity, { name: 'lost', state: 'kept', nodes: ['n1'] }));
+  const ended = { id: 'n1-5f0c2a9be3d14c07', node: 'n1', kind: 'instant', query: 'up', state: 'running', age_seconds: 1, memory_bytes: 1, caller: {} };
+  await editResponses(page, '/status/active_queries', (list) => list.splice(0, Infinity, ended));
+  for (const [where, name, confirmation] of [['cluster', 'Delete', 'Delete'], ['queries', 'Cancel', 'Cancel query']]) {
+    await page.goto(`${follower.url}/${where}`);
+    await button(page, name).click();
+    const dialog = page.getByRole('dialog');
+    await button(dialog, confirmation).click();
+    assert.match(await dialog.locator('.notice:not(.bad)').innerText(), /^Already gone/);
+    assert.deepEqual(await dialog.getByRole('button').allInnerTexts(), ['Close']);
+  }
+  await close(page);
+});
+
+test('a re-election of the same node is no leader change', async () => {
+  const page = await open('about:blank');
+  const elections = ['n1', '', 'n1', 'n2'].map((leader, i) => ({ leader, term: i + 1, time: new Date(Date.now() - (9 - i) * 60_000).toISOString() }));
+  await editResponses(page, '/cluster', ({ nodes }) => nodes.forEach((n) => (n.elections = elections)));
+  await page.goto(`${follower.url}/cluster`);
+  assert.match(await page.locator('.timeline header').innerText(), /\b1 leader change in/);
+  await close(page);
+});
+
 test('differing data is a failure, and a lost response is no result', async () => {
   const page = await open('cluster');
   assert.match(await act(page, 'Check consistency', 'Run check'), /^notice ok: All nodes have identical data/);
@@ -113,18 +227,15 @@ test('the configuration page follows reloads, and says whether its text is in ef
 
 test('a role sees only the actions that it may take', async (t) => {
   const [web, nodes] = await freePorts(2);
-  const file = (name, text) => (writeFileSync(path.join(dir, name), text), path.join(dir, name));
-  const hash = '$2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlgWj81Ay'; // Of the password "test".
   const node = new Node('roles', dir, [
     `--storage.tsdb.path=${path.join(dir, 'roles')}`, `--web.listen-address=127.0.0.1:${web}`, `--cluster.listen-address=127.0.0.1:${nodes}`,
-    `--web.config.file=${file('web.yml', `basic_auth_users: {ann: ${hash}}\n`)}`, '--web.enable-admin-api',
-    `--web.roles.file=${file('roles.yml', 'users: {ann: [admin]}\nanonymous: [read]\n')}`,
+    '--web.enable-admin-api', ...secureFlags(dir),
   ]);
   node.start();
   t.after(() => node.kill());
-  await until('the node is ready', async () => (await fetch(`http://127.0.0.1:${web}/-/ready`)).ok);
+  await until('the node is ready', async () => (await fetch(`https://127.0.0.1:${web}/-/ready`)).ok);
   // The browser sends the password only after a challenge.
-  const page = await openIsolated(`http://127.0.0.1:${web}/query`, { httpCredentials: { username: 'ann', password: 'test' } });
+  const page = await openIsolated(`https://127.0.0.1:${web}/query`, { ignoreHTTPSErrors: true, httpCredentials: admin });
   for (const where of ['tsdb-status', 'backfill', 'cluster']) {
     await navigate(page, where);
     await page.getByText('Requires the role admin.').first().waitFor();
@@ -153,7 +264,13 @@ test('with a node down, no action ends in green, and a node that has returned is
   await page.getByRole('region', { name: 'Clean tombstones' }).locator('.notice.warn', { hasText: 'still on disk' }).waitFor();
 
   await navigate(page, 'cluster');
+  await page.getByText('2 of 3 nodes agree. 1 is unreachable.').waitFor();
   await button(page, 'Remove node').click();
+  await page.getByRole('dialog').getByText('Two voters will remain, and they tolerate no failure').waitFor();
+  await editResponses(page, '/cluster', (data) => (data.reachable_voters = 1));
+  await page.getByRole('dialog').getByText('This needs a quorum').waitFor();
+  assert.ok(await button(page, `Remove ${down.name}`).isDisabled());
+  await page.unrouteAll({ behavior: 'wait' });
   down.start();
   await healthy(page);
   await button(page, `Remove ${down.name}`).click();

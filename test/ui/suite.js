@@ -72,12 +72,13 @@ export async function type(page, text) {
 
 /**
  * Starts a cluster and a browser for the tests of a file, and then calls prepare. A test fails if
- * a page has thrown an error or contacted another host, or if the binary lacks the UI.
+ * a page has thrown an error or contacted another host, or if the binary lacks the UI. options are
+ * those of Cluster.start.
  */
-export function setUp(prepare) {
+export function setUp(prepare, options) {
   before(async () => {
     dir = mkdtempSync(path.join(os.tmpdir(), 'deucalion-ui-'));
-    cluster = await Cluster.start(dir, prefix);
+    cluster = await Cluster.start(dir, prefix, options);
     browser = await Browser.launch();
     const html = await (await fetch(`${cluster.nodes[0].url}/query`)).text();
     assert.match(html, /name="deucalion-ui" content="built"/, 'The binary was built without the web UI. Run "npm ci && npm run build" in ui/, then build it again.');
