@@ -109,7 +109,6 @@ export function App() {
       <main id="main" class="page" tabIndex={-1}>
         <DetachedActions />
         <ConnectionError />
-        <PageNotices />
         <ClockWarning />
         {path !== 'deny-rules' && <DenyNotice />}
         {group && group.pages.length > 1 && (
@@ -121,6 +120,7 @@ export function App() {
             ))}
           </nav>
         )}
+        <PageNotices />
         <ErrorBoundary key={path}>
           {page ? <Lazy key={path} load={page.load} /> : <Empty title="Page not found" />}
         </ErrorBoundary>

@@ -165,15 +165,20 @@ export function AccessDenied({ error }: { error: unknown }) {
   );
 }
 
-/** Shows the server's warnings, each once per page. */
-export function Warnings({ of }: { of?: string[] }) {
-  return of?.map((text) => (
-    <PageNotice key={text} id={summarize(text)}>
-      <Notice tone="warn">
-        <Message text={text} />
-      </Notice>
-    </PageNotice>
-  ));
+/** Shows the server's warnings, each once per page. Several causes of one effect share a notice. */
+export function Warnings({ of = [] }: { of?: string[] }) {
+  const effectOf = (text: string) => text.split(', because ')[0];
+  return [...new Set(of.map(effectOf))].map((effect) => {
+    const causes = of.filter((text) => effectOf(text) === effect);
+    const summary = summarize(causes.length > 1 ? effect : causes[0]);
+    return (
+      <PageNotice key={effect} id={summary}>
+        <Notice tone="warn">
+          <Message text={causes.join('\n')} summary={summary} />
+        </Notice>
+      </PageNotice>
+    );
+  });
 }
 
 /** Says, once per page, that a response came from a node without a quorum. */

@@ -2,8 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Action } from '../action';
-import { Badge, Empty, RequestStatus, Table, type Tone } from '../components';
+import { Badge, Empty, Notice, RequestStatus, Table, type Tone } from '../components';
 import type { Loaded } from '../hooks';
+import { Message } from '../message';
 import { AdminRequirement, useAdmin } from '../role';
 import { deleteSnapshot } from './actions';
 
@@ -37,7 +38,13 @@ export function Snapshots({ list, onAction }: { list: Loaded<Snapshot[]>; onActi
         <AdminRequirement />
         {!!list.data?.length && <span class="dim">They keep disk space in use until you delete them.</span>}
       </header>
-      <RequestStatus of={list} subject="snapshots" />
+      {/* At the top of the page, these warnings would displace the health of the cluster. */}
+      <RequestStatus of={{ ...list, warnings: [] }} subject="snapshots" />
+      {!!list.warnings?.length && (
+        <Notice tone="warn">
+          <Message text={list.warnings.join('\n')} summary="The snapshots of nodes that do not respond are not listed." />
+        </Notice>
+      )}
       {list.data?.length === 0 && <Empty title="No snapshots" />}
       {!!list.data?.length && (
         <Table
