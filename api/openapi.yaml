@@ -1301,17 +1301,19 @@
                 - {name: dedup, in: query, required: false, schema: {type: string, enum: [auto, always, never], default: auto}, description: 'Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples. auto requires proof of that.'}
                 - {name: batch, in: query, required: false, schema: {type: boolean}, description: 'Whether the archive is one part of a larger import. It then succeeds even if all its blocks are skipped.'}
                 - {name: second_replica, in: query, required: false, schema: {type: boolean}, description: 'With batch, whether an earlier part was deduplicated as a second HA replica.'}
-                - {name: verified, in: query, required: false, schema: {type: boolean}, description: 'With batch, whether the caller applies the retention and compares the result with its samples, as deucalion restore does. Without accept_gaps, the node then refuses only samples that contradict the stored ones.'}
-                - {name: accept_gaps, in: query, required: false, schema: {type: boolean}, description: 'Whether to import the other samples if some conflict with stored values, exceed the default retention or the size limit, are invalid histograms, or are only in downsampled blocks.'}
+                - {name: verified, in: query, required: false, schema: {type: boolean}, description: 'With batch, whether the caller applies the retention and compares the result with its samples, as deucalion restore does. The node then does not check the default retention.'}
+                - {name: accept_gaps, in: query, required: false, schema: {type: boolean}, description: 'Whether to import the other samples if some conflict with stored values, are invalid histograms, or are only in downsampled blocks.'}
+                - {name: accept_default_retention, in: query, required: false, schema: {type: boolean}, description: 'Whether to import the other samples if some are older than 15 days, and the cluster has no retention set.'}
+                - {name: accept_size_limit, in: query, required: false, schema: {type: boolean}, description: 'Whether to import the blocks although the size limit then drops the oldest samples, imported or stored.'}
             requestBody:
                 required: true
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit has dropped or is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica. data.conflicts counts the samples that were ignored although their value differs from the earlier one. data.invalid counts the histograms that were left out because a write would reject them."}
-                "400": {description: 'The archive or one of its blocks is invalid, there are too many blocks, or samples would be left out without accept_gaps. Nothing was imported.'}
-                "422": {description: 'The blocks were imported, but the size limit drops some of their samples.'}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings describes them. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit has dropped or is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica. data.conflicts counts the samples that were ignored although their value differs from the earlier one. data.invalid counts the histograms that were left out because a write would reject them."}
+                "400": {description: 'The archive or one of its blocks is invalid, there are too many blocks, or samples would be lost without one of the accept parameters, which the error names. Nothing was imported.'}
+                "422": {description: 'The blocks were imported, but the cluster has grown meanwhile, so the size limit drops some of their samples.'}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/snapshots:
         get:
