@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 // denyTimeout limits a change of the deny rules, including the wait for all nodes.
@@ -35,6 +36,9 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	if len(rules.Rules) == 0 {
 		return nil
 	}
+	if kind == cardinalityRoute && a.isOperator(r) {
+		text = "" // Operators examine an offender with it. Other users could list its series.
+	}
 	rule := rules.MatchQuery(kind, text, web.SenderOf(r).Dashboard)
 	if rule == nil {
 		return nil
@@ -42,18 +46,17 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	return apiError{error: rule.Refuse(), code: http.StatusUnprocessableEntity, typ: "denied"}
 }
 
-// listDenyRules serves /status/deny_rules. Every reader may learn why samples are missing, but only
-// administrators see other users' names.
-func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
-	rules, isAdmin := []deny.Rule{}, a.callerAccess(r).AdminRole
-	for _, active := range a.cfg.FSM.DenyRules().Rules {
-		rule := active.Rule
-		if !isAdmin {
-			rule.AddedBy = ""
-		}
-		rules = append(rules, rule)
-	}
-	respond(w, rules)
+// isOperator reports whether the caller is trusted with other users' queries; see queryLists.restrict.
+func (a *API) isOperator(r *http.Request) bool {
+	access := a.callerAccess(r)
+	return access.AdminRole && (access.AdminAPI || a.cfg.Access.Policy != nil)
+}
+
+// AddedDenyRule is the data of /admin/deny_rules/add.
+type AddedDenyRule struct {
+	deny.Rule
+	// Matches is nil if the rule drops samples.
+	Matches *RecentMatches `json:"matches,omitempty"`
 }
 
 // addDenyRule adds a rule. It replaces a rule with the same target, so that a retry is harmless.
@@ -65,15 +68,54 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 	if err := a.cluster.Node.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
 		return adminResult{}, err
 	}
-	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (kv.Changes, error) {
-		return a.planDenyRule(rule, current, r.FormValue("allow_all") == "true")
+	var recent []querystats.Total
+	var warnings []string
+	if rule.Selector == "" {
+		recent, warnings = queryLists(a).recentQueries(r.Context())
+	}
+	var plan denyPlan
+	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (_ kv.Changes, err error) {
+		rule.Target, err = a.denyEvidence(recent, current).Resolve(rule.Target)
+		if err != nil {
+			return kv.Changes{}, badData(err)
+		}
+		plan, err = a.planDenyRule(rule, current)
+		if err == nil && r.FormValue("allow_all") != "true" {
+			err = a.doubtDenyRule(rule, plan.compiled)
+		}
+		return plan.changes, err
 	})
 	if res.index != 0 {
-		a.logger.Info("Added deny rule", "id", rule.ID, "selector", rule.Selector, "pattern", rule.Pattern,
-			"dashboard", rule.Dashboard, "expires", rule.Expires, "reason", rule.Reason, "by", rule.AddedBy)
+		a.logger.Info("Added deny rule", "id", rule.ID, "selector", rule.Selector, "query", querystats.Shorten(rule.Query),
+			"pattern", rule.Pattern, "dashboard", rule.Dashboard, "expires", rule.Expires, "reason", rule.Reason, "by", rule.AddedBy)
 	}
-	res.data = rule
-	return res, err
+	if err != nil {
+		return res, err
+	}
+	added := AddedDenyRule{Rule: rule}
+	if rule.Selector == "" {
+		added.Matches = matchRecent(plan.compiled, recent)
+	}
+	res.data = added
+	res.warnings = append(res.warnings, warnings...)
+	return res, nil
+}
+
+func (a admin) denyEvidence(recent []querystats.Total, current []*deny.Active) deny.Evidence {
+	e := deny.Evidence{Parse: func(text string) error {
+		if err := query.CheckExpansion(text); err != nil {
+			return err
+		}
+		_, err := a.cfg.Parser.ParseExpr(text)
+		return err
+	}}
+	for _, q := range recent {
+		e.Seen = append(e.Seen, q.Query)
+	}
+	for _, rule := range current {
+		e.Seen = append(e.Seen, rule.Query)
+	}
+	return e
 }
 
 func parseDenyRule(r *http.Request) (deny.Rule, error) {
@@ -95,45 +137,66 @@ func parseDenyRule(r *http.Request) (deny.Rule, error) {
 	}
 	caller, now := web.SenderOf(r), time.Now().UTC().Truncate(time.Millisecond)
 	rule := deny.Rule{
-		ID:     strings.ToLower(rand.Text()[:8]),
-		Target: deny.Target{Selector: r.FormValue("selector"), Pattern: r.FormValue("pattern"), Dashboard: r.FormValue("dashboard")},
+		ID: strings.ToLower(rand.Text()[:8]),
+		Target: deny.Target{
+			Selector: r.FormValue("selector"), Query: r.FormValue("query"), Pattern: r.FormValue("pattern"), Dashboard: r.FormValue("dashboard"),
+		},
 		Reason: r.FormValue("reason"), AddedBy: cmp.Or(caller.User, caller.ForwardedFor, caller.RemoteAddr),
 		Added: now, Expires: now.Add(lifetime),
 	}
 	return rule, rule.Check()
 }
 
+// denyPlan is the addition of a rule.
+type denyPlan struct {
+	changes  kv.Changes
+	compiled deny.Compiled
+}
+
 // planDenyRule returns the changes that add rule to the current rules.
-func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active, confirmed bool) (c kv.Changes, _ error) {
-	c = deny.Expired(a.cfg.FSM, rule.Added)
-	targets := []deny.Target{rule.Target}
+func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active) (plan denyPlan, err error) {
+	plan.changes = deny.Expired(a.cfg.FSM, rule.Added)
+	rules := []deny.Rule{rule}
 	for _, other := range current {
-		if other.Target == rule.Target {
-			deny.Stored.Delete(&c, other.ID)
+		if other.HasTarget(rule.Target) {
+			deny.Stored.Delete(&plan.changes, other.ID)
 		} else {
-			targets = append(targets, other.Target)
+			rules = append(rules, other.Rule)
 		}
 	}
-	if len(targets) > deny.MaxRules {
-		return c, badData(fmt.Errorf("there are already %d deny rules, which is the limit; remove one first", deny.MaxRules))
+	if err := checkDenyLimits(rules); err != nil {
+		return plan, badData(err)
+	}
+	plan.compiled, err = rule.Compile()
+	if err != nil {
+		return plan, badData(fmt.Errorf("invalid deny rule: %w", err))
+	}
+	deny.Stored.Set(&plan.changes, rule.ID, rule)
+	return plan, nil
+}
+
+// checkDenyLimits returns an error if the rules are too many, or too large to compile.
+func checkDenyLimits(rules []deny.Rule) error {
+	if len(rules) > deny.MaxRules {
+		return fmt.Errorf("there are already %d deny rules, which is the limit; remove one first", deny.MaxRules)
 	}
 	var expansion query.Expansion
-	for _, t := range targets {
-		expansion.AddQuery(t.Selector)
-		expansion.AddPattern(t.Pattern)
+	queryBytes := 0
+	for _, rule := range rules {
+		expansion.AddQuery(rule.Selector)
+		expansion.AddPattern(rule.Pattern)
+		if rule.Query != "" {
+			expression, _ := rule.Expression() // Compile reports the error.
+			queryBytes += len(expression)
+		}
+	}
+	if queryBytes > query.MaxRegexpLength() {
+		return errors.New("the denied queries are together too long for the memory of this node; remove a rule, or use --pattern or --dashboard")
 	}
 	if err := expansion.Check(); err != nil {
-		return c, badData(fmt.Errorf("the deny rules together: %w", err))
+		return fmt.Errorf("the deny rules together: %w", err)
 	}
-	compiled, err := rule.Compile()
-	if err != nil {
-		return c, badData(fmt.Errorf("invalid deny rule: %w", err))
-	}
-	deny.Stored.Set(&c, rule.ID, rule)
-	if confirmed {
-		return c, nil
-	}
-	return c, a.doubtDenyRule(rule, compiled)
+	return nil
 }
 
 // doubtDenyRule returns an error if a rule is likely to deny more or less than the user intends.

@@ -40,6 +40,7 @@ func (a fanout) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
 	admin(a).snapshotPeerRoutes(mux)
+	mux.HandleFunc("GET /api/v1"+denyCountsPath, a.ownDenyCounts)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targetRoutes {
 		mux.Handle("GET /api/v1"+path, a.ownTargets())

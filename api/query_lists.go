@@ -41,6 +41,9 @@ func (a queryLists) peerRoutes(mux *http.ServeMux) {
 		period, _, _ := rankingParams(r) // The sender has validated them.
 		respond(w, recorder.Totals(period))
 	})
+	mux.HandleFunc("GET /api/v1"+longQueriesPath, func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, recorder.LongQueries())
+	})
 	mux.HandleFunc("POST /api/v1/admin/queries/cancel", func(w http.ResponseWriter, r *http.Request) {
 		query, found := recorder.Cancel(r.FormValue("id"))
 		if !found {

@@ -25,6 +25,7 @@ import (
 var cardinalityParams = []string{"match[]", "start", "end", "date", "focusLabel", "topN", "sortBy"}
 
 const (
+	cardinalityRoute        = "/api/v1/status/tsdb"
 	defaultCardinalityRange = time.Hour
 	// The limits are the same as in Prometheus.
 	defaultCardinalityLimit, maxCardinalityLimit = 10, 10000
@@ -32,7 +33,7 @@ const (
 
 // withCardinality passes a request to plain unless it has any of cardinalityParams.
 func (a *API) withCardinality(plain http.HandlerFunc) http.HandlerFunc {
-	own := a.withCORSAndCompression(a.read("/api/v1/status/tsdb", a.cardinality))
+	own := a.withCORSAndCompression(a.read(cardinalityRoute, a.cardinality))
 	return func(w http.ResponseWriter, r *http.Request) {
 		if slices.ContainsFunc(cardinalityParams, form(r).Has) {
 			own(w, r)

@@ -121,11 +121,9 @@ func (q *queryPath) recordRule(ctx context.Context, text string, read querystats
 func cancelDeniedQueries(ctx context.Context, f *fsm.FSM, stats *querystats.Recorder) {
 	for {
 		changed := f.Changed(deny.Stored.Prefix())
-		for _, q := range stats.Active().Queries {
-			if q.Kind != querylimit.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil {
-				stats.Cancel(q.ID)
-			}
-		}
+		stats.CancelMatching(func(q querystats.Request) bool {
+			return q.Kind != querylimit.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil
+		})
 		select {
 		case <-ctx.Done():
 			return

@@ -121,6 +121,6 @@ func (l *List) Collect(ch chan<- prometheus.Metric) {
 		if a.Selector != "" {
 			desc = deniedSamples
 		}
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(a.denied.Load()), a.ID)
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(a.Denied()), a.ID)
 	}
 }

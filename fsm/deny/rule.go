@@ -10,6 +10,7 @@
 package deny
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (
@@ -36,14 +38,15 @@ const (
 )
 
 // Stored holds the rules by their IDs.
-var Stored = kv.BindJSONMap[Rule](kv.DenyRules)
+var Stored = kv.BindMap(kv.DenyRules, kv.Codec[Rule]{Encode: encodeRule, Decode: decodeRule})
 
 // Target is the subject of a rule. Exactly one field is set.
 type Target struct {
 	// Selector matches the series whose samples are dropped.
 	Selector string `json:"selector"`
-	// Pattern is a regular expression that matches any part of the text of a refused query, or that
-	// part itself.
+	// Query is a query that is refused in every layout.
+	Query string `json:"query"`
+	// Pattern is a regular expression that matches any part of the text of a refused query.
 	Pattern string `json:"pattern"`
 	// Dashboard is the UID of the Grafana dashboard whose queries are refused.
 	Dashboard string `json:"dashboard"`
@@ -57,61 +60,72 @@ type Rule struct {
 	AddedBy string    `json:"added_by"`
 	Added   time.Time `json:"added"`
 	Expires time.Time `json:"expires"`
+
+	migrated string // Replaces Pattern as the expression, if an earlier release has stored the rule.
 }
 
 // Check returns an error if a text of the rule is too long, or the rule does not have one target.
 func (r *Rule) Check() error {
+	if len(r.Query) > querystats.MaxWholeBytes || !utf8.ValidString(r.Query) {
+		return fmt.Errorf("the query must be valid UTF-8 of at most %d KiB; use --pattern for a longer one", querystats.MaxWholeBytes>>10)
+	}
 	for _, text := range []string{r.Selector, r.Pattern, r.Dashboard, r.Reason} {
 		if len(text) > maxTextBytes || !utf8.ValidString(text) {
-			return fmt.Errorf("%.40q must be valid UTF-8 of at most %d bytes", text, maxTextBytes)
+			return fmt.Errorf("%.40q must be valid UTF-8 of at most %d bytes; only --query takes a longer text", text, maxTextBytes)
 		}
 	}
-	targets := slices.DeleteFunc([]string{r.Selector, r.Pattern, r.Dashboard}, func(s string) bool { return s == "" })
+	targets := slices.DeleteFunc([]string{r.Selector, r.Query, r.Pattern, r.Dashboard}, func(s string) bool { return s == "" })
 	if len(targets) != 1 {
-		return errors.New("provide exactly one of a selector, a pattern and a dashboard")
+		return errors.New("provide exactly one of a selector, a query, a pattern and a dashboard")
 	}
 	return nil
 }
 
-// Compiled is a Target that is ready for matching.
+// Compiled is a Rule that is ready for matching.
 type Compiled struct {
-	Matchers []*labels.Matcher // Nil unless the target is a selector.
-	pattern  *regexp.Regexp
+	Matchers  []*labels.Matcher // Nil unless the target is a selector.
+	pattern   *regexp.Regexp
+	dashboard string
 }
 
-// Compile parses the selector or the pattern.
-func (t Target) Compile() (c Compiled, err error) {
-	switch {
-	case t.Selector != "":
-		c.Matchers, err = parser.NewParser(parser.Options{}).ParseMetricSelector(t.Selector)
+// Expression returns the regular expression that matches the text of the refused queries. It is
+// empty for a selector and a dashboard.
+func (r *Rule) Expression() (string, error) {
+	if r.Query != "" {
+		return queryExpression(r.Query)
+	}
+	return cmp.Or(r.migrated, r.Pattern), nil
+}
+
+// Compile prepares the rule for matching.
+func (r *Rule) Compile() (c Compiled, err error) {
+	if r.Selector != "" {
+		c.Matchers, err = parser.NewParser(parser.Options{}).ParseMetricSelector(r.Selector)
 		if err == nil && len(c.Matchers) == 0 {
 			err = errors.New("the selector has no matcher")
 		}
-	case t.Pattern != "":
-		c.pattern, err = compilePattern(t.Pattern)
+		return c, err
+	}
+	c.dashboard = r.Dashboard
+	expression, err := r.Expression()
+	if expression != "" {
+		c.pattern, err = regexp.Compile("(?s)" + expression) // Queries often span several lines.
 	}
 	return c, err
 }
 
-var anyQuery = parser.NewParser(parser.Options{
-	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true, EnableUnquotedUTF8Names: true,
-})
-
-func compilePattern(pattern string) (*regexp.Regexp, error) {
-	literal := regexp.QuoteMeta(pattern)
-	_, notPromQL := anyQuery.ParseExpr(pattern)
-	_, notRegexp := regexp.Compile(pattern)
-	// In PromQL, a "|" is part of a string. As an alternation, it would split up{job=~"a|b"} into two
-	// halves, each of which matches other people's queries.
-	onlyText := notPromQL == nil && (notRegexp != nil || strings.Contains(pattern, "|"))
-	switch {
-	case onlyText:
-		return regexp.Compile(literal)
-	case notRegexp != nil:
-		return nil, notRegexp
+// MatchesQuery reports whether the rule refuses a client's read. The arguments are those that package
+// querystats lists.
+//
+// Patterns and queries spare the reads that copy data, because backups and other servers would get
+// gaps.
+func (c Compiled) MatchesQuery(kind, text, dashboard string) bool {
+	if c.pattern == nil {
+		return dashboard != "" && c.dashboard == dashboard
 	}
-	// Queries often span several lines. A pasted query would not match itself as a regular expression.
-	return regexp.Compile("(?s)" + literal + "|" + pattern)
+	copiesData := kind == "/api/v1/read" || kind == "/api/v1/query_exemplars" || kind == "/federate" ||
+		strings.HasPrefix(kind, "/thanos.Store/")
+	return text != "" && !copiesData && c.pattern.MatchString(text)
 }
 
 // IsUnspecific reports whether the target matches series or queries that it does not name, as

@@ -5,7 +5,6 @@ package deny
 
 import (
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +22,17 @@ type Active struct {
 
 // Count records that the rule has denied n samples or queries.
 func (a *Active) Count(n int) { a.denied.Add(uint64(n)) }
+
+// Denied returns the number of samples or queries that the rule has denied on this node.
+func (a *Active) Denied() uint64 { return a.denied.Load() }
+
+// HasTarget reports whether t is the rule's target, or its query in another layout.
+func (a *Active) HasTarget(t Target) bool {
+	if a.Query != "" && t.Query != "" {
+		return a.compiled.pattern.MatchString(t.Query)
+	}
+	return a.Target == t
+}
 
 // Refuse counts a query, and returns the error for its client.
 func (a *Active) Refuse() error {
@@ -63,17 +73,10 @@ func (s *Set) isCurrent() bool {
 // MatchSeries returns the index in ForSamples of the first rule that matches a series, or -1.
 func (s *Set) MatchSeries(ls labels.Labels) int { return s.selectors.First(ls) }
 
-// MatchQuery returns the first rule that refuses a client's read, or nil. The arguments are those
-// that package querystats lists.
-//
-// Patterns spare the reads that copy data, because backups and other servers would get gaps.
+// MatchQuery returns the first rule that refuses a client's read, or nil. See Compiled.MatchesQuery.
 func (s *Set) MatchQuery(kind, text, dashboard string) *Active {
-	copiesData := kind == "/api/v1/read" || kind == "/api/v1/query_exemplars" || kind == "/federate" ||
-		strings.HasPrefix(kind, "/thanos.Store/")
 	for _, a := range s.Rules {
-		byDashboard := dashboard != "" && a.Dashboard == dashboard
-		triesPattern := a.compiled.pattern != nil && text != "" && !copiesData
-		if byDashboard || triesPattern && a.compiled.pattern.MatchString(text) {
+		if a.compiled.MatchesQuery(kind, text, dashboard) {
 			return a
 		}
 	}

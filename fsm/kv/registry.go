@@ -156,8 +156,9 @@ var ScrapeMembers = newJSONKey("scraper/members")
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")
 
-// DenyRules holds the rules (deny.Rule) that drop samples or refuse queries, by their IDs.
-var DenyRules = newJSONMap("deny/")
+// DenyRules holds the rules (deny.Rule) that drop samples or refuse queries, by their IDs. The
+// values are JSON.
+var DenyRules = newMap("deny/", ownerEncoded)
 
 // AgreedConfig holds the hashes of the agreed configuration. The ID is a rollout.Section, a slash and
 // the item's ID.

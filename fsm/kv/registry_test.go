@@ -26,7 +26,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryLabels, HistoryForgotten, HistoryState, FlagsInEffect} {
 		BindJSON[map[string]int](k).Set(&c, object)
 	}
-	for _, m := range []JSONMap{RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, DenyRules, InheritanceRecords} {
+	for _, m := range []JSONMap{RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	for _, m := range []JSONMap{PendingSnapshots, RemovedSnapshots, DeletedSnapshots} {
@@ -40,6 +40,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	BindJSON[map[string]int](DigestFindings).Set(&c, object)
 	BindJSON[map[string]int](LastBackup).Set(&c, object)
 	BindJSON[map[string]int](LastScheduledBackup).Set(&c, object)
+	DenyRules.Set(&c, "id", []byte(`{"a":1}`))
 	BackupTurns.Set(&c, "id", 5000)
 	BackupsScheduledSince.Set(&c, "id", 6000)
 	RemovedNodes.Set(&c, "id", 300)

@@ -55,6 +55,12 @@ func URLs[T ~string | ~[]byte](text T) T {
 	return T(s)
 }
 
+// masked matches a URL with the mask in place of its password, token or a parameter.
+var masked = regexp.MustCompile(`://[^\s"]*(?:` + mask + `@|[?&][^\s"=]*=` + mask + `)`)
+
+// IsMasked reports whether text has a URL from which URLs has removed a secret.
+func IsMasked(text string) bool { return masked.MatchString(text) }
+
 // Query redacts the secret parameters in the raw query of a URL.
 func Query(query string) string {
 	pairs := strings.Split(query, "&")

@@ -105,13 +105,39 @@ func TestLongTextsAreClippedButStayDistinct(t *testing.T) {
 	sent.Header.Set("User-Agent", long)
 	for _, suffix := range []string{"a", "b"} {
 		_, q := r.Begin(ctx, Request{Subject: Subject{Query: long + suffix}, Caller: NewCaller(sent, "ana")}, &fakeRead{})
-		require.Equal(t, long[:4095]+"…", r.Active().Queries[0].Query)
+		shown := r.Active().Queries[0].Query
+		require.Regexp(t, "^"+long[:4095]+`…\[[0-9a-f]{16}\]$`, shown)
+		require.Equal(t, long+suffix, r.LongQueries()[shown])
 		q.End()
 	}
 	top := rank(r, time.Hour).ByCount
 	require.Len(t, top, 2)
-	require.Equal(t, long[:4095]+"…", top[0].Query)
+	require.ElementsMatch(t, []string{Shorten(long + "a"), Shorten(long + "b")}, []string{top[0].Query, top[1].Query})
+	require.NotEqual(t, top[0].Query, top[1].Query)
 	require.Equal(t, Caller{User: "ana", RemoteAddr: sent.RemoteAddr, UserAgent: long[:126] + "…"}, top[0].Caller)
+}
+
+func TestWholeTextsAreBounded(t *testing.T) {
+	r := New("n1")
+	var latest string
+	for n := range 100 {
+		latest = strings.Repeat("x", MaxWholeBytes-n)
+		r.long.add(latest)
+	}
+	whole := r.LongQueries()
+	require.LessOrEqual(t, len(whole), 2*generationBytes/MaxWholeBytes)
+	require.Equal(t, latest, whole[Shorten(latest)])
+}
+
+func TestCancelMatchingSeesTheWholeText(t *testing.T) {
+	r, long := New("n1"), strings.Repeat("x", 2*maxQueryBytes)
+	_, matching := r.Begin(t.Context(), *request(long + "a"), &fakeRead{})
+	defer matching.End()
+	_, other := r.Begin(t.Context(), *request(long + "b"), &fakeRead{})
+	defer other.End()
+	r.CancelMatching(func(q Request) bool { return q.Query == long+"a" })
+	require.True(t, matching.Canceled())
+	require.False(t, other.Canceled())
 }
 
 func TestIDIsValidForOneProcess(t *testing.T) {

@@ -38,6 +38,7 @@ type Read interface {
 type Recorder struct {
 	node    string
 	history history
+	long    longQueries
 	threads atomic.Int64 // number of running stopwatches
 
 	mu         sync.Mutex
@@ -83,6 +84,7 @@ func (r *Recorder) Begin(ctx context.Context, request Request, read Read) (conte
 		return ctx, nil
 	}
 	q := &Query{recorder: r, request: request, read: read, began: time.Now()}
+	r.long.add(request.Query)
 	r.mu.Lock()
 	r.lastSerial++
 	q.serial = r.lastSerial
@@ -207,10 +209,31 @@ func (r *Recorder) Cancel(id string) (Active, bool) {
 	if !ok || node != r.node || q == nil {
 		return Active{}, false
 	}
-	if !q.canceled.Swap(true) {
-		q.read.Cancel()
-	}
+	q.cancel()
 	a := q.describe()
 	a.Subject = a.clipped()
 	return a, true
+}
+
+// CancelMatching cancels the active queries for which matches returns true. It sees their whole text.
+func (r *Recorder) CancelMatching(matches func(Request) bool) {
+	r.mu.Lock()
+	queries := slices.Collect(maps.Values(r.active))
+	r.mu.Unlock()
+	// Matching can be slow, so it must not keep other queries from starting.
+	queries = slices.DeleteFunc(queries, func(q *Query) bool { return !matches(q.request) })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, q := range queries {
+		if r.active[q.serial] != nil {
+			q.cancel()
+		}
+	}
+}
+
+// cancel must only be called while the query is active, with the recorder's mutex held.
+func (q *Query) cancel() {
+	if !q.canceled.Swap(true) {
+		q.read.Cancel()
+	}
 }

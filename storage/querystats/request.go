@@ -90,7 +90,7 @@ func (r *Request) key() uint64 {
 // clipped returns a copy of bounded size. It clones the query, which may be part of a large body.
 func (s Subject) clipped() Subject {
 	return Subject{
-		Kind: clip(s.Kind, maxNameBytes), Query: strings.Clone(clip(s.Query, maxQueryBytes)),
+		Kind: clip(s.Kind, maxNameBytes), Query: strings.Clone(Shorten(s.Query)),
 		Rule: clip(s.Rule, maxNameBytes), RuleGroup: clip(s.RuleGroup, maxNameBytes),
 	}
 }

@@ -13,15 +13,19 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const denyNeedsAdminAPI = "The server must run with --web.enable-admin-api."
@@ -35,14 +39,16 @@ func denySamplesCommand(stdout, stderr io.Writer) cli.Job {
 }
 
 func denyQueriesCommand(stdout, stderr io.Writer) cli.Job {
-	app := kingpin.New("deucalion deny queries", "Cancel and refuse the queries that match a pattern or come from a dashboard, on all nodes, "+
-		"until the rule expires. "+denyNeedsAdminAPI)
+	app := kingpin.New("deucalion deny queries", "Cancel and refuse one query, the queries that match a pattern, or those of a dashboard, "+
+		"on all nodes, until the rule expires. Lists the recent queries that the rule matches. "+denyNeedsAdminAPI)
 	var target deny.Target
-	app.Flag("pattern", "Any part of the query's text, or a regular expression that matches it.").PlaceHolder("REGEXP").StringVar(&target.Pattern)
+	app.Flag("query", `A whole query, in any layout or as shown by "deucalion queries top".`).PlaceHolder("PROMQL").StringVar(&target.Query)
+	app.Flag("pattern", "Regular expression that matches any part of a query's text.").PlaceHolder("REGEXP").StringVar(&target.Pattern)
 	app.Flag("dashboard", `UID of a Grafana dashboard, as shown by "deucalion queries top".`).PlaceHolder("UID").StringVar(&target.Dashboard)
 	app.Action(func(*kingpin.ParseContext) error {
-		if (target.Pattern == "") == (target.Dashboard == "") {
-			return errors.New("provide either --pattern or --dashboard")
+		given := slices.DeleteFunc([]string{target.Query, target.Pattern, target.Dashboard}, func(s string) bool { return s == "" })
+		if len(given) != 1 {
+			return errors.New("provide one of --query, --pattern and --dashboard")
 		}
 		return nil
 	})
@@ -59,11 +65,9 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "adding the deny rule", Work: func(ctx context.Context) error {
-		add := func(confirmed bool) (*deny.Rule, error) {
-			return callAndWarn[deny.Rule](ctx, node.Endpoint, http.MethodPost, "api/v1/admin/deny_rules/add", url.Values{
-				"selector": {target.Selector}, "pattern": {target.Pattern}, "dashboard": {target.Dashboard},
-				"for": {lifetime.String()}, "reason": {*reason}, "allow_all": {strconv.FormatBool(confirmed)},
-			}, stderr)
+		add := func(confirmed bool) (*api.AddedDenyRule, error) {
+			params := url.Values{"for": {lifetime.String()}, "reason": {*reason}, "allow_all": {strconv.FormatBool(confirmed)}}
+			return postDenyRule(ctx, node.Endpoint, *target, params, stderr)
 		}
 		rule, err := add(*allowAll)
 		refusal, isRefusal := errors.AsType[*client.StatusError](err)
@@ -80,10 +84,46 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 		case asJSON():
 			return cli.PrintJSON(stdout, rule)
 		}
-		_, err = fmt.Fprintf(stdout, "Rule %s is in force until %s. To end it sooner, run: deucalion deny remove %[1]s\n",
+		fmt.Fprintf(stdout, "Rule %s is in force until %s. To end it sooner, run: deucalion deny remove %[1]s\n",
 			rule.ID, timeutil.FormatMillis(rule.Expires.UnixMilli()))
-		return err
+		return printRecentMatches(stdout, rule.Matches)
 	}}
+}
+
+// postDenyRule sends the query in the body, because it can be too long for a load balancer's URLs.
+func postDenyRule(ctx context.Context, node client.Endpoint, t deny.Target, params url.Values, stderr io.Writer) (*api.AddedDenyRule, error) {
+	params.Set("selector", t.Selector)
+	params.Set("pattern", t.Pattern)
+	params.Set("dashboard", t.Dashboard)
+	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
+	body := strings.NewReader(url.Values{"query": {t.Query}}.Encode())
+	resp, err := client.ReadResponse[api.AddedDenyRule](
+		client.Do(ctx, node.WithQuery(params), http.MethodPost, "api/v1/admin/deny_rules/add", header, body))
+	cli.PrintWarnings(stderr, resp.Warnings)
+	refusal, isRefusal := errors.AsType[*client.StatusError](err)
+	if isRefusal && t.Query != "" && strings.Contains(refusal.Message, "provide exactly one of") {
+		return nil, errors.New("the node's version does not know --query; send the command to a node that is already upgraded")
+	}
+	return resp.Data, err
+}
+
+func printRecentMatches(w io.Writer, matches *api.RecentMatches) error {
+	if matches == nil {
+		return nil
+	}
+	if matches.Total == 0 {
+		_, err := fmt.Fprintln(w, `It matches no recent query. Unless the query was already refused, compare the rule with "deucalion queries top".`)
+		return err
+	}
+	fmt.Fprintln(w, "It matches these recent queries:")
+	t := cli.NewTable(w, "TOTAL CPU", "COUNT", "QUERY")
+	for _, q := range matches.Queries {
+		t.Row(fmt.Sprintf("%.3fs", q.CPUSeconds), q.Count, q.Query)
+	}
+	if matches.Total > len(matches.Queries) {
+		t.Row("", "", fmt.Sprintf("and %d more", matches.Total-len(matches.Queries)))
+	}
+	return t.Flush()
 }
 
 func denyListCommand(stdout, _ io.Writer) cli.Job {
@@ -105,12 +145,15 @@ func denyListCommand(stdout, _ io.Writer) cli.Job {
 		for _, r := range *rules {
 			kind := "samples"
 			switch {
+			case r.Query != "":
+				kind = "query"
 			case r.Pattern != "":
 				kind = "queries"
 			case r.Dashboard != "":
 				kind = "dashboard"
 			}
-			t.Row(r.ID, kind, cmp.Or(r.Selector, r.Pattern, r.Dashboard), timeutil.FormatMillis(r.Expires.UnixMilli()),
+			match := cmp.Or(r.Selector, querystats.Shorten(r.Query), r.Pattern, r.Dashboard)
+			t.Row(r.ID, kind, match, timeutil.FormatMillis(r.Expires.UnixMilli()),
 				cmp.Or(r.AddedBy, "-"), cmp.Or(r.Reason, "-"))
 		}
 		return t.Flush()

@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -87,7 +88,9 @@ func TestDenyRules(t *testing.T) {
 	await("scraped * on() recorded")
 	running := make(chan error, 1)
 	go func() {
-		resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {`slow{source="hanging"}`}})
+		// The lists truncate the query before the part that the rule matches.
+		long := `{source="hanging",a!="` + strings.Repeat("x", 5000) + `",__name__="slow"}`
+		resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {long}})
 		if err == nil {
 			err = resp.Err()
 		}
@@ -129,4 +132,34 @@ func TestDenyRules(t *testing.T) {
 	}
 	await("scraped or slow")
 	require.Zero(t, harness.Metrics(t, n3).Sum("deucalion_denied_queries_total"))
+}
+
+func TestQueryIsDeniedAsTheTableShowsIt(t *testing.T) {
+	t.Parallel()
+	c := harness.New(t)
+	clients := harness.Clients(t, c.Nodes)
+	ask := func(node int, query string) error {
+		_, err := clients[node].Query(t.Context(), query, time.Now().UnixMilli())
+		return err
+	}
+	offender := "sum( # per host\n\trate(orders{instance=~\"" + strings.Repeat(`web\\.example\\.org|`, 300) + "\"}[30d])\n)"
+	require.NoError(t, ask(2, offender))
+	var shown string
+	harness.Await(t, time.Minute, "the query in the table", func(ctx context.Context) error {
+		top, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "queries", "top", "--url="+c.Nodes[0].Addr).Output()
+		shown = regexp.MustCompile(`sum\( #.*`).FindString(string(top))
+		if shown == "" {
+			return fmt.Errorf("got %q, %v", top, err)
+		}
+		return nil
+	})
+
+	out, err := runDeny(t, c.Nodes[0], "", "queries", "--query="+shown)
+	require.NoError(t, err, out)
+	require.Contains(t, out, "It matches these recent queries")
+	require.Contains(t, out, shown)
+	for node := range clients {
+		require.ErrorContains(t, ask(node, offender), "refused by deny rule")
+		require.NoError(t, ask(node, strings.Replace(offender, "30d", "5m", 1)))
+	}
 }
