@@ -12,6 +12,7 @@ export interface Outcome {
   tone: 'ok' | 'info' | 'warn' | 'bad';
   title?: string;
   text: string;
+  details?: ComponentChildren; // Follows the text.
   warnings?: string[];
   retryable?: boolean; // The request has failed, and may succeed if it is repeated.
 }
@@ -51,6 +52,7 @@ export function OutcomeNotice({ of, children }: { of?: Outcome; children?: Compo
   return (
     <Notice tone={of.tone} title={of.title}>
       <Message text={of.text} />
+      {of.details}
       {of.warnings?.map((warning) => (
         <div key={warning}>
           <Message text={sentence(warning)} />

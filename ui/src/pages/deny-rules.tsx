@@ -3,16 +3,18 @@
 
 import { Badge, Empty, RequestStatus, ServedBy, Table, Time } from '../components';
 import { useDenyRules, type DenyRule } from '../deny';
-import { queryFor } from '../query/panels';
-import { href } from '../router';
+import * as f from '../format';
+import { QueryText } from '../query-text';
 
-const kindOf = (r: DenyRule) => (r.selector ? 'samples' : r.pattern ? 'queries' : 'dashboard');
+const kindOf = (r: DenyRule) => (r.selector ? 'samples' : r.query ? 'query' : r.pattern ? 'queries' : 'dashboard');
 
-/** The query for the effect of a rule, which needs a cluster that scrapes its own nodes. */
-const effectOf = (r: DenyRule) => `sum(rate(deucalion_denied_${r.selector ? 'samples' : 'queries'}_total{rule="${r.id}"}[5m]))`;
+function effectOf({ selector, denied }: DenyRule) {
+  if (denied === undefined) return 'Unknown';
+  return selector ? `${f.plural(denied, 'sample')} dropped` : `${f.plural(denied, 'query', 'queries')} refused`;
+}
 
 export default function DenyRulesPage() {
-  const response = useDenyRules(5000);
+  const response = useDenyRules(5000, true);
   const rules = response.data ?? [];
   return (
     <>
@@ -25,7 +27,8 @@ export default function DenyRulesPage() {
         <header>
           <h2>Rules in force</h2>
           <span class="dim">
-            All nodes drop these samples and refuse these queries. <code>deucalion deny remove ID</code> ends a rule before it expires.
+            All nodes drop these samples and refuse these queries. <code>deucalion deny remove ID</code> ends a rule before it expires. Each
+            node counts the effect since its start.
           </span>
         </header>
         {response.data && !rules.length && (
@@ -42,11 +45,11 @@ export default function DenyRulesPage() {
             columns={[
               { name: 'ID', class: 'nowrap', cell: (r) => <span class="mono">{r.id}</span> },
               { name: 'Denies', cell: (r) => <Badge tone="warn">{kindOf(r)}</Badge>, sort: kindOf },
-              { name: 'Match', wide: true, cell: (r) => <span class="mono">{r.selector || r.pattern || r.dashboard}</span> },
+              { name: 'Match', wide: true, cell: (r) => <QueryText text={r.selector || r.query || r.pattern || r.dashboard} /> },
               { name: 'Reason', wide: true, cell: (r) => r.reason },
               { name: 'Added', class: 'nowrap', cell: (r) => <Added of={r} />, sort: (r) => Date.parse(r.added) },
               { name: 'Expires', class: 'nowrap', cell: (r) => <Time at={r.expires} />, sort: (r) => Date.parse(r.expires) },
-              { name: 'Effect', cell: (r) => <a href={href('query', queryFor(effectOf(r), { tab: 'graph' }))}>Graph</a> },
+              { name: 'Effect', class: 'nowrap', cell: effectOf, sort: (r) => r.denied ?? -1 },
             ]}
           />
         )}

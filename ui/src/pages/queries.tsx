@@ -1,14 +1,15 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from 'preact/hooks';
 import { useConfirmation, type Action } from '../action';
 import { call, isDenied, message } from '../api';
 import { Badge, Empty, ExportCSV, Notice, RequestStatus, SegmentedControl, ServedBy, Table } from '../components';
+import { denyQuery } from '../deny';
 import * as f from '../format';
 import { useData, type Loaded } from '../hooks';
 import { ErrorMessage } from '../message';
 import { outcomeOf } from '../outcome';
+import { QueryText, shorten } from '../query-text';
 import { AdminRequirement, useAdmin } from '../role';
 import { setQuery, useRoute } from '../router';
 import { Truncated } from '../truncated';
@@ -93,10 +94,13 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
     ['id', 'state', 'age_seconds', 'memory_bytes', 'kind', 'caller', 'query'],
     ...rows.map((q) => [q.id, q.state, q.age_seconds, q.memory_bytes, q.kind, callerText(q), q.query]),
   ];
-  const cancelButton = (q: Active) => (
-    <button type="button" class="small" disabled={disabled || q.state === 'canceling'} onClick={() => confirm(cancel(q))}>
-      Cancel
-    </button>
+  const buttons = (q: Active) => (
+    <>
+      <button type="button" class="small" disabled={disabled || q.state === 'canceling'} onClick={() => confirm(cancel(q))}>
+        Cancel
+      </button>{' '}
+      <DenyButton of={q} confirm={confirm} />
+    </>
   );
   return (
     <>
@@ -116,13 +120,13 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
             rows={rows}
             id={(q) => q.id}
             columns={[
-              { name: 'Query', wide: true, cell: (q) => <QueryText of={q} detail={q.id} /> },
+              { name: 'Query', wide: true, cell: (q) => <Text of={q} detail={q.id} /> },
               { name: 'Caller', cell: (q) => <Caller of={q} />, sort: callerText },
               { name: 'Node', class: 'nowrap', cell: (q) => q.node, sort: (q) => q.node },
               { name: 'State', cell: (q) => <Badge tone={tones[q.state]}>{q.waiting_for ? `waiting for ${q.waiting_for}` : q.state}</Badge> },
               { name: 'Age', right: true, cell: (q) => f.took(q.age_seconds), sort: (q) => q.age_seconds },
               { name: 'Memory', right: true, cell: (q) => f.bytes(q.memory_bytes), sort: (q) => q.memory_bytes },
-              { name: 'Action', class: 'nowrap', cell: cancelButton },
+              { name: 'Action', class: 'nowrap', cell: buttons },
             ]}
           />
         )}
@@ -136,6 +140,7 @@ const topN = 100;
 
 function TopQueries() {
   const { query } = useRoute();
+  const { confirm, dialog } = useConfirmation();
   const ranking = rankings.find((r) => r.value === query.get('by')) ?? rankings[0];
   const since = query.get('since') ?? '10m';
   const response = useData<Record<string, Total[]>>('/status/top_queries', { topN, maxLifetime: since }, 10_000);
@@ -164,36 +169,42 @@ function TopQueries() {
             rows={rows}
             id={(_, i) => i}
             columns={[
-              { name: 'Query', wide: true, cell: (q) => <QueryText of={q} detail={range(q)} /> },
+              { name: 'Query', wide: true, cell: (q) => <Text of={q} detail={range(q)} /> },
               { name: 'Total CPU time', right: true, cell: (q) => f.took(q.sumCpuSeconds) },
               { name: 'Peak memory', right: true, cell: (q) => f.bytes(q.peakMemoryBytes) },
               { name: 'Count', right: true, cell: (q) => f.count(q.count) },
               { name: 'Mean duration', right: true, cell: (q) => f.took(q.sumDurationSeconds / q.count) },
               { name: 'Last caller', cell: (q) => <Caller of={q} /> },
+              { name: 'Action', class: 'nowrap', cell: (q) => <DenyButton of={q} confirm={confirm} /> },
             ]}
           />
         )}
       </section>
+      {dialog}
     </>
   );
 }
 
-const shorten = (text: string) => (text.length > 300 ? `${text.slice(0, 300)}…` : text);
+const Text = ({ of: q, detail }: { of: Query; detail: string }) => <QueryText text={q.query} detail={detail ? `${q.kind} · ${detail}` : q.kind} />;
 
-/** The text is no link, because the Query page would run the expensive query again. */
-function QueryText({ of: q, detail }: { of: Query; detail: string }) {
-  const [expanded, setExpanded] = useState(false);
-  const text = expanded ? q.query : shorten(q.query);
+const deny = (q: Query): Action => ({
+  title: 'Deny this query for an hour?',
+  description: `All nodes will cancel and refuse it, whoever sends it. Query: ${shorten(q.query)}`,
+  name: 'Denying a query',
+  button: 'Deny query',
+  danger: true,
+  needsQuorum: true,
+  run: () => denyQuery(q.query),
+});
+
+/** Appears for the PromQL queries of clients, because deny rules spare rules and the reads that copy data. */
+function DenyButton({ of: q, confirm }: { of: Query; confirm: (action: Action) => void }) {
+  const { enabled } = useAdmin();
+  if (!q.query || !/^\/api\/v1\/query(_range)?$|^\/thanos\.Query\//.test(q.kind)) return null;
   return (
-    <>
-      <code class="query-text">{text}</code>
-      <span class="dim">{detail ? `${q.kind} · ${detail}` : q.kind}</span>{' '}
-      {text !== q.query && (
-        <button type="button" class="link" onClick={() => setExpanded(true)}>
-          Show all
-        </button>
-      )}
-    </>
+    <button type="button" class="small" disabled={!enabled} onClick={() => confirm(deny(q))}>
+      Deny
+    </button>
   );
 }
 
