@@ -713,9 +713,9 @@
         post:
             tags: [remote]
             summary: Write samples in the text format or OpenMetrics
-            description: Needs --web.enable-remote-write-receiver. The body is OpenMetrics if its last line or the Content-Type says so. It may be compressed with gzip, and is limited to 32 MiB.
+            description: Needs --web.enable-remote-write-receiver. The body is OpenMetrics if its last line or the Content-Type says so. It may be compressed with gzip, and is limited to 32 MiB. It can also be sent with PUT. GET gets status 405.
             operationId: importText
-            requestBody: {required: true, content: {text/plain: {schema: {type: string}}, application/openmetrics-text: {schema: {type: string}}}}
+            requestBody: {content: {text/plain: {schema: {type: string}}, application/openmetrics-text: {schema: {type: string}}}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role write.}
                 "204": {description: All samples are committed.}
@@ -734,9 +734,10 @@
                 - {name: end, in: query, schema: {type: string}, description: Time of the newest sample.}
                 - {name: after, in: query, schema: {type: string}, description: 'To resume, the field metric of the last line that was received.'}
                 - {name: after_timestamp, in: query, schema: {type: integer}, description: The last timestamp of that line.}
+                - {name: format, in: query, schema: {type: string, enum: [json]}, description: Any other format is refused.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
-                "200": {description: 'Lines sorted by series and time. The export is complete only if an empty line follows them.', content: {application/stream+json: {schema: {type: string}}}}
+                "200": {description: 'Lines sorted by series and time, with "more":true in all but the last. The export is complete only if an empty line follows them.', content: {application/stream+json: {schema: {type: string}}}}
                 "400": {description: A parameter is invalid.}
     /sign_in:
         get:
