@@ -37,7 +37,8 @@ func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
 		if !isAdmin {
 			rule.AddedBy = ""
 		}
-		if count, ok := counts[rule.ID]; ok {
+		count, ok := counts[rule.ID]
+		if ok {
 			rule.Denied = &count
 		}
 		rules = append(rules, rule)

@@ -772,7 +772,7 @@
                                                 id: {type: string, description: Unique across nodes and restarts.}
                                                 node: {type: string}
                                                 kind: {type: string, description: 'The HTTP path, the gRPC method, "rule" or "backfill".'}
-                                                query: {type: string, description: 'The expression or selectors, truncated after 4 KiB.'}
+                                                query: {type: string, description: 'The expression or selectors, truncated after 4 KiB. A truncated text ends with a hash of the whole.'}
                                                 rule: {type: string, description: Only for rules.}
                                                 rule_group: {type: string, description: Only for rules.}
                                                 start: {type: integer, description: 'Unix milliseconds, or 0 if unknown.'}
@@ -856,26 +856,29 @@
             tags: [status]
             summary: List the deny rules that are in force
             operationId: denyRules
+            parameters:
+                - {name: counts, in: query, required: false, schema: {type: boolean}, description: 'Add the field denied, with the samples or queries that the rule has denied on all live nodes since their start.'}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
-                "200": {description: 'data lists the id, selector, pattern, dashboard, reason, added_by, added and expires of each rule, oldest first. added_by is empty unless the caller has the role admin.'}
+                "200": {description: 'data lists the id, selector, query, pattern, dashboard, reason, added_by, added and expires of each rule, oldest first. added_by is empty unless the caller has the role admin.'}
     /admin/deny_rules/add:
         post:
             tags: [admin]
             summary: Drop incoming samples or refuse queries on all nodes
-            description: Provide one of selector, pattern and dashboard. The rule replaces one with the same value. A refused query gets status 422 and the errorType denied.
+            description: Provide one of selector, query, pattern and dashboard. The rule replaces one with the same value. A refused query gets status 422 and the errorType denied.
             operationId: addDenyRule
             parameters:
                 - {name: selector, in: query, required: false, schema: {type: string}, description: Series selector whose samples are dropped.}
-                - {name: pattern, in: query, required: false, schema: {type: string}, description: 'Any part of the text of a query, or a regular expression that matches it.'}
+                - {name: query, in: query, required: false, schema: {type: string}, description: 'A whole query, in any layout or as the lists of queries show it.'}
+                - {name: pattern, in: query, required: false, schema: {type: string}, description: Regular expression that matches any part of the text of a query.}
                 - {name: dashboard, in: query, required: false, schema: {type: string}, description: Value of the header X-Dashboard-Uid.}
                 - {name: for, in: query, required: false, schema: {type: string, default: 1h}, description: 'Time until the rule expires, from 1s to 30d.'}
                 - {name: reason, in: query, required: false, schema: {type: string}, description: Explanation that every reader can see.}
                 - {name: allow_all, in: query, required: false, schema: {type: boolean}, description: Confirm a rule that would get status 428.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: 'data is the rule, which all live nodes enforce. The warnings name the other nodes.'}
-                "400": {description: The rule is invalid or the list is full.}
+                "200": {description: 'data is the rule, which all live nodes enforce. The warnings name the other nodes. Unless the rule has a selector, data.matches.total counts the recent queries that it matches, and data.matches.queries lists the query, count and cpu_seconds of the ten most expensive.'}
+                "400": {description: 'The rule is invalid, the pattern reads as PromQL, or the list is full.'}
                 "428": {description: 'The rule matches everything, or uses an external or replica label, and allow_all is not true.'}
                 "503": {description: The rule is not known to be committed. It is safe to repeat the call.}
     /admin/deny_rules/remove:
