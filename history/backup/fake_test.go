@@ -203,6 +203,9 @@ func (c *fakeCluster) exportServed(w http.ResponseWriter, r *http.Request) {
 	m, err := blocks.Write(r.Context(), dir, m, func() storage.SeriesSet {
 		return storage.NewMergeQuerier(qs, nil, storage.ChainedSeriesMerge).Select(r.Context(), true, nil, everySeries)
 	})
+	if r.Context().Err() != nil { // A backup that fails abandons its other exports.
+		return
+	}
 	assert.NoError(c.t, err)
 	if m.Stats.NumSamples == 0 {
 		w.WriteHeader(http.StatusNoContent)

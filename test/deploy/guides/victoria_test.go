@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -113,17 +114,24 @@ func TestPageVictoriaMetrics(t *testing.T) {
 	s.run(installNodes, startNodes, pushConfig)
 	p := s.procedure("start/migrate-from-victoriametrics.md", "## Steps")
 	local := strings.NewReplacer("victoria:8428", victoriaAddr).Replace
-	start := func(name, program, addr string, flags ...string) {
-		s.run("cd operator", fmt.Sprintf("%s -httpListenAddr=%s -memory.allowedBytes=100MB %s </dev/null >~/%s.log 2>&1 &",
-			program, addr, local(strings.Join(flags, " ")), name))
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait) // The end of the test's context kills the programs.
+	start := func(program, addr string, flags ...string) {
+		command := fmt.Sprintf("%s -httpListenAddr=%s -memory.allowedBytes=100MB %s", program, addr, local(strings.Join(flags, " ")))
+		running.Go(func() {
+			out, err := s.workstation.Run(t.Context(), operatorShell+"cd operator\n"+command)
+			if t.Failed() {
+				t.Logf("$ %s\n%s%v", command, out, err)
+			}
+		})
 		s.await("curl -sS "+addr+"/health", "OK")
 	}
-	start("victoria", victoria, victoriaAddr, "-storageDataPath=$HOME/victoria")
-	start("old", agent, oldAgent, "-remoteWrite.tmpDataPath=$HOME/old", "-remoteWrite.url=http://victoria:8428/api/v1/write")
+	start(victoria, victoriaAddr, "-storageDataPath=$HOME/victoria")
+	start(agent, oldAgent, "-remoteWrite.tmpDataPath=$HOME/old", "-remoteWrite.url=http://victoria:8428/api/v1/write")
 
 	s.run(addToTSDBSection("    retention: {time: 31d}\n"), pushConfig)
 	flags := regexp.MustCompile(`(?m)^ *-remoteWrite\..*$`).FindAllString(p.text, -1)
-	start("switched", agent, switchedAgent, append(flags, "-remoteWrite.tmpDataPath=$HOME/switched")...)
+	start(agent, switchedAgent, append(flags, "-remoteWrite.tmpDataPath=$HOME/switched")...)
 
 	now := time.Now()
 	history := victoriaHistory(now)
