@@ -369,7 +369,7 @@ test('an invalid value is refused with a message, also in a link', async () => {
     await navigate(page, where);
     await page.getByRole('alert').getByText('"1.5h" is not a positive duration').waitFor();
   }
-  for (const where of ['alerts?state', 'rules?show', 'targets?health', 'service-discovery?show']) {
+  for (const where of ['alerts?state', 'rules?show', 'targets?health', 'service-discovery?show', 'queries?by']) {
     await navigate(page, `${where}=broken`);
     await page.getByRole('alert').getByText('"broken" is not one of').waitFor();
   }

@@ -10,6 +10,8 @@ import { useData, type Loaded } from '../hooks';
 import { ErrorMessage } from '../message';
 import { outcomeOf } from '../outcome';
 import { QueryText, shorten } from '../query-text';
+import { LinkProblems } from '../input';
+import { LinkReader } from '../link';
 import { AdminRequirement, useAdmin } from '../role';
 import { setQuery, useRoute } from '../router';
 import { Truncated } from '../truncated';
@@ -141,7 +143,9 @@ const topN = 100;
 function TopQueries() {
   const { query } = useRoute();
   const { confirm, dialog } = useConfirmation();
-  const ranking = rankings.find((r) => r.value === query.get('by')) ?? rankings[0];
+  const link = new LinkReader(query);
+  const by = link.choice('by', rankings.map((r) => r.value));
+  const ranking = rankings.find((r) => r.value === by) ?? rankings[0];
   const since = query.get('since') ?? '10m';
   const response = useData<Record<string, Total[]>>('/status/top_queries', { topN, maxLifetime: since }, 10_000);
   const rows = response.data?.[ranking.field] ?? [];
@@ -152,6 +156,7 @@ function TopQueries() {
   const range = (q: Total) => (q.timeRangeSeconds ? `range ${f.duration(q.timeRangeSeconds * 1000)}` : '');
   return (
     <>
+      <LinkProblems of={link.problems} />
       <RequestStatus of={response} subject="top queries" />
       <section class="card">
         <header>
