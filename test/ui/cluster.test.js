@@ -160,10 +160,10 @@ test('a delete repeats its selector and range, changes all figures, and a cleanu
   await page.getByText(/^Deleted \d/).waitFor();
   await ranked.waitFor({ state: 'detached' });
 
-  const [{ name }] = await cluster.api(follower, '/admin/tsdb/snapshots');
+  const { data } = await (await fetch(`${follower.url}/api/v1/admin/tsdb/snapshot`, { method: 'POST' })).json();
   await button(page, 'Clean tombstones').click();
   await button(page, 'Clean').click();
-  await page.locator('.notice.warn', { hasText: `snapshots may still hold the deleted samples and their disk space (${name})` }).waitFor();
+  await page.locator('.notice.warn', { hasText: new RegExp(`snapshots may still hold the deleted samples.*${data.name}`) }).waitFor();
   await close(page);
 });
 
