@@ -6,6 +6,7 @@ package deny
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -117,6 +118,17 @@ func TestPatternsOfThePreviousReleaseKeepTheirEffect(t *testing.T) {
 		data := fmt.Appendf(nil, `{"id":"k7","selector":"","pattern":%q,"dashboard":""}`, c.pattern)
 		requireEffect(t, stored(t, data), c.refused, c.answered)
 	}
+}
+
+// These recordings are single records, because the rules in a data directory would expire.
+func TestRecordedRules(t *testing.T) {
+	recorded := func(name string) Compiled {
+		data, err := os.ReadFile("../../test/upgrade/testdata/v0.9-deny/" + name)
+		require.NoError(t, err)
+		return stored(t, data)
+	}
+	requireEffect(t, recorded("query.json"), []string{"sum(a) by (job)"}, []string{"sum(a) by (job) + 1"})
+	requireEffect(t, recorded("pattern.json"), []string{"node_load5"}, []string{`x{a=~"(?:load[15])"}`})
 }
 
 func evidence(seen ...string) Evidence {
