@@ -149,6 +149,8 @@ func (e Evidence) checkPattern(pattern string) error {
 		problem = "this one is a query, whose special characters would not match as text"
 	case splitsString(pattern):
 		problem = "a | between quotes splits this one into halves, and each half matches other queries"
+	case hasRange(pattern):
+		problem = "a range such as [30d] is a character class in this one, and matches other queries"
 	case isFragment(text), !matchesItself(text) && slices.ContainsFunc(e.Seen, containsText):
 		problem = "this one reads as a part of a query, which it would not match as text"
 	default:
@@ -165,8 +167,14 @@ var (
 	// enclosed matches the parts of a regular expression in which a | does not split the whole.
 	enclosed = regexp.MustCompile(`\\.|\(.*\)|\[.*?\]`)
 	// onlyInRegexp matches the syntax that PromQL has only in strings.
-	onlyInRegexp = regexp.MustCompile(`[\\|$?]|\.[*+]|^\^`)
+	onlyInRegexp = regexp.MustCompile(`[\\|$?]|\.[*+]|^\^|\[\^|\[(?:\w-\w)+\]`)
+	// rangeSelector matches the unescaped range of a selector or a subquery.
+	rangeSelector = regexp.MustCompile(`(?:^|[^\\])\[(?:\d+(?:ms|[smhdwy]))+(?::\w*)?\]`)
 )
+
+func hasRange(pattern string) bool {
+	return rangeSelector.MatchString(literalText.ReplaceAllString(pattern, ""))
+}
 
 // splitsString reports whether a pattern has an alternation like that in job=~"a|b".
 func splitsString(pattern string) bool {

@@ -187,13 +187,14 @@ func TestCheckPattern(t *testing.T) {
 	for _, pattern := range []string{
 		`http_requests_total.*\[30d\]`, `node_load1`, `up{job="a"}`, `sum.*slow|^slow$`, `^count`, `\[\d+d\]`, `(a|b)_total`,
 		`job="(search|api)"`, `job="a"|job="b"`, `instance="10.0.0.1`, `\Qjob=~"a|b"\E`, `(?:node_load[15])`, `(?i)SUM`,
+		`[0-9]+d`, `\Q[30d]\E`,
 	} {
 		assert.NoError(t, e.checkPattern(pattern), pattern)
 		assert.NoError(t, e.checkPattern(regexp.QuoteMeta(pattern)), pattern)
 	}
 	for _, pattern := range []string{
 		`rate(x[5m])`, `{__name__=~".+"}`, `sum(\n  x\n)`, "sum(\n  x\n)", `x{path="(x"}`, `sum(rate(x`, `job=~"search|api"`,
-		`http_.*{job=~"search|api"}`, `job=~"(search|api)"`, `[30d]`, `by (job)`, `/a.*(b)`,
+		`http_.*{job=~"search|api"}`, `job=~"(search|api)"`, `[30d]`, `by (job)`, `/a.*(b)`, `.*[30d].*`, `x.*[1h30m:5m]`,
 	} {
 		assert.ErrorContains(t, e.checkPattern(pattern), "--query", pattern)
 	}
