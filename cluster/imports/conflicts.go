@@ -156,13 +156,13 @@ func (j *preparation) reportConflicts() error {
 	if j.isVerified() {
 		return fmt.Errorf("%w: %s", ErrOtherHistory, problem)
 	}
-	const replace = "to replace stored values, remove them with deucalion delete-series and import again"
 	// The rules of two HA replicas record their own values at the same timestamps.
 	isSecondReplica := j.reason != ""
 	if !j.waivers.AcceptGaps && !isSecondReplica {
+		const replace = "to replace stored values, remove them with deucalion delete-series and import again"
 		return &Loss{Waiver: WaiverGaps, Cause: errors.New(problem), Remedy: replace}
 	}
-	r.Warnings = append(r.Warnings, problem+", and the earlier values stay; "+replace)
+	r.Warnings = append(r.Warnings, problem+", and the earlier values stay")
 	j.logger.Warn("Imported samples conflict with earlier values, which stay", "id", j.entry.ID, "samples", r.Conflicts, "first", j.firstConflict)
 	return nil
 }

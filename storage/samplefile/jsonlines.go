@@ -144,6 +144,9 @@ func (l *jsonLine) parse(text []byte) error {
 }
 
 func explainJSONError(text []byte, err error) error {
+	if string(text) == "{" {
+		return errors.New(`the line has only "{", so the input is cut off or indented; each object must be on one line, as "jq -c" writes it`)
+	}
 	isOpen := bytes.HasPrefix(text, []byte("{")) && !bytes.HasSuffix(text, []byte("}"))
 	if isOpen || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("the line is cut off, so repeat the export or the copy: %w", err)

@@ -120,6 +120,7 @@ func TestLongInput(t *testing.T) {
 func TestErrorsNameTheCause(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{`{"metric":{"__name__":"a"},"values":[1],"timestamps":[1700000000]}`, "seems to be in seconds.*--milliseconds"},
+		{"{\n  \"metric\": {\n", "jq -c"},
 		{"a 1 1700000000", "seems to be in seconds"},
 		{"a 1 1700000000\n", "if the input is OpenMetrics, it may be cut off"},
 		{"a 1 1700000000.5\n", "if the input is OpenMetrics, it may be cut off"},

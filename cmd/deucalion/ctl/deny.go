@@ -90,13 +90,11 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 	}}
 }
 
-// postDenyRule sends the query in the body, because it can be too long for a load balancer's URLs.
+// postDenyRule sends the target in the body, because it can be too long for a load balancer's URLs.
 func postDenyRule(ctx context.Context, node client.Endpoint, t deny.Target, params url.Values, stderr io.Writer) (*api.AddedDenyRule, error) {
-	params.Set("selector", t.Selector)
-	params.Set("pattern", t.Pattern)
-	params.Set("dashboard", t.Dashboard)
+	target := url.Values{"selector": {t.Selector}, "query": {t.Query}, "pattern": {t.Pattern}, "dashboard": {t.Dashboard}}
 	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
-	body := strings.NewReader(url.Values{"query": {t.Query}}.Encode())
+	body := strings.NewReader(target.Encode())
 	resp, err := client.ReadResponse[api.AddedDenyRule](
 		client.Do(ctx, node.WithQuery(params), http.MethodPost, "api/v1/admin/deny_rules/add", header, body))
 	cli.PrintWarnings(stderr, resp.Warnings)

@@ -45,7 +45,7 @@ func (s *importSet) convertFile(ctx context.Context, path string, stderr io.Writ
 		return fmt.Errorf("nothing was imported, because all samples are defective:\n  %s", strings.Join(defects, "\n  "))
 	case len(defects) > 0 && !s.waivers.AcceptGaps:
 		s.defects = fmt.Errorf("the file has defective samples:\n  %s\n"+
-			"Correct the file, or pass --accept-gaps to import all other samples", strings.Join(defects, "\n  "))
+			"Correct the file, or pass --accept-gaps to leave out these samples, and any that contradict stored ones", strings.Join(defects, "\n  "))
 		return nil
 	}
 	for _, defect := range defects {
