@@ -59,7 +59,7 @@ func diagnose(s *ClusterStatus, self, islandNotice string) []health.Finding {
 		}
 		d.reachable = append(d.reachable, node)
 		hasNotice := m.ID == self && islandNotice != ""
-		if !node.Island.get().Since.IsZero() && !hasNotice {
+		if node.isIsland() && !hasNotice {
 			d.addFor(node, health.Critical, "is in island mode: it scrapes and alerts on its own; "+
 				"start the missing nodes, repair the network or free disk space, and it rejoins by itself")
 		}
@@ -169,6 +169,9 @@ func (d *diagnosis) checkFaults(n nodeStatus) {
 	diskSeverity, wrongClock := criticalIf(n.Disk == disk.Critical.String()), math.Abs(n.ClockOffset) > maxClockOffset
 	reported := map[health.Reason]bool{}
 	for _, c := range n.Degraded.get() {
+		if n.isIsland() && isConfigurationDifference(c) {
+			continue
+		}
 		reported[c.Reason] = true
 		switch c.Reason {
 		case health.DiskSpace:
@@ -223,13 +226,19 @@ func (d *diagnosis) checkBucket(n nodeStatus) {
 	}
 }
 
+// isIsland reports whether the node is in island mode. It then runs its own configuration, so a
+// difference from the agreed one is no fault.
+func (n nodeStatus) isIsland() bool { return !n.Island.get().Since.IsZero() }
+
+func isConfigurationDifference(c health.Condition) bool {
+	return c.Reason == health.ScrapeConfigDiffers || c.Reason == health.RulesDiffer || c.Reason == health.RemoteWriteDiffers
+}
+
 // checkConfiguration leaves a node that differs only in cluster-wide settings to
 // settings.Warnings, which names the values, and one that is degraded by its differences to
 // checkFaults.
 func (d *diagnosis) checkConfiguration(n nodeStatus) {
-	isDegraded := slices.ContainsFunc(n.Degraded.get(), func(c health.Condition) bool {
-		return c.Reason == health.ScrapeConfigDiffers || c.Reason == health.RulesDiffer || c.Reason == health.RemoteWriteDiffers
-	})
+	isDegraded := slices.ContainsFunc(n.Degraded.get(), isConfigurationDifference)
 	isSection := func(x rollout.Difference) bool {
 		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s settings.Difference) bool { return s.Setting == x.Name })
 	}
@@ -240,7 +249,7 @@ func (d *diagnosis) checkConfiguration(n nodeStatus) {
 			d.findings = append(d.findings, health.Finding{ // The error may contain a semicolon.
 				Severity: health.Warning, Node: n.ID, Text: "node " + n.ID + " " + own.Detail, Remedy: "its log has the details",
 			})
-		case !isDegraded && slices.ContainsFunc(own.Differences, isSection):
+		case !n.isIsland() && !isDegraded && slices.ContainsFunc(own.Differences, isSection):
 			d.addFor(n, health.Warning, "%s; give all nodes the same files, and reload them", own.Detail)
 		}
 	}

@@ -66,6 +66,11 @@ func TestDiagnose(t *testing.T) {
 		"islands": {n1: island, n3: island, notice: "Own; notice.", want: []string{
 			`critical \[n1\] Own; notice. \| $`, `critical \[n3\] node n3 is in island mode`,
 		}},
+		"island with other rules": {
+			status: `"configuration":{"nodes":[{"id":"n3","state":"differs","differences":[{"section":"rule_files"}]}]}`,
+			n3:     island + `,"degraded":[{"reason":"rules_differ","detail":"reload it"}]`,
+			want:   []string{`critical \[n3\] node n3 is in island mode`},
+		},
 		"island has ended": {n3: `"island":{"store":true}`},
 		"failed":           {n3: `"err":"bad entry"`, want: []string{`critical \[n3\] node n3 has stopped applying the Raft log: bad entry \| if a quorum`, oneMissing}},
 		"corrupt":          {n3: `"damaged":"block 1"`, want: []string{`critical \[n3\] node n3 has corrupt data: block 1`}},

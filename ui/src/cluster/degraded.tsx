@@ -4,14 +4,18 @@
 import { Time } from '../components';
 import type { ClusterNode } from '../types';
 
+/** The conditions that compare a node with the agreed configuration, which an island does not follow. */
+const comparisons = ['rules_differ', 'scrape_config_differs', 'remote_write_differs'];
+
 /** Lists the degraded conditions of a node, each with its reason, duration and detail. */
 export function DegradedConditions({ node }: { node: ClusterNode }) {
-  if (!node.degraded?.length) return null;
+  const conditions = node.degraded?.filter((d) => !node.island?.since || !comparisons.includes(d.reason));
+  if (!conditions?.length) return null;
   return (
     <div class="conditions body">
       <h3 class="warn-text">Degraded</h3>
       <dl>
-        {node.degraded.map((d) => (
+        {conditions.map((d) => (
           <div key={d.reason}>
             <dt>
               <strong class="mono">{d.reason}</strong>{' '}

@@ -34,6 +34,14 @@ const rolloutStates: Record<RolloutState, { text: string; tone?: Tone }> = {
   unreachable: { text: '–' },
 };
 
+/** Describes a node's configuration. An island does not follow the agreed one, so it is not compared. */
+function describeRollout(cluster: Cluster, n: ClusterNode): { text: string; tone?: Tone } {
+  const state = rolloutOf(cluster, n)?.state ?? 'unreachable';
+  if (state === 'unreachable' || state === 'reload_failed') return rolloutStates[state];
+  if (n.island?.since) return { text: 'runs its own' };
+  return hasQuorum(cluster) ? rolloutStates[state] : { text: 'not compared' };
+}
+
 export default function ClusterPage() {
   const { data, node, error, at } = clusterStatus.use();
   const admin = useAdmin();
@@ -137,9 +145,10 @@ function describeAgreement(cluster: Cluster): string {
 /** Shows which configuration is in effect, and how many nodes have it. */
 function RolloutSummary({ cluster }: { cluster: Cluster }) {
   const c = cluster.configuration;
+  const title = c.in_effect && !hasQuorum(cluster) ? 'Last agreed configuration' : 'Configuration in effect';
   return (
     <p class="dim">
-      Configuration in effect: {c.in_effect ? <span class="mono">{c.in_effect}</span> : "each node's own"}.{' '}
+      {title}: {c.in_effect ? <span class="mono">{c.in_effect}</span> : "each node's own"}.{' '}
       {c.version ? `Pushed version ${c.version}. ` : ''}
       {describeAgreement(cluster)}
     </p>
@@ -171,7 +180,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, button }: CardProps)
   const down = n.role === 'unreachable';
   const progress = n.catch_up?.fetch_bytes ? n.catch_up.fetched_bytes / n.catch_up.fetch_bytes : undefined;
   const level = down ? 0 : (progress ?? n.applied_index / commitIndex);
-  const rollout = rolloutStates[rolloutOf(cluster, n)?.state ?? 'unreachable'];
+  const rollout = describeRollout(cluster, n);
   const pushedVersion = down ? undefined : rolloutOf(cluster, n)?.version;
   // Reports whether any reachable node has a different value than this node.
   const differs = (pick: (n: ClusterNode) => unknown) =>
@@ -244,7 +253,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, button }: CardProps)
         <Field name={n.http_address ? 'Address' : 'Raft address'} value={<span class="mono">{n.http_address || n.raft_address}</span>} />
       </dl>
       <DegradedConditions node={n} />
-      <ConfigurationDifferences cluster={cluster} node={n} />
+      {!n.island?.since && <ConfigurationDifferences cluster={cluster} node={n} />}
       <SettingsDifferences node={n} />
       <footer class="row">
         {!isLocal && !down && n.http_address && (
