@@ -26,13 +26,14 @@ const metrics = [
 
 const alert = (name, expr, severity, more) => ({ alert: name, expr, labels: { severity }, ...more });
 const runbook_url = 'https://runbooks.example.com/process';
+const longText = `${'Look at the process. '.repeat(150)}Then restart it.`;
 const rules = [
   alert('Chatter', 'vector(1 / 3000)', 'info'),
   alert('DiskFull', 'disk_full', 'warning', { annotations: { description: 'Free some space.', summary: 'Disk {{ $labels.disk }} is full.' } }),
   alert('DiskSlow', 'vector(1) > 2', 'warning', { annotations: { summary: 'The disk is sluggish.' } }),
   alert('Waiting', 'vector(1)', 'critical', { for: '1h' }),
   alert('Website', 'vector(1)', 'critical', { annotations: { summary: 'https://shop.example.com is unreachable.' } }),
-  { alert: 'ProcessStuck', expr: 'sum by (command) (process_stuck)', annotations: { summary: 'A process hangs.', runbook_url } },
+  { alert: 'ProcessStuck', expr: 'sum by (command) (process_stuck)', annotations: { summary: 'A process hangs.', description: longText, runbook_url } },
   alert('Broken', 'process_stuck + on () process_stuck', 'critical'),
 ];
 
@@ -91,6 +92,10 @@ test('an alert starts with its summary, and its graph is one click away', async 
   // These alerts share their annotations, but no label.
   const stuck = card(page, 'ProcessStuck');
   await stuck.locator('.instances').getByText('A process hangs.').waitFor();
+  const description = stuck.locator('.instances .description');
+  assert.doesNotMatch(await description.textContent(), /restart/);
+  await description.getByRole('button', { name: 'Show all' }).click();
+  await shows(description, [longText]);
   assert.equal(await stuck.getByRole('link', { name: 'runbook' }).getAttribute('href'), runbook_url);
   await stuck.getByRole('link', { name: 'Graph' }).click();
   await page.getByRole('tab', { name: 'Graph', selected: true }).waitFor();
@@ -277,6 +282,13 @@ test('a backfill offers a new group, can be stopped at once, and graphs samples 
   const sent = page.waitForRequest('**/admin/rules/backfill');
   await page.getByRole('button', { name: 'Start backfill' }).click();
   await sent;
+  let hasLeader = false;
+  await editResponses(page, '/cluster', (data) => hasLeader || (data.leader = ''));
+  await pollNow(page);
+  await page.getByRole('heading', { name: 'Waiting for a quorum and a leader' }).waitFor();
+  hasLeader = true;
+  await pollNow(page);
+  await page.getByRole('heading', { name: 'Running' }).waitFor();
   await page.getByRole('button', { name: 'Stop' }).click();
   await page.getByRole('heading', { name: 'Stopped' }).waitFor();
   await page.getByRole('button', { name: 'Resume' }).click();

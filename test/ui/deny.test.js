@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { until } from './cluster.js';
-import { accessible, close, cluster, follower, open, setUp } from './suite.js';
+import { accessible, close, cluster, follower, navigate, open, setUp } from './suite.js';
 
 setUp();
 
@@ -53,5 +53,10 @@ test('an administrator sees the cardinality of a metric whose queries are denied
   await deny({ pattern: 'app_requests_total' });
   const page = await open('cardinality?metric=app_requests_total');
   await page.getByRole('region', { name: 'Labels' }).getByRole('link', { name: 'code' }).waitFor();
+
+  await navigate(page, 'explore?metric=app_requests_total');
+  await page.getByText('blocks the list of labels').waitFor();
+  await page.getByText('query refused by deny rule').waitFor();
+  assert.equal(await page.getByRole('button', { name: 'Retry' }).count(), 0);
   await close(page);
 });

@@ -642,8 +642,8 @@ test('a new rule shows escaped labels, and that it has never run', async () => {
     await page.getByText('fresh').click();
     assert.equal(await page.locator('.label').innerText(), escaped);
   }
-  await page.getByText('last run never').waitFor();
-  assert.doesNotMatch(await page.locator('main').innerText(), /\bago\b/);
+  await page.locator('.rules > header').getByText('not yet run on the evaluating node').waitFor();
+  assert.doesNotMatch(await page.locator('main').innerText(), /\b(ago|never|took)\b/);
   await close(page);
 });
 
@@ -1007,18 +1007,23 @@ test('a node without a quorum is not called up to date, and island mode is shown
     Object.assign(json.data, { leader: '', reachable_voters: 1, failure_tolerance: 0 });
     for (const n of json.data.nodes) Object.assign(n, n.id === 'n2' ? { role: 'follower', lag: 0, island } : { role: 'unreachable' });
     json.data.findings = [{ severity: 'critical', text: '1 of 3 voters are available' }];
+    json.data.nodes.find((n) => n.id === 'n2').degraded = [{ reason: 'rules_differ', since: new Date().toISOString(), detail: 'reload it' }];
+    Object.assign(json.data.configuration.nodes.find((n) => n.id === 'n2'), { state: 'differs', differences: [{ section: 'rules' }] });
     if (island.since) json.data.findings.push({ severity: 'critical', node: 'n2', text: 'node n2 is in island mode' });
     await route.fulfill({ response, json });
   });
   await pollNow(page);
   const card = page.getByRole('article', { name: 'Node n2' });
   await card.getByText('no quorum').waitFor();
+  await card.getByText('not compared').waitFor();
   assert.equal(await page.getByText('up to date').count(), 0);
   assert.equal(await card.getByText('Island mode').count(), 0);
   island = { since: new Date(Date.now() - 2 * 36e5).toISOString() };
   await pollNow(page);
   await page.getByText('n2 is in island mode').waitFor();
   await card.getByText('for 2h').waitFor();
+  await card.getByText('runs its own').waitFor();
+  assert.doesNotMatch(await card.innerText(), /differ|degraded/i);
   await accessible(page, 'island');
   await close(page);
 });
@@ -1154,6 +1159,9 @@ test('without a quorum, the pages show the local data and say so', async () => {
   }
   await navigate(page, 'cluster');
   await page.getByText("The nodes' configurations cannot be compared without a quorum.").waitFor();
+  await navigate(page, 'backfill');
+  await page.getByText('This needs a quorum').waitFor();
+  assert.ok(await page.getByRole('button', { name: 'Start backfill' }).isDisabled());
   await page.getByRole('link', { name: 'Query' }).click();
   await page.locator('.cm-content').pressSequentially('app_build_i');
   await page.getByRole('option', { name: /app_build_info/ }).first().waitFor();

@@ -89,7 +89,7 @@ function DetachedAction({ progress, onDismiss }: { progress: Store<Progress>; on
   );
 }
 
-/** Says why the button of a dialog is disabled. */
+/** Says why the button of a dialog or form is disabled. */
 export function NeedsQuorum() {
   return <Notice tone="bad">This needs a quorum and a leader, which the cluster lacks now.</Notice>;
 }

@@ -166,6 +166,8 @@ async function attempt<T>(path: string, params: Params, o: CallOptions, headers?
 export const isAbort = (e: unknown) => e instanceof DOMException && e.name === 'AbortError';
 /** Reports whether a request failed because of a missing password or role. */
 export const isDenied = (e: unknown) => e instanceof APIError && (e.status === 401 || e.status === 403);
+/** Reports whether a deny rule has refused a read. */
+export const hitsDenyRule = (e: unknown) => e instanceof APIError && e.type === 'denied';
 /** Reports whether the user has canceled the browser's password prompt, or has no valid password. */
 export const needsSignIn = (e: unknown) => e instanceof APIError && e.status === 401;
 export const message = (e: unknown) => (e instanceof Error ? e.message : String(e));

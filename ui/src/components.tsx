@@ -4,7 +4,7 @@
 // Components and helpers that several pages share.
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { APIError, message, needsSignIn } from './api';
+import { APIError, hitsDenyRule, message, needsSignIn } from './api';
 import { clusterStatus } from './cluster/status';
 import * as f from './format';
 import { useNow, type Loaded } from './hooks';
@@ -147,9 +147,11 @@ function RequestError({ of, subject }: { of: Loaded<unknown>; subject: string })
       <ErrorMessage of={e} />
       {!!of.data && <>The data is from <Time at={of.at} />. </>}
       {notReady && 'See the Cluster page for the cause. '}
-      <button type="button" class="link" onClick={of.reload}>
-        Retry
-      </button>
+      {!hitsDenyRule(e) && (
+        <button type="button" class="link" onClick={of.reload}>
+          Retry
+        </button>
+      )}
     </Notice>
   );
 }

@@ -7,7 +7,7 @@ import { filterByLabel } from '../filter';
 import * as f from '../format';
 import { queryFor } from '../query/panels';
 import { href } from '../router';
-import { Expandable } from '../truncated';
+import { Clipped, Expandable } from '../truncated';
 import type { Alert, Labels } from '../types';
 import { exactValue, parseValue } from '../value';
 import { queryOfAlerts } from './alert-graph';
@@ -112,12 +112,12 @@ function Annotations({ of }: { of: Labels }) {
   const links = others.filter((name) => isLink(name, of[name]));
   return (
     <span class="annotations">
-      {prose.map((name) => of[name] && <span key={name} class={name}>{of[name]}</span>)}
+      {prose.map((name) => of[name] && <span key={name} class={name}><Clipped text={of[name]} /></span>)}
       {others
         .filter((name) => !links.includes(name))
         .map((name) => (
           <span key={name}>
-            <span class="dim">{name}</span> {of[name]}
+            <span class="dim">{name}</span> <Clipped text={of[name]} />
           </span>
         ))}
       {links.map((name) => (

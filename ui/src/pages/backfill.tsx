@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { useAction } from '../action';
+import { NeedsQuorum, useAction } from '../action';
 import { call, type APIResponse, type Params } from '../api';
 import { serverNow } from '../clock';
 import { ServedBy, type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
@@ -124,6 +124,7 @@ export default function BackfillPage() {
   const [file, setFile] = useState('');
   const backfill = useBackfill();
   const admin = useAdmin();
+  const canStart = admin.enabled && admin.hasLeader;
   const submit = (e: Event) => {
     e.preventDefault();
     const form = new FormData(e.currentTarget as HTMLFormElement);
@@ -167,12 +168,13 @@ export default function BackfillPage() {
             <TimeField label="Start (age or UTC time)" local={false} ages name="start" required placeholder="30d or 2026-01-31" />
             <TimeField label="End (age or UTC time)" local={false} ages name="end" placeholder="now" />
           </div>
+          {admin.permitted && !admin.hasLeader && !backfill.busy && <NeedsQuorum />}
           <div class="row">
-            <button type="submit" class="btn" disabled={backfill.busy || !admin.enabled}>
+            <button type="submit" class="btn" disabled={backfill.busy || !canStart}>
               Start backfill
             </button>
             {(backfill.busy || backfill.resume) && (
-              <button type="button" class="btn" disabled={!backfill.busy && !admin.enabled} onClick={backfill.resume ?? backfill.stop}>
+              <button type="button" class="btn" disabled={!backfill.busy && !canStart} onClick={backfill.resume ?? backfill.stop}>
                 {backfill.resume ? 'Resume' : 'Stop'}
               </button>
             )}
@@ -225,16 +227,21 @@ const columns = (report: Report): Column<RuleReport>[] => [
   { name: 'Failed evaluations', right: true, cell: (r) => f.count(r.failed) },
 ];
 
+const waiting = 'Waiting for a quorum and a leader';
+
 /** Stands in for Progress until the server's first response, which says how far it has come. */
 function FirstSlice() {
   const [started] = useState(serverNow);
+  const { hasLeader } = useAdmin();
   return (
     <section class="card" aria-label="Progress">
       <header>
-        <h2 aria-live="polite">Running</h2>
-        <span class="dim">
-          Evaluating the first part of the time range, for <Time at={started} elapsed />
-        </span>
+        <h2 aria-live="polite">{hasLeader ? 'Running' : waiting}</h2>
+        {hasLeader && (
+          <span class="dim">
+            Evaluating the first part of the time range, for <Time at={started} elapsed />
+          </span>
+        )}
       </header>
       <div class="body column">
         <progress aria-label="Evaluated part of the time range" />
@@ -256,10 +263,11 @@ function StoppedEarly() {
 
 function Progress({ of, busy }: { of: Report; busy?: boolean }) {
   const warnings = isDone(of) ? [] : of.warnings; // The outcome then shows them.
+  const activity = useAdmin().hasLeader ? 'Running' : waiting;
   return (
     <section class="card" aria-label="Progress">
       <header>
-        <h2 aria-live="polite">{isDone(of) ? 'Finished' : busy ? 'Running' : 'Stopped'}</h2>
+        <h2 aria-live="polite">{isDone(of) ? 'Finished' : busy ? activity : 'Stopped'}</h2>
         <span class="dim">
           Evaluated from <Time at={of.start} /> to <Time at={of.next} />
         </span>
@@ -278,7 +286,7 @@ function Progress({ of, busy }: { of: Report; busy?: boolean }) {
 }
 
 function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (start: number, end: number) => void }) {
-  const { enabled } = useAdmin();
+  const { enabled, hasLeader } = useAdmin();
   if (!repair) return null;
   return (
     <section class="card" aria-label="Repair">
@@ -291,7 +299,7 @@ function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (sta
           <Commands key={i} of={previews}>{`The ${text} Preview the samples. If you decide to delete them, remove --dry-run.`}</Commands>
         ))}
         <div class="row">
-          <button type="button" class="btn" disabled={!enabled} onClick={() => repeat(repair.start, end)}>
+          <button type="button" class="btn" disabled={!enabled || !hasLeader} onClick={() => repeat(repair.start, end)}>
             Backfill the deleted range
           </button>
           <span class="dim">

@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useMemo, useState } from 'preact/hooks';
+import { hitsDenyRule } from '../api';
 import { serverNow } from '../clock';
 import * as f from '../format';
 import { useData } from '../hooks';
@@ -188,7 +189,13 @@ function Details({ metric, view }: { metric: Metric; view: View }) {
       </div>
       <div class="body">
         <h3>Labels in the last hour</h3>
-        <RequestStatus of={{ ...series, warnings: otherWarnings(series) }} subject="labels" />
+        {hitsDenyRule(series.error) ? (
+          <p class="dim">
+            A <a href={href('deny-rules')}>deny rule</a> blocks the list of labels.
+          </p>
+        ) : (
+          <RequestStatus of={{ ...series, warnings: otherWarnings(series) }} subject="labels" />
+        )}
         {isTruncated(series) && <Truncated shown={limit} noun="series" unexpected>The other series may have more labels and values.</Truncated>}
         {series.data && !labels.length && <p class="dim">No labels.</p>}
         {labels.map(([name, values]) => (

@@ -12,6 +12,10 @@ export type RuleState = AlertState | 'failing';
 
 export const tones: Record<RuleState, Tone> = { firing: 'bad', failing: 'bad', pending: 'warn', unknown: 'dim', inactive: 'ok' };
 
+/** Reports whether the evaluating node has run a rule or group. An earlier leader's runs are unknown. */
+export const hasRun = (of: Pick<Rule, 'lastEvaluation'>) => f.parseTimestamp(of.lastEvaluation) > 0;
+export const notRunYet = 'not yet run on the evaluating node';
+
 export const isFailing = (rule: Rule) => rule.health === 'err';
 
 /**
@@ -64,9 +68,13 @@ export function RuleBody({ rule, group, onPick }: { rule: Rule; group: RuleGroup
         {!!rule.duration && <span>for {f.duration(rule.duration * 1000)}</span>}
         {!!rule.keepFiringFor && <span>keep firing for {f.duration(rule.keepFiringFor * 1000)}</span>}
         <span>every {f.duration(group.interval * 1000)}</span>
-        <span>
-          evaluated <Time at={rule.lastEvaluation} ago />, took {f.took(rule.evaluationTime)}
-        </span>
+        {hasRun(rule) ? (
+          <span>
+            evaluated <Time at={rule.lastEvaluation} ago />, took {f.took(rule.evaluationTime)}
+          </span>
+        ) : (
+          <span>{notRunYet}</span>
+        )}
         <span class="file">{group.file}</span>
       </p>
       {rule.labels && Object.keys(rule.labels).length > 0 && <LabelSet labels={rule.labels} onPick={onPick} />}

@@ -11,7 +11,7 @@ import { LinkReader } from '../link';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
 import { ReloadNotice } from './reload';
-import { HeldBadge, HeldNotice, isFailing, RuleBody, StateBadge } from './rule';
+import { hasRun, HeldBadge, HeldNotice, isFailing, notRunYet, RuleBody, StateBadge } from './rule';
 
 type Filter = 'all' | 'err' | 'held' | 'alerting' | 'recording';
 
@@ -89,8 +89,14 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
         {stored === false && <Badge title="Loaded from this file on the leader">rule file</Badge>}
         <span class="dim file">{g.file}</span>
         <span class="dim end">
-          every {f.duration(g.interval * 1000)} · last run <Time at={g.lastEvaluation} ago /> · took{' '}
-          <span class={overrun ? 'bad-text' : ''}>{f.took(g.evaluationTime)}</span>
+          every {f.duration(g.interval * 1000)} ·{' '}
+          {hasRun(g) ? (
+            <>
+              last run <Time at={g.lastEvaluation} ago /> · took <span class={overrun ? 'bad-text' : ''}>{f.took(g.evaluationTime)}</span>
+            </>
+          ) : (
+            notRunYet
+          )}
         </span>
       </header>
       {overrun && (
@@ -110,7 +116,7 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
                 {r.name} <HeldBadge rule={r} />
               </span>
               <code class="dim">{r.query}</code>
-              <span class="dim right" title="Duration of last rule evaluation">{f.took(r.evaluationTime)}</span>
+              <span class="dim right" title="Duration of last rule evaluation">{hasRun(r) ? f.took(r.evaluationTime) : '–'}</span>
               {r.lastError && <span class="bad-text error">{r.lastError}</span>}
             </summary>
             <RuleBody rule={r} group={g} onPick={filterByLabel} />
