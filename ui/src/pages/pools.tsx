@@ -103,7 +103,8 @@ export function usePools(state: 'active' | 'any', listed: Count, filter: ListFil
   const scrapePool = selected || (large && nonEmpty.length === 1 ? nonEmpty[0].name : undefined);
   const paused = large && !scrapePool && query.has('all');
   const overview = large && !scrapePool && !paused;
-  const requested = !!selected || (!!counts.data && !overview);
+  // Without the counts, a list of the targets that are down would seem to be the whole pool.
+  const requested = counts.data ? !overview : !!selected && !!counts.error;
   const listFilter = { state, ...filter, scrapePool };
   const list = useData<Targets>(requested ? '/targets' : null, listFilter, paused ? 0 : every);
   const all = useMemo(() => (list.data ? recount(counted, list.data, listFilter) : counted), [counted, list.data]);
