@@ -68,7 +68,7 @@ func (s *startup) finish(h http.Handler) {
 
 // ServeHTTP implements http.Handler.
 func (s *startup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !s.isFinished() && !strings.HasSuffix(r.URL.Path, "/-/healthy") {
+	if !s.isFinished() && !isHealthCheck(r) {
 		select {
 		case <-s.finished:
 		case <-time.After(startHold - time.Since(s.began)):
@@ -79,6 +79,12 @@ func (s *startup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else {
 		s.starting.ServeHTTP(w, r)
 	}
+}
+
+// isHealthCheck reports whether r must not wait for the start. The shipped nginx.conf checks a node
+// before each request, so its client would wait too, although another node could serve it.
+func isHealthCheck(r *http.Request) bool {
+	return strings.HasSuffix(r.URL.Path, "/-/healthy") || strings.HasSuffix(r.URL.Path, "/-/ready")
 }
 
 func (s *startup) isFinished() bool {

@@ -19,6 +19,18 @@ import (
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
+func TestOnlyHealthChecksDoNotWaitForTheStart(t *testing.T) {
+	for path, want := range map[string]time.Duration{"/-/healthy": 0, "/-/ready": 0, "/api/v1/query": startHold} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, tracker := progress.Track(t.Context())
+			s := newStartup(tracker, &api.Starting{Site: api.SiteOptions{RoutePrefix: "/"}})
+			began := time.Now()
+			s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+			require.Equal(t, want, time.Since(began), path)
+		})
+	}
+}
+
 func TestStartIsHealthyUntilItStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, tracker := progress.Track(t.Context())
