@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/common/config"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -43,9 +44,38 @@ func initSecrets(t *testing.T) *secrets {
 	}
 	out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), args...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
+	s.lowerHashCost(t)
 	s.tls, err = config.NewTLSConfig(&config.TLSConfig{CAFile: s.path("operator/ca.pem")})
 	require.NoError(t, err)
 	return s
+}
+
+// lowerHashCost replaces the nodes' password hashes. A restarted node verifies each password once, as
+// Prometheus does. At the default cost, that takes about half of the bound for a rolling restart on a
+// machine that also runs all load balancers and clients.
+func (s *secrets) lowerHashCost(t *testing.T) {
+	t.Helper()
+	files, err := filepath.Glob(s.path("n?.test", "web.yml"))
+	require.NoError(t, err)
+	entry := regexp.MustCompile(`\w+: \$2.*`)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		replaced := entry.ReplaceAllStringFunc(string(text), func(line string) string {
+			user, _, _ := strings.Cut(line, ":")
+			hash, err := bcrypt.GenerateFromPassword([]byte(s.password(t, user)), bcrypt.MinCost)
+			require.NoError(t, err)
+			return user + ": " + string(hash)
+		})
+		require.NoError(t, os.WriteFile(file, []byte(replaced), 0o600))
+	}
+}
+
+func (s *secrets) password(t *testing.T, user string) string {
+	t.Helper()
+	password, err := os.ReadFile(s.path("operator", user+".password"))
+	require.NoError(t, err)
+	return strings.TrimSpace(string(password))
 }
 
 func (s *secrets) path(names ...string) string { return filepath.Join(s.dir, filepath.Join(names...)) }
@@ -53,10 +83,8 @@ func (s *secrets) path(names ...string) string { return filepath.Join(s.dir, fil
 // login returns the Authorization header of a user.
 func (s *secrets) login(t *testing.T, user string) http.Header {
 	t.Helper()
-	password, err := os.ReadFile(s.path("operator", user+".password"))
-	require.NoError(t, err)
 	r := http.Request{Header: http.Header{}}
-	r.SetBasicAuth(user, strings.TrimSpace(string(password)))
+	r.SetBasicAuth(user, s.password(t, user))
 	return r.Header
 }
 
