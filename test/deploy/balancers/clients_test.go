@@ -48,9 +48,12 @@ func every(ctx context.Context, interval time.Duration, f func()) {
 type user struct {
 	name string
 	cl   *client.Client
+	// isSticky is set if its connection stays on one node. The others need not reconnect to move, and
+	// their TLS handshakes would only slow down the requests that are measured.
+	isSticky bool
 
 	mu      sync.Mutex
-	want    string    // If set, the user reconnects until this node responds.
+	want    string    // If set, the node that the user has yet to reach.
 	node    string    // The node of the last success.
 	last    time.Time // The time of the last success.
 	outage  outage
@@ -147,13 +150,13 @@ func (u *user) record(resp *client.Response, err error) error {
 	u.node = resp.Header.Get("X-Deucalion-Node")
 	if u.want == u.node {
 		u.want = ""
-	} else if u.want != "" {
+	} else if u.want != "" && u.isSticky {
 		u.cl.Close()
 	}
 	return nil
 }
 
-// moveTo makes the user reconnect until the node responds.
+// moveTo makes a sticky user reconnect until the node responds.
 func (u *user) moveTo(node string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -98,6 +98,8 @@ func startSite(t *testing.T) *site {
 		}
 		dashboard := s.newUser(t, "the dashboard behind "+name, "grafana", addr("dashboard"))
 		sender := s.newUser(t, "the sender behind "+name, "writer", addr("sender"))
+		dashboard.isSticky = via >= viaTCP
+		sender.isSticky = via >= viaTCP
 		s.dashboards[via], s.senders[via] = dashboard, sender
 		s.stops = append(s.stops,
 			dashboard.run(t, dashboard.query),
