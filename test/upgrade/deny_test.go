@@ -17,9 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestDenyRulesInBothReleases adds rules through the nodes of both versions. Each rule must have the
+// TestUndoUpgradeKeepsDenyRules adds rules through the nodes of both versions. Each rule must have the
 // same effect on every node, during the upgrade, after it, and after a downgrade.
-func TestDenyRulesInBothReleases(t *testing.T) {
+func TestUndoUpgradeKeepsDenyRules(t *testing.T) {
 	previous, current := lastRelease(t), os.Getenv("DEUCALION_BIN")
 	c := startRelease(t, previous)
 	upgraded, old := c.Nodes[0], c.Nodes[1]
