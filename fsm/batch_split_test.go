@@ -161,6 +161,22 @@ func commitScrape(t *testing.T, f *FSM, l *raftLog, at int64, series, buckets in
 // limitToSmallNode sets the series limit of a cluster whose smallest node has about 512 MiB.
 func limitToSmallNode(f *FSM) { f.LimitSeries(SeriesLimit{Bytes: 300 << 20}) }
 
+// allocatedBytes returns what a call of f allocates if no pool has a buffer for it. The counter includes
+// other goroutines, so the lowest of several measurements is the exact one.
+func allocatedBytes(f func()) int {
+	var measured []int
+	for range 5 {
+		runtime.GC()
+		runtime.GC() // A pool keeps its buffers for one collection.
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		f()
+		runtime.ReadMemStats(&after)
+		measured = append(measured, int(after.TotalAlloc-before.TotalAlloc))
+	}
+	return slices.Min(measured)
+}
+
 // Only Apply decodes a large scrape at once, and nothing keeps its buffers.
 func TestLargeScrapeStaysWhole(t *testing.T) {
 	const series = 500_000
@@ -169,11 +185,8 @@ func TestLargeScrapeStaysWhole(t *testing.T) {
 	commitScrape(t, f, l, base, series, 0)
 	data := l.entries[l.len()-1]
 
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	require.NoError(t, f.Check(data))
-	runtime.ReadMemStats(&after)
-	require.Less(t, int(after.TotalAlloc-before.TotalAlloc), entry.PartBytes)
+	allocated := allocatedBytes(func() { require.NoError(t, f.Check(data)) })
+	require.Less(t, allocated, entry.PartBytes)
 
 	var values []float64
 	for added, err := range f.NewLogReader().ReadPieces(uint64(l.len()), data) {
