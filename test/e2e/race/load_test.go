@@ -8,6 +8,7 @@ package race_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -50,10 +51,13 @@ func (w *world) startLoad(t *testing.T) {
 			}
 		})
 	}
+	// The readers check the readiness too, so a stopping node takes them for a load balancer. It would
+	// wait for an unknown one up to its limit, because they never stop sending.
+	header := http.Header{"User-Agent": {"deucalion-haproxy"}}
 	for _, c := range w.clients {
 		repeat(150*time.Millisecond, func(ctx context.Context, i int) {
 			reads := readRequests()
-			if resp, err := c.Get(ctx, reads[i%len(reads)], nil); err == nil && resp.Err() == nil {
+			if resp, err := c.Do(ctx, http.MethodGet, reads[i%len(reads)], header, nil); err == nil && resp.Err() == nil {
 				w.servedReads.Store(i%len(reads), true)
 			}
 		})
