@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/rolloutcheck"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 )
@@ -103,8 +104,8 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	leader, _ := a.cluster.Roster.Leader()
 	members := a.cluster.Reporter.PollMembers(ctx)
 	settings := a.cfg.FSM.Settings()
-	configuration := RolloutStatus(a.cluster.Agreement.View(), members)
-	configuration = WithPushed(configuration, members, config.CurrentNumber(a.cfg.FSM))
+	configuration := rolloutcheck.Status(a.cluster.Agreement.View(), members)
+	configuration = rolloutcheck.WithPushed(configuration, members, config.CurrentNumber(a.cfg.FSM))
 	resp := clusterResponse{
 		ClusterStatus: ClusterStatus{
 			Leader:    leader,

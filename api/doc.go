@@ -30,7 +30,6 @@
 //	admin*.go           the admin API
 //	backupschedule*.go  which machine takes the next scheduled backup
 //	federate*.go        /federate
-//	rolloutcheck*.go    the comparison of the nodes' configurations
 //	target*.go          the lists of targets, merged from all nodes
 //	thanos*.go          the Thanos Store and Query APIs; package thanos has the others
 //

@@ -6,7 +6,7 @@ package server
 // The code in configcheck*.go checks the files that a Prometheus configuration refers to, one at a
 // time. It uses no network and writes no file.
 //
-// api.RolloutStatus compares the configurations of running nodes.
+// rolloutcheck.Status compares the configurations of running nodes.
 
 import (
 	"errors"

@@ -60,7 +60,7 @@ var tiers = []tier{
 		"cluster/membership",
 		"cluster",
 		// The features that run on top of it.
-		"cluster/capacity cluster/consistency cluster/imports cluster/quarantine cluster/requirement cluster/retention",
+		"cluster/capacity cluster/consistency cluster/imports cluster/quarantine cluster/requirement cluster/retention cluster/rolloutcheck",
 		"cluster/recovery",
 	}},
 	{3, []string{"query/eval", "query", "query/usage"}},

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package rolloutcheck
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
-// retentionLimits is the part of settings.Values that a RolloutStatus compares.
+// retentionLimits is the part of settings.Values that a Status compares.
 type retentionLimits struct {
 	Time       time.Duration `json:"retention_time_ns"`
 	Size       int64         `json:"retention_size_bytes"`

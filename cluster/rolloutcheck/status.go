@@ -1,12 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
-
-// The code in rolloutcheck*.go compares the configuration of each node with the one in effect.
+// Package rolloutcheck compares the configuration of each node with the one in effect.
 //
 // It only reports. The rollout itself is in cluster/rollout, and the validation of files in
 // server/configcheck.go.
+package rolloutcheck
 
 import (
 	"maps"
@@ -30,10 +29,10 @@ var (
 	machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
 )
 
-// RolloutStatus returns the status of a cluster. members must have been polled for this call, as by
+// Status returns the status of a cluster. members must have been polled for this call, as by
 // raftnode.Reporter.PollMembers. The view may be older: a member agrees only if the view has the very report
 // that the member has just announced, so a reload that returned before the poll is never missed.
-func RolloutStatus(view *rollout.View, members []peers.Status) rollout.Status {
+func Status(view *rollout.View, members []peers.Status) rollout.Status {
 	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
 	c.machineLocal = map[string]map[rollout.Section][]string{}
 	for _, m := range members {
@@ -50,7 +49,7 @@ func RolloutStatus(view *rollout.View, members []peers.Status) rollout.Status {
 	return s
 }
 
-// comparison holds the inputs of a RolloutStatus.
+// comparison holds the inputs of a Status.
 type comparison struct {
 	view         *rollout.View
 	members      []peers.Status

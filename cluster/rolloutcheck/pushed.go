@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package rolloutcheck
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
-// WithPushed adds the pushed configuration to s, the RolloutStatus of members. current is the cluster's
+// WithPushed adds the pushed configuration to s, the Status of members. current is the cluster's
 // version, or 0. A node that follows pushes agrees only if it runs that version.
 func WithPushed(s rollout.Status, members []peers.Status, current uint64) rollout.Status {
 	for i, m := range members {

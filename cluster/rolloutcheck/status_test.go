@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api_test
+package rolloutcheck_test
 
 import (
 	"encoding/json"
@@ -10,12 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/rolloutcheck"
 )
 
-// rolloutCluster is the input of api.RolloutStatus for three nodes.
+// rolloutCluster is the input of rolloutcheck.Status for three nodes.
 type rolloutCluster struct {
 	view    rollout.View
 	members []peers.Status
@@ -146,7 +146,7 @@ func TestStatus(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster()
 			tc.change(c)
-			status := api.RolloutStatus(&c.view, c.members)
+			status := rolloutcheck.Status(&c.view, c.members)
 			var got [3]string
 			for i, n := range status.Nodes {
 				if n.State != rollout.Agrees {
@@ -165,5 +165,5 @@ func TestLongListsAreShortened(t *testing.T) {
 		many[rollout.Jobs][fmt.Sprintf("%c", 'b'+i)] = "x"
 	}
 	c.load(many, 0)
-	require.Equal(t, "scrape_configs (b, c, d, e, f, g, h, i, j, k and 2 more)", rollout.Format(api.RolloutStatus(&c.view, c.members).Nodes[0].Own))
+	require.Equal(t, "scrape_configs (b, c, d, e, f, g, h, i, j, k and 2 more)", rollout.Format(rolloutcheck.Status(&c.view, c.members).Nodes[0].Own))
 }
