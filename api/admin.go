@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // AdminOptions configures the admin API, which modifies the data or the cluster.
@@ -111,7 +111,7 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
-			respondError(w, apiError{error: web.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
+			respondError(w, apiError{error: client.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
 			return
 		}
 		// The request has been read. Clear the read deadline, which would cancel a long-running

@@ -11,7 +11,6 @@ package web
 // body.
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -60,7 +59,3 @@ func (r Roles) Names() []string {
 	}
 	return names
 }
-
-// ErrAdminDisabled rejects an admin call, whatever the caller's role, on a node that runs without
-// --web.enable-admin-api. The text is that of Prometheus, and clients match it.
-var ErrAdminDisabled = errors.New("admin APIs disabled")

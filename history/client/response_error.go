@@ -5,6 +5,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +16,10 @@ import (
 
 // maxErrorBytes limits how much of an error response is read.
 const maxErrorBytes = 1 << 20
+
+// ErrAdminDisabled rejects an admin call, whatever the caller's role, on a node that runs without
+// --web.enable-admin-api. The text is that of Prometheus, and clients match it.
+var ErrAdminDisabled = errors.New("admin APIs disabled")
 
 // StatusError is an unsuccessful or unexpected response.
 type StatusError struct {

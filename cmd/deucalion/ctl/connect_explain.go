@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
@@ -26,7 +25,7 @@ func Sentinel(err error) error {
 	if err == nil {
 		return nil
 	}
-	for _, sentinel := range []error{web.ErrAdminDisabled, durable.ErrDiskFull} {
+	for _, sentinel := range []error{client.ErrAdminDisabled, durable.ErrDiskFull} {
 		if strings.Contains(err.Error(), sentinel.Error()) {
 			return sentinel
 		}
@@ -78,7 +77,7 @@ func (s *Server) statusRemedy(e *client.StatusError) string {
 	// A web page with any other status may be a proxy's explanation of a failure.
 	case (e.Code == http.StatusOK || e.Code == http.StatusNotFound) && strings.HasPrefix(e.Message, "<"):
 		return "check that --url is the address of a Deucalion node, including its --web.route-prefix"
-	case errors.Is(Sentinel(e), web.ErrAdminDisabled):
+	case errors.Is(Sentinel(e), client.ErrAdminDisabled):
 		// The response is that of Prometheus, which does not name the flag.
 		return "start the server with --web.enable-admin-api"
 	}

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -202,7 +201,7 @@ func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
 		case response.Code == http.StatusNotFound: // The node is starting, or does not know the member yet.
 			failure = lastingError{err}
 		case response.Code < http.StatusInternalServerError && response.Code != http.StatusTooManyRequests,
-			strings.Contains(response.Message, web.ErrAdminDisabled.Error()):
+			strings.Contains(response.Message, client.ErrAdminDisabled.Error()):
 			return permanentError{err}
 		default:
 			failure = err
