@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client calls the HTTP API of a Deucalion server, and decodes its responses for all
-// commands (response*.go). The backup, restore and import commands use its calls, because they may
-// run on another machine.
+// Package client is the HTTP client of all commands and of backups. It connects to the nodes
+// (connect*.go), sends requests, decodes the responses (response*.go), and transfers blocks.
+//
+// It belongs to this layer because the description of a cluster's History includes the bucket.
 package client
 
 import (

@@ -104,11 +104,11 @@ func (a Activation) strangers(status api.ClusterStatus) (ids []string) {
 
 // activate waits for a node to accept the directory's credentials, and reloads it unless it is new.
 func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatus, error) {
-	u, err := ParseURL(a.Directory.NodeURLs[node])
+	u, err := client.ParseURL(a.Directory.NodeURLs[node])
 	if err != nil {
 		return api.ClusterStatus{}, err
 	}
-	s, err := Connect(ConnectOptions{URL: u, ConfigFile: filepath.Join(a.Dir, "operator/http.yml")})
+	s, err := client.Connect(client.ConnectOptions{URL: u, ConfigFile: filepath.Join(a.Dir, "operator/http.yml")})
 	if err != nil {
 		return api.ClusterStatus{}, err
 	}
@@ -139,7 +139,7 @@ func hasStatus(err error, code int) bool {
 }
 
 // awaitStatus waits for a response of the node. timeout begins again whenever its start progresses.
-func awaitStatus(ctx context.Context, s *Server, timeout time.Duration) (*api.ClusterStatus, error) {
+func awaitStatus(ctx context.Context, s *client.Server, timeout time.Duration) (*api.ClusterStatus, error) {
 	var ticks uint64
 	for deadline := time.Now().Add(timeout); ; timeutil.Sleep(ctx, agreementPollInterval) {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -158,7 +158,7 @@ func awaitStatus(ctx context.Context, s *Server, timeout time.Duration) (*api.Cl
 // reloadTimeout exceeds the time in which a node reloads many rule groups and tests a bucket.
 const reloadTimeout = 5 * time.Minute
 
-func reloadNode(ctx context.Context, s *Server) error {
+func reloadNode(ctx context.Context, s *client.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 	resp, err := client.Do(ctx, s.Endpoint, http.MethodPost, "-/reload", nil, nil)

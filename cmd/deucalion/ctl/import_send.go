@@ -178,7 +178,7 @@ func (r *importRun) send(ctx context.Context, blocks []importBlock) error {
 	var diskFull error
 	err := r.retrier.Do(ctx, func() (err error) {
 		report, err = r.request(ctx, dirs, size)
-		if errors.Is(Sentinel(err), durable.ErrDiskFull) {
+		if errors.Is(client.Sentinel(err), durable.ErrDiskFull) {
 			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", size, err)
 			return nil
 		}

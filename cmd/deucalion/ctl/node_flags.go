@@ -13,6 +13,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -29,13 +30,13 @@ const (
 // nodeFlags holds the flags of a command that calls a server.
 type nodeFlags struct {
 	// Server is set while the command's work runs.
-	*Server
+	*client.Server
 
 	address string
 	// oneNode marks a command that is about one particular node. It ignores the environment, and
 	// takes a single URL, which may have a query string.
 	oneNode bool
-	options ConnectOptions
+	options client.ConnectOptions
 	// These record whether a flag was given on the command line.
 	addressSet, configFileSet bool
 }
@@ -63,7 +64,7 @@ func (n *nodeFlags) add(app *kingpin.Application, urlHelp, defaultURL string) {
 // Parse implements cli.Connection.
 func (n *nodeFlags) Parse(stderr io.Writer) (err error) {
 	if n.oneNode {
-		if n.options.URL, err = ParseURL(n.address); err != nil {
+		if n.options.URL, err = client.ParseURL(n.address); err != nil {
 			return fmt.Errorf("--url: %w", err)
 		}
 		return nil
@@ -76,7 +77,7 @@ func (n *nodeFlags) Parse(stderr io.Writer) (err error) {
 	if !n.configFileSet {
 		n.options.ConfigFile, n.options.PreferURLLogin = os.Getenv(configFileVariable), n.addressSet
 	}
-	urls, err := ParseURLs(n.address)
+	urls, err := client.ParseURLs(n.address)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source, err)
 	}
@@ -96,8 +97,8 @@ func (n *nodeFlags) Parse(stderr io.Writer) (err error) {
 // checkRecipients returns an error if --url would take the credentials in the environment to another
 // server than the one that they are for.
 func (n *nodeFlags) checkRecipients() error {
-	known, _ := ParseURLs(os.Getenv(urlVariable)) // An invalid value names no server.
-	recipients := UnexpectedRecipients(n.options, known)
+	known, _ := client.ParseURLs(os.Getenv(urlVariable)) // An invalid value names no server.
+	recipients := client.UnexpectedRecipients(n.options, known)
 	if len(recipients) == 0 {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (n *nodeFlags) checkRecipients() error {
 
 // Call runs work with n.Server connected, and adds a remedy to its error.
 func (n *nodeFlags) Call(ctx context.Context, work func(context.Context) error) (err error) {
-	if n.Server, err = Connect(n.options); err != nil {
+	if n.Server, err = client.Connect(n.options); err != nil {
 		if n.options.ConfigFile != "" && !n.configFileSet {
 			err = fmt.Errorf("%w (%s names the file)", err, configFileVariable)
 		}

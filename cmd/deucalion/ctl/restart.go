@@ -12,6 +12,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func restartCommand(stdout, _ io.Writer) cli.Job {
@@ -41,7 +42,7 @@ func rollingJob(app *kingpin.Application, action, defaultTimeout string, work fu
 		for _, u := range append([]*url.URL{node.options.URL}, node.options.Fallbacks...) {
 			options := node.options
 			options.URL, options.Fallbacks = u, nil
-			s, err := Connect(options)
+			s, err := client.Connect(options)
 			if err != nil {
 				return err
 			}

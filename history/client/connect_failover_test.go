@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"context"
@@ -20,8 +20,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // fakeNode replaces the network, so that the tests run in simulated time.
@@ -127,7 +125,7 @@ func TestFailover(t *testing.T) {
 		for path, want := range map[string]string{"api/query": want.read, "api/backfill": want.read, "api/remove_peer": want.change} {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, s, nodes := fakeCluster(t, faults)
-				got, err := client.PostForm[string](ctx, s.Endpoint, path, url.Values{"k": {"v"}})
+				got, err := PostForm[string](ctx, s.Endpoint, path, url.Values{"k": {"v"}})
 				if want != a && want != b {
 					require.ErrorContains(t, s.Explain(err), want, faults)
 					require.NotContains(t, err.Error(), "hunter2")
@@ -137,7 +135,7 @@ func TestFailover(t *testing.T) {
 				require.NoError(t, err, faults)
 				require.Equal(t, want+path+" k=v", *got, faults)
 
-				got, err = client.Get[string](ctx, s.Endpoint, "next", url.Values{"k": {"v"}})
+				got, err = Get[string](ctx, s.Endpoint, "next", url.Values{"k": {"v"}})
 				require.NoError(t, err, faults)
 				require.Equal(t, want+"next?k=v ", *got, faults)
 				require.True(t, want == a || nodes[0].requests.Load() <= 1, "%s: returned to the failed node", faults)
@@ -152,7 +150,7 @@ func TestRetriesDoNotRepeatWarnings(t *testing.T) {
 		warnings := 0
 		s.Client.Transport.(*failover).warn = func(error) { warnings++ }
 		for range 10 {
-			_, err := client.Get[string](ctx, s.Endpoint, "api/query", nil)
+			_, err := Get[string](ctx, s.Endpoint, "api/query", nil)
 			require.Error(t, err)
 		}
 		require.Contains(t, []int{1, 2}, warnings, "at most one warning per node")
@@ -163,7 +161,7 @@ func TestRemedyWithoutAddress(t *testing.T) {
 	s, err := Connect(ConnectOptions{URL: &url.URL{Host: "localhost:9090"}, Defaulted: true})
 	require.NoError(t, err)
 	s.Client.Transport = &fakeNode{fault: "down"}
-	_, err = client.Get[string](t.Context(), s.Endpoint, "api/query", nil)
+	_, err = Get[string](t.Context(), s.Endpoint, "api/query", nil)
 	require.ErrorContains(t, s.Explain(err), "source operator/env")
 }
 
@@ -195,9 +193,9 @@ func TestNoFailoverToAnotherCluster(t *testing.T) {
 			}
 			ctx := t.Context()
 			var got string
-			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
+			retrier := Retrier{Logger: slog.New(slog.DiscardHandler)}
 			err = retrier.Do(ctx, func() error {
-				response, err := client.PostForm[string](ctx, s.Endpoint, "import", nil)
+				response, err := PostForm[string](ctx, s.Endpoint, "import", nil)
 				if err == nil {
 					got = *response
 				}
@@ -213,9 +211,9 @@ func TestNoFailoverToAnotherCluster(t *testing.T) {
 func TestUnknownRouteReachesCaller(t *testing.T) {
 	for _, faults := range []string{"old old", "old down"} {
 		ctx, s, _ := fakeCluster(t, faults)
-		resp, err := client.Do(ctx, s.Endpoint, http.MethodGet, "new", nil, nil)
+		resp, err := Do(ctx, s.Endpoint, http.MethodGet, "new", nil, nil)
 		require.NoError(t, err, faults)
-		require.ErrorContains(t, s.Explain(client.ResponseError(resp)), "older than this command", faults)
+		require.ErrorContains(t, s.Explain(ResponseError(resp)), "older than this command", faults)
 		require.NoError(t, resp.Body.Close())
 	}
 }
@@ -225,16 +223,16 @@ func TestRetriedTransferMovesToNextNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, s, _ := fakeCluster(t, fault+" ok")
 			var got []byte
-			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
+			retrier := Retrier{Logger: slog.New(slog.DiscardHandler)}
 			require.NoError(t, retrier.Do(ctx, func() error {
 				stream := io.MultiReader(strings.NewReader("block"))
-				resp, err := client.Do(ctx, s.Endpoint, http.MethodPost, "import", nil, stream)
+				resp, err := Do(ctx, s.Endpoint, http.MethodPost, "import", nil, stream)
 				if err != nil {
 					return err
 				}
 				defer resp.Body.Close()
 				if resp.StatusCode != http.StatusOK {
-					return client.ResponseError(resp)
+					return ResponseError(resp)
 				}
 				got, err = io.ReadAll(resp.Body)
 				return err

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"bytes"
@@ -18,12 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
-
-// maxJSONBytes limits a buffered response, as package client does.
-const maxJSONBytes = 256 << 20
 
 // repeatablePosts are the last path elements of the POST endpoints that change nothing, or
 // that are idempotent like backfill.
@@ -131,7 +127,7 @@ func isUnknownRoute(resp *http.Response) bool {
 // bufferBody reads the body of resp, so that the caller can read the response or drop it.
 func bufferBody(resp *http.Response) []byte {
 	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxJSONBytes)) // The status matters more than a read error.
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBytes)) // The status matters more than a read error.
 	resp.Body = io.NopCloser(bytes.NewReader(text))
 	return text
 }
@@ -164,14 +160,14 @@ func (f *failover) attempt(node *Server, req *http.Request, repeatable bool) (_ 
 		rejected = resp.Header.Get("X-Prometheus-Stopping") != ""
 		if repeatable || rejected {
 			defer resp.Body.Close()
-			return nil, rejected, client.ResponseError(resp)
+			return nil, rejected, ResponseError(resp)
 		}
 	}
 	// A JSON response is read here, so that another node can replace one that breaks off. The
 	// callers retry transfers of blocks themselves.
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json") {
 		defer resp.Body.Close()
-		text, err := io.ReadAll(io.LimitReader(resp.Body, maxJSONBytes))
+		text, err := io.ReadAll(io.LimitReader(resp.Body, maxBytes))
 		if err != nil {
 			return nil, false, err
 		}
@@ -203,7 +199,7 @@ func (e *failoverError) Error() string {
 	return strings.Join(lines, "\n  ")
 }
 
-// Unwrap lets client.Retrier decide whether the failure is transient.
+// Unwrap lets Retrier decide whether the failure is transient.
 func (e *failoverError) Unwrap() error { return cmp.Or(e.cause, e.errs[e.nodes[0]]) }
 
 // describe returns the address of s with an error and its remedy.

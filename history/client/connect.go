@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 // The code in connect*.go builds the HTTP client of the commands from --url and --http.config.file,
 // fails over between nodes, and explains failures to connect. Its errors never contain a password.
@@ -20,8 +20,6 @@ import (
 
 	"github.com/prometheus/common/config"
 	"github.com/prometheus/common/version"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 const (
@@ -55,7 +53,7 @@ type ConnectOptions struct {
 // Server is a server and the client that calls it.
 type Server struct {
 	// The URL has no credentials, so it is safe to print. The client adds them to each request.
-	client.Endpoint
+	Endpoint
 
 	cfg           config.HTTPClientConfig
 	portIsDefault bool // Whether URL has got defaultPort.

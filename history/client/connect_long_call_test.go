@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"fmt"
@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // busyNode is ready, and reports the progress of any other request for the given time. It then sends
@@ -64,7 +62,7 @@ func TestLongCallWithSeveralAddresses(t *testing.T) {
 				s.Client.Transport.(*failover).nodes[i].Client.Transport = node
 			}
 			start := time.Now()
-			got, err := client.Get[string](ctx, s.Endpoint, "api/v1/admin/export", nil)
+			got, err := Get[string](ctx, s.Endpoint, "api/v1/admin/export", nil)
 			require.WithinDuration(t, start.Add(c.duration), time.Now(), time.Minute, name)
 			if c.fails {
 				require.Error(t, err, name)

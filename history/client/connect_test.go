@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"context"
@@ -13,8 +13,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func serve(t *testing.T, h http.HandlerFunc) *httptest.Server {
@@ -44,7 +42,7 @@ func call(ctx context.Context, address, file string) (string, error) {
 		return "", err
 	}
 	defer s.Client.CloseIdleConnections()
-	got, err := client.Get[string](ctx, s.Endpoint, "api", nil)
+	got, err := Get[string](ctx, s.Endpoint, "api", nil)
 	if err != nil {
 		return "", s.Explain(err)
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"cmp"
@@ -13,8 +13,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 const (
@@ -29,7 +27,7 @@ const (
 
 var (
 	errSilent = errors.New("no response to the readiness check")
-	// errHung is a network error, so that client.Retrier treats it like a broken connection.
+	// errHung is a network error, so that Retrier treats it like a broken connection.
 	errHung = &net.OpError{Op: "read", Err: fmt.Errorf("the node has not responded for %s", hangTimeout)}
 )
 
@@ -37,7 +35,7 @@ var (
 func (s *Server) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	resp, err := client.Do(ctx, s.Endpoint, http.MethodGet, "-/ready", nil, nil)
+	resp, err := Do(ctx, s.Endpoint, http.MethodGet, "-/ready", nil, nil)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errSilent
 	}
@@ -48,7 +46,7 @@ func (s *Server) probe(ctx context.Context) error {
 	if id := resp.Header.Get(clusterHeader); id != "" {
 		s.reportedID.Store(id)
 	}
-	err = client.ResponseError(resp) // This also drains the body, so that the connection is reused.
+	err = ResponseError(resp) // This also drains the body, so that the connection is reused.
 	if resp.StatusCode == http.StatusOK {
 		return nil
 	}
@@ -57,11 +55,11 @@ func (s *Server) probe(ctx context.Context) error {
 
 // isStarting reports whether err is from a node that is still loading its data.
 func isStarting(err error) bool {
-	refusal, ok := errors.AsType[*client.StatusError](err)
+	refusal, ok := errors.AsType[*StatusError](err)
 	return ok && refusal.Starting != nil
 }
 
-func isResponse(err error) bool { return err == nil || errors.As(err, new(*client.StatusError)) }
+func isResponse(err error) bool { return err == nil || errors.As(err, new(*StatusError)) }
 
 // choose makes one of the candidates the current node, or returns nil if none responds. It records
 // the failed probes in errs.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package client
 
 import (
 	"context"
@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
@@ -25,7 +24,7 @@ func Sentinel(err error) error {
 	if err == nil {
 		return nil
 	}
-	for _, sentinel := range []error{client.ErrAdminDisabled, durable.ErrDiskFull} {
+	for _, sentinel := range []error{ErrAdminDisabled, durable.ErrDiskFull} {
 		if strings.Contains(err.Error(), sentinel.Error()) {
 			return sentinel
 		}
@@ -37,7 +36,7 @@ func Sentinel(err error) error {
 // other errors unchanged.
 func (s *Server) Explain(err error) error {
 	var (
-		status  *client.StatusError
+		status  *StatusError
 		request *url.Error
 		remedy  string
 	)
@@ -56,7 +55,7 @@ func (s *Server) Explain(err error) error {
 	return fmt.Errorf("%w; %s", err, remedy)
 }
 
-func (s *Server) statusRemedy(e *client.StatusError) string {
+func (s *Server) statusRemedy(e *StatusError) string {
 	switch basic := s.cfg.BasicAuth; {
 	case e.Code == http.StatusUnauthorized && basic != nil && basic.Username == "" && basic.UsernameFile == "":
 		return "the user name is empty: set basic_auth.username in --http.config.file"
@@ -77,7 +76,7 @@ func (s *Server) statusRemedy(e *client.StatusError) string {
 	// A web page with any other status may be a proxy's explanation of a failure.
 	case (e.Code == http.StatusOK || e.Code == http.StatusNotFound) && strings.HasPrefix(e.Message, "<"):
 		return "check that --url is the address of a Deucalion node, including its --web.route-prefix"
-	case errors.Is(Sentinel(e), client.ErrAdminDisabled):
+	case errors.Is(Sentinel(e), ErrAdminDisabled):
 		// The response is that of Prometheus, which does not name the flag.
 		return "start the server with --web.enable-admin-api"
 	}
