@@ -70,6 +70,9 @@ func Do(ctx context.Context, base Endpoint, method, path string, header map[stri
 	for name, value := range header {
 		req.Header.Set(name, value)
 	}
+	if base.local {
+		req.Header.Set("X-Deucalion-Consistency", "local")
+	}
 	if strings.Contains(path, "/admin/") {
 		return progress.DoRequest(base.httpClient(), req)
 	}

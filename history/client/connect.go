@@ -66,6 +66,19 @@ type Server struct {
 
 // Connect reads the configuration and returns the server. It does not use the network.
 func Connect(o ConnectOptions) (*Server, error) {
+	nodes, err := ConnectEach(o)
+	if err != nil {
+		return nil, err
+	}
+	if len(nodes) == 1 {
+		return nodes[0], nil
+	}
+	return newFailover(nodes, o.Warn), nil
+}
+
+// ConnectEach is like Connect, but returns one server for each address, without a failover between
+// them.
+func ConnectEach(o ConnectOptions) ([]*Server, error) {
 	cfg := config.DefaultHTTPClientConfig
 	if o.ConfigFile == "" {
 		cfg.ProxyFromEnvironment = !o.Direct
@@ -80,11 +93,7 @@ func Connect(o ConnectOptions) (*Server, error) {
 		}
 		nodes = append(nodes, node)
 	}
-	s := nodes[0]
-	if len(nodes) > 1 {
-		s = newFailover(nodes, o.Warn)
-	}
-	return s, nil
+	return nodes, nil
 }
 
 func newServer(u url.URL, cfg config.HTTPClientConfig, o ConnectOptions) (*Server, error) {

@@ -31,32 +31,34 @@ var (
 	errHung = &net.OpError{Op: "read", Err: fmt.Errorf("the node has not responded for %s", hangTimeout)}
 )
 
+// CheckReady returns nil if the node at base is ready. It also returns the ID of the node's cluster,
+// or "" if the node has reported none.
+func CheckReady(ctx context.Context, base Endpoint) (clusterID string, _ error) {
+	resp, err := Do(ctx, base, http.MethodGet, "-/ready", nil, nil)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	clusterID = resp.Header.Get(clusterHeader)
+	err = ResponseError(resp) // This also drains the body, so that the connection is reused.
+	if resp.StatusCode == http.StatusOK {
+		return clusterID, nil
+	}
+	return clusterID, err
+}
+
 // probe returns nil if the node is ready.
 func (s *Server) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	resp, err := Do(ctx, s.Endpoint, http.MethodGet, "-/ready", nil, nil)
+	id, err := CheckReady(ctx, s.Endpoint)
+	if id != "" {
+		s.reportedID.Store(id)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errSilent
 	}
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if id := resp.Header.Get(clusterHeader); id != "" {
-		s.reportedID.Store(id)
-	}
-	err = ResponseError(resp) // This also drains the body, so that the connection is reused.
-	if resp.StatusCode == http.StatusOK {
-		return nil
-	}
 	return err
-}
-
-// isStarting reports whether err is from a node that is still loading its data.
-func isStarting(err error) bool {
-	refusal, ok := errors.AsType[*StatusError](err)
-	return ok && refusal.Starting != nil
 }
 
 func isResponse(err error) bool { return err == nil || errors.As(err, new(*StatusError)) }
@@ -119,7 +121,7 @@ func findNode(ctx context.Context, nodes []*Server, errs map[*Server]error) *Ser
 	var starting *Server
 	for _, node := range nodes {
 		switch {
-		case isStarting(errs[node]):
+		case StartProgress(errs[node]) != nil:
 			starting = cmp.Or(starting, node)
 		case isResponse(errs[node]):
 			return node

@@ -14,6 +14,15 @@ type Endpoint struct {
 	URL *url.URL
 	// Client adds the credentials and the TLS settings. Nil means http.DefaultClient.
 	Client *http.Client
+
+	local bool // See Local.
+}
+
+// Local returns e with the read consistency "local", with which a node also responds before it has
+// caught up.
+func (e Endpoint) Local() Endpoint {
+	e.local = true
+	return e
 }
 
 // WithQuery returns e with the given query parameters.

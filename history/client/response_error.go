@@ -39,6 +39,22 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s returned %s: %s", e.URL, e.Status, strings.TrimSuffix(e.Message, "."))
 }
 
+// HasStatus reports whether err is a response with the given status code.
+func HasStatus(err error, code int) bool {
+	response, ok := errors.AsType[*StatusError](err)
+	return ok && response.Code == code
+}
+
+// StartProgress returns the progress of the start if err is from a node that is still loading its
+// data, and nil otherwise.
+func StartProgress(err error) *progress.Status {
+	refusal, ok := errors.AsType[*StatusError](err)
+	if !ok {
+		return nil
+	}
+	return refusal.Starting
+}
+
 // ResponseError reads the body of an unsuccessful response and returns a *StatusError.
 func ResponseError(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBytes)) // The status matters more than a read error.

@@ -115,7 +115,7 @@ func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatu
 	defer s.Client.CloseIdleConnections()
 	status, err := awaitStatus(ctx, s, a.Timeout)
 	switch {
-	case hasStatus(err, http.StatusNotFound) && slices.Contains(a.Restart, node):
+	case client.HasStatus(err, http.StatusNotFound) && slices.Contains(a.Restart, node):
 		return api.ClusterStatus{}, nil // The node gets a new path prefix with its restart.
 	case err != nil:
 		return api.ClusterStatus{}, fmt.Errorf("does not respond: %w", s.Explain(err))
@@ -123,7 +123,7 @@ func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatu
 		return *status, nil
 	}
 	err = reloadNode(ctx, s)
-	if hasStatus(err, http.StatusForbidden) {
+	if client.HasStatus(err, http.StatusForbidden) {
 		// The node runs without --web.enable-lifecycle.
 		_, err = provision.SSH(ctx, node, provision.Reload, nil)
 	}
@@ -133,11 +133,6 @@ func (a Activation) activate(ctx context.Context, node string) (api.ClusterStatu
 	return *status, nil
 }
 
-func hasStatus(err error, code int) bool {
-	response, ok := errors.AsType[*client.StatusError](err)
-	return ok && response.Code == code
-}
-
 // awaitStatus waits for a response of the node. timeout begins again whenever its start progresses.
 func awaitStatus(ctx context.Context, s *client.Server, timeout time.Duration) (*api.ClusterStatus, error) {
 	var ticks uint64
@@ -145,11 +140,11 @@ func awaitStatus(ctx context.Context, s *client.Server, timeout time.Duration) (
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := client.Get[api.ClusterStatus](requestCtx, s.Endpoint, "api/v1/cluster", nil)
 		cancel()
-		refusal, refused := errors.AsType[*client.StatusError](err)
-		if refused && refusal.Starting != nil && refusal.Starting.Ticks != ticks {
-			ticks, deadline = refusal.Starting.Ticks, time.Now().Add(timeout)
+		start := client.StartProgress(err)
+		if start != nil && start.Ticks != ticks {
+			ticks, deadline = start.Ticks, time.Now().Add(timeout)
 		}
-		if err == nil || hasStatus(err, http.StatusNotFound) || ctx.Err() != nil || time.Now().After(deadline) {
+		if err == nil || client.HasStatus(err, http.StatusNotFound) || ctx.Err() != nil || time.Now().After(deadline) {
 			return status, err
 		}
 	}

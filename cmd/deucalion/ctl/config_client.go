@@ -9,24 +9,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"syscall"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/redact"
-	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-const (
-	configRoutes         = "api/v1/admin/config/"
-	configRetryInterval  = time.Second
-	configNoticeInterval = 10 * time.Second
-)
+const configRoutes = "api/v1/admin/config/"
 
 // configClient sends the requests of the config commands. It repeats them while the cluster is forming
 // or electing a leader, which is safe because a push has an ID.
@@ -53,7 +45,7 @@ func (c *configClient) withTimeout(work func(context.Context) error) func(contex
 }
 
 func (c *configClient) history(ctx context.Context) (versions []config.Version, _ error) {
-	err := c.retry(ctx, func() error {
+	err := c.node.AwaitCluster(ctx, *c.timeout, c.stderr, func() error {
 		got, err := client.Get[[]config.Version](ctx, c.node.Endpoint, configRoutes+"history", nil)
 		if err == nil {
 			versions = *got
@@ -80,7 +72,7 @@ func postConfig[T any](ctx context.Context, c *configClient, route string, r con
 	if err != nil {
 		return nil, err
 	}
-	err = c.retry(ctx, func() (err error) {
+	err = c.node.AwaitCluster(ctx, *c.timeout, c.stderr, func() (err error) {
 		result, err = client.Post[T](ctx, c.node.Endpoint, configRoutes+route, "application/json", body)
 		return err
 	})
@@ -90,61 +82,4 @@ func postConfig[T any](ctx context.Context, c *configClient, route string, r con
 		return nil, errors.New(status.Message)
 	}
 	return result, err
-}
-
-// retry calls request until it succeeds, fails for good, or ctx is done. It prints why it waits.
-func (c *configClient) retry(ctx context.Context, request func() error) error {
-	cause := "no response"
-	var printedAt time.Time
-	for ; ctx.Err() == nil; timeutil.Sleep(ctx, configRetryInterval) {
-		err := request()
-		lacksAddress := c.node.options.Defaulted && errors.Is(err, syscall.ECONNREFUSED)
-		if err == nil || lacksAddress || ctx.Err() == nil && !isTemporary(err) {
-			return err
-		}
-		latest := redact.Error(c.cause(ctx, err))
-		if ctx.Err() != nil {
-			break
-		}
-		cause = latest.Error()
-		if time.Since(printedAt) >= configNoticeInterval {
-			printedAt = time.Now()
-			fmt.Fprintf(c.stderr, "waiting for the cluster: %s\n", cause)
-		}
-	}
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return errors.New("interrupted")
-	}
-	return fmt.Errorf("the cluster was not available within %s: %s", *c.timeout, cause)
-}
-
-// cause replaces the bare 503 of a node that is not ready with the reason from its readiness check.
-func (c *configClient) cause(ctx context.Context, err error) error {
-	status, ok := errors.AsType[*client.StatusError](err)
-	if !ok || status.Message != http.StatusText(http.StatusServiceUnavailable) {
-		return c.node.Explain(err)
-	}
-	resp, readyErr := client.Do(ctx, c.node.Endpoint, http.MethodGet, "-/ready", nil, nil)
-	if readyErr != nil {
-		return readyErr
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusOK {
-		return err
-	}
-	return client.ResponseError(resp)
-}
-
-// isTemporary reports whether err may come from a cluster that is starting or has lost its leader.
-func isTemporary(err error) bool {
-	if status, ok := errors.AsType[*client.StatusError](err); ok {
-		return status.Code >= http.StatusBadGateway && status.Code <= http.StatusGatewayTimeout
-	}
-	if lookup, ok := errors.AsType[*net.DNSError](err); ok && lookup.IsNotFound {
-		return false
-	}
-	if network, ok := errors.AsType[*net.OpError](err); ok {
-		return network.Op != "remote error" // The server has rejected the TLS handshake.
-	}
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

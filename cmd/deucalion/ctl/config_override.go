@@ -94,7 +94,7 @@ func (c *configClient) postToEach(ctx context.Context, addresses []*url.URL, rou
 			a.err = one.Call(ctx, func(ctx context.Context) (err error) {
 				a.node, err = client.Post[config.Override](ctx, one.Endpoint, configRoutes+route, "application/json", body)
 				_, unknownHost := errors.AsType[*net.DNSError](err)
-				a.silent = err != nil && (isTemporary(err) || unknownHost || ctx.Err() != nil)
+				a.silent = err != nil && (client.IsTemporary(err) || unknownHost || ctx.Err() != nil)
 				status, ok := errors.AsType[*client.StatusError](err)
 				if ok && status.Code == http.StatusBadRequest {
 					return errors.New(status.Message) // It is about the user's files, not about the request.

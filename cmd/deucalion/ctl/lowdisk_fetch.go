@@ -5,7 +5,6 @@ package ctl
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -22,7 +21,7 @@ func Fetch(ctx context.Context, base client.Endpoint) (Advice, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := client.ReadResponse[struct{ Nodes []LowDiskNode }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
-	if unexpected, ok := errors.AsType[*client.StatusError](err); ok && unexpected.Code == http.StatusOK {
+	if client.HasStatus(err, http.StatusOK) {
 		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base.URL, err)
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
+	"github.com/deucaliondb/deucalion/history/client"
 )
 
 const needsSSH = "It logs in with your ssh and sudo, and uses the node ID as the host name. The server must run with --web.enable-admin-api."
@@ -24,7 +25,7 @@ func rebootCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion reboot", "Reboot the machines of the nodes one at a time, the leader last. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
 	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
-	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []Address, timeout Limit) error {
+	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []*client.Server, timeout Limit) error {
 		work := rebootWork(*nodes)
 		return Maintain(ctx, NewRollingClient(addresses), work, timeout, stdout)
 	})
@@ -90,7 +91,7 @@ func rebuildCommand(stdout, _ io.Writer) cli.Job {
 	node := app.Arg("node", "Node to rebuild.").Required().String()
 	discard := app.Flag("discard", "Delete the old data, instead of keeping it in old-TIME in the data directory.").Bool()
 	force := app.Flag("force", "Neither check the quorum nor wait for the node. Use it only if the data is of no use, as after a trial run.").Bool()
-	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []Address, timeout Limit) error {
+	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []*client.Server, timeout Limit) error {
 		id, oldData := provision.NodeID(*node), "keep"
 		if *discard {
 			oldData = "discard"
@@ -114,7 +115,7 @@ func rebuildCommand(stdout, _ io.Writer) cli.Job {
 			return work.Run(ctx, id)
 		}
 		// The node itself may belong to another cluster.
-		others := slices.DeleteFunc(slices.Clone(addresses), func(a Address) bool { return a.URL.Hostname() == provision.MachineOf(id) })
+		others := slices.DeleteFunc(slices.Clone(addresses), func(a *client.Server) bool { return a.URL.Hostname() == provision.MachineOf(id) })
 		if len(others) == 0 {
 			return fmt.Errorf("--url must name another node than %s, or a load balancer", id)
 		}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/url"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -19,13 +18,13 @@ func restartCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion restart", "Restart all nodes one at a time, the leader last, to apply new flags or another version. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a restart would cost the quorum. "+
 		"The server must run with --web.enable-admin-api.")
-	return rollingJob(app, "restarting the nodes", "10m", func(ctx context.Context, addresses []Address, timeout Limit) error {
+	return rollingJob(app, "restarting the nodes", "10m", func(ctx context.Context, addresses []*client.Server, timeout Limit) error {
 		return RestartAll(ctx, NewRollingClient(addresses), timeout, stdout)
 	})
 }
 
 // rollingJob adds the flags of a command that takes nodes down.
-func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []Address, Limit) error) cli.Job {
+func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []*client.Server, Limit) error) cli.Job {
 	var timeout Limit
 	app.Flag("timeout", "How long to wait for each node. The default only limits the time in which no start or catch-up makes progress.").
 		Default(defaultTimeout).IsSetByUser(&timeout.Total).DurationVar(&timeout.Time)
@@ -38,16 +37,12 @@ func rollingJob(app *kingpin.Application, action, defaultTimeout string, work fu
 	})
 	return cli.Job{App: app, Node: node, Action: action, Work: func(ctx context.Context) error {
 		// Each address gets its own client, because some requests are for one particular node.
-		var addresses []Address
-		for _, u := range append([]*url.URL{node.options.URL}, node.options.Fallbacks...) {
-			options := node.options
-			options.URL, options.Fallbacks = u, nil
-			s, err := client.Connect(options)
-			if err != nil {
-				return err
-			}
-			defer s.Client.CloseIdleConnections()
-			addresses = append(addresses, Address{Endpoint: s.Endpoint, Explain: s.Explain})
+		addresses, err := client.ConnectEach(node.options)
+		if err != nil {
+			return err
+		}
+		for _, a := range addresses {
+			defer a.Client.CloseIdleConnections()
 		}
 		if err := work(ctx, addresses, timeout); err != nil {
 			return errors.New(err.Error()) // It already has its remedy, which node would add again.

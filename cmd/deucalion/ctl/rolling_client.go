@@ -25,47 +25,19 @@ const (
 	startProbeTimeout = time.Second
 )
 
-// Address is one address of --url: a node or a load balancer.
-type Address struct {
-	client.Endpoint
-	// Explain adds a remedy to the error of a request, which may be nil.
-	Explain func(error) error
-}
-
 // RollingClient implements RollingCluster with the HTTP API. Not safe for concurrent use.
 type RollingClient struct {
-	addresses []Address
+	addresses []*client.Server
 	current   int // The index of the address that is asked first.
 	clusterID string
 	// seenAt maps an address to the node that last responded there.
 	seenAt map[string]string
 }
 
-// NewRollingClient returns a client for the cluster at the given addresses. There must be at least one.
-func NewRollingClient(addresses []Address) *RollingClient {
+// NewRollingClient returns a client for the cluster at the given addresses, each of which is
+// a node or a load balancer. There must be at least one.
+func NewRollingClient(addresses []*client.Server) *RollingClient {
 	return &RollingClient{addresses: addresses, seenAt: map[string]string{}}
-}
-
-// send sends a request. The caller limits its time, and explains its error.
-func (a Address) send(ctx context.Context, method, path string, params url.Values) (*http.Response, error) {
-	// With this level, a node also responds before it has caught up.
-	header := map[string]string{"X-Deucalion-Consistency": "local"}
-	return client.Do(ctx, a.WithQuery(params), method, path, header, nil)
-}
-
-// call sends a request whose response has no data.
-func (a Address) call(ctx context.Context, method, path string, params url.Values) error {
-	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
-	defer cancel()
-	return a.Explain(client.Discard(a.send(ctx, method, path, params)))
-}
-
-// get returns the response to a GET request.
-func get[T any](ctx context.Context, a Address, path string) (client.Response[T], error) {
-	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
-	defer cancel()
-	resp, err := client.ReadResponse[T](a.send(ctx, http.MethodGet, path, nil))
-	return resp, a.Explain(err)
 }
 
 // status is the response of /api/v1/cluster.
@@ -88,10 +60,12 @@ type member struct {
 // otherClusterError means that an address belongs to another cluster than the first that responded.
 type otherClusterError struct{ error }
 
-func (c *RollingClient) status(ctx context.Context, a Address) (s status, _ error) {
-	resp, err := get[status](ctx, a, "api/v1/cluster")
+func (c *RollingClient) status(ctx context.Context, a *client.Server) (s status, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+	defer cancel()
+	resp, err := client.ReadResponse[status](client.Do(ctx, a.Local(), http.MethodGet, "api/v1/cluster", nil, nil))
 	if err != nil {
-		return s, err
+		return s, a.Explain(err)
 	}
 	s = *resp.Data
 	s.from = resp.Header.Get("X-Deucalion-Node")
@@ -156,10 +130,10 @@ func (c *RollingClient) startOf(ctx context.Context, id string) progress.Status 
 		if c.seenAt[a.URL.String()] != id {
 			continue
 		}
-		err := a.call(ctx, http.MethodGet, "-/ready", nil)
-		refusal, refused := errors.AsType[*client.StatusError](err)
-		if refused && refusal.Starting != nil {
-			return *refusal.Starting
+		_, err := client.CheckReady(ctx, a.Local())
+		start := client.StartProgress(err)
+		if start != nil {
+			return *start
 		}
 	}
 	return progress.Status{}
@@ -189,7 +163,7 @@ func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
 	var failure error
 	for i := range c.addresses {
 		a := c.addresses[(c.current+i)%len(c.addresses)]
-		err := a.call(ctx, http.MethodPost, "api/v1/admin/cluster/restart_node", url.Values{"id": {n.ID}, "run": {n.Run}})
+		err := requestRestart(ctx, a, n)
 		response, responded := errors.AsType[*client.StatusError](err)
 		switch {
 		case err == nil:
@@ -208,4 +182,12 @@ func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
 		}
 	}
 	return failure
+}
+
+func requestRestart(ctx context.Context, a *client.Server, n RollingNode) error {
+	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+	defer cancel()
+	node := a.Local().WithQuery(url.Values{"id": {n.ID}, "run": {n.Run}})
+	resp, err := client.Do(ctx, node, http.MethodPost, "api/v1/admin/cluster/restart_node", nil, nil)
+	return a.Explain(client.Discard(resp, err))
 }

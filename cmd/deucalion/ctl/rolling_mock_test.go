@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
@@ -96,10 +97,10 @@ func newCluster(t *testing.T, size int) *mockCluster {
 }
 
 func (c *mockCluster) client(hosts ...string) *RollingClient {
-	var addresses []Address
+	var addresses []*client.Server
 	for _, host := range hosts {
 		at := &url.URL{Scheme: "https", Host: host + ":9090"}
-		addresses = append(addresses, Address{URL: at, Client: &http.Client{Transport: c}, Explain: func(err error) error { return err }})
+		addresses = append(addresses, &client.Server{URL: at, Client: &http.Client{Transport: c}})
 	}
 	return NewRollingClient(addresses)
 }
