@@ -5,8 +5,8 @@
 // manage its backups. The subcommands that need the server's flags or a data directory are in
 // package main.
 //
-// Most files hold one subcommand. The subcommands share the HTTP client in package client, and
-// the rolling restart in rolling*.go.
+// Most files hold one subcommand. They share the HTTP client in package client, and the rolling
+// restart in package rolling.
 package ctl
 
 import "github.com/deucaliondb/deucalion/cmd/deucalion/cli"

@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/rolling"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -25,15 +26,15 @@ func rebootCommand(stdout, _ io.Writer) cli.Job {
 	app := kingpin.New("deucalion reboot", "Reboot the machines of the nodes one at a time, the leader last. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
 	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
-	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []*client.Server, timeout Limit) error {
+	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []*client.Server, timeout rolling.Limit) error {
 		work := rebootWork(*nodes)
-		return Maintain(ctx, NewRollingClient(addresses), work, timeout, stdout)
+		return rolling.Maintain(ctx, rolling.NewClient(addresses), work, timeout, stdout)
 	})
 }
 
 // rebootWork reboots the machines of the given nodes, or of all nodes if there are none.
-func rebootWork(nodes []string) Maintenance {
-	work := Maintenance{Doing: "Rebooting", Done: "Rebooted", Advice: rebootAdvice}
+func rebootWork(nodes []string) rolling.Maintenance {
+	work := rolling.Maintenance{Doing: "Rebooting", Done: "Rebooted", Advice: rebootAdvice}
 	for _, node := range nodes {
 		work.Nodes = append(work.Nodes, provision.NodeID(node))
 	}
@@ -91,7 +92,7 @@ func rebuildCommand(stdout, _ io.Writer) cli.Job {
 	node := app.Arg("node", "Node to rebuild.").Required().String()
 	discard := app.Flag("discard", "Delete the old data, instead of keeping it in old-TIME in the data directory.").Bool()
 	force := app.Flag("force", "Neither check the quorum nor wait for the node. Use it only if the data is of no use, as after a trial run.").Bool()
-	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []*client.Server, timeout Limit) error {
+	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []*client.Server, timeout rolling.Limit) error {
 		id, oldData := provision.NodeID(*node), "keep"
 		if *discard {
 			oldData = "discard"
@@ -99,7 +100,7 @@ func rebuildCommand(stdout, _ io.Writer) cli.Job {
 		run := func(ctx context.Context, step string) (string, error) {
 			return provision.SSH(ctx, provision.MachineOf(id), provision.Rebuild, nil, step, oldData, id)
 		}
-		work := Maintenance{Doing: "Rebuilding", Nodes: []string{id}}
+		work := rolling.Maintenance{Doing: "Rebuilding", Nodes: []string{id}}
 		work.Check = func(ctx context.Context, _ string) error {
 			_, err := run(ctx, "check")
 			return err
@@ -119,6 +120,6 @@ func rebuildCommand(stdout, _ io.Writer) cli.Job {
 		if len(others) == 0 {
 			return fmt.Errorf("--url must name another node than %s, or a load balancer", id)
 		}
-		return Rebuild(ctx, NewRollingClient(others), work, timeout, stdout)
+		return rolling.Rebuild(ctx, rolling.NewClient(others), work, timeout, stdout)
 	})
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"cmp"
@@ -96,13 +96,13 @@ func newCluster(t *testing.T, size int) *mockCluster {
 	return c
 }
 
-func (c *mockCluster) client(hosts ...string) *RollingClient {
+func (c *mockCluster) client(hosts ...string) *Client {
 	var addresses []*client.Server
 	for _, host := range hosts {
 		at := &url.URL{Scheme: "https", Host: host + ":9090"}
 		addresses = append(addresses, &client.Server{URL: at, Client: &http.Client{Transport: c}})
 	}
-	return NewRollingClient(addresses)
+	return NewClient(addresses)
 }
 
 // roll runs the command with the given hosts in --url, and returns its output.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"context"
@@ -40,7 +40,7 @@ func (c *mockCluster) maintenance(done *[]string, unreachable string, nodes ...s
 func TestMaintenance(t *testing.T) {
 	dead := func(id string) func(*mockCluster) { return func(c *mockCluster) { c.node(id).dead = true } }
 	for name, test := range map[string]struct {
-		run                  func(context.Context, RollingCluster, Maintenance, Limit, io.Writer) error
+		run                  func(context.Context, Cluster, Maintenance, Limit, io.Writer) error
 		prepare              func(*mockCluster)
 		nodes, done          []string
 		unreachable, failure string

@@ -1,12 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
-
-// The code in rolling*.go restarts the nodes of a cluster one at a time.
+// Package rolling restarts the nodes of a cluster one at a time.
 //
 // It only chooses the order, and waits. Whether a restart is safe is decided by the node that
 // restarts; see maintenance.RestartGate.
+package rolling
 
 import (
 	"cmp"
@@ -39,8 +38,8 @@ const (
 	verifyInterval = 5 * time.Second
 )
 
-// RollingNode is a member of the cluster.
-type RollingNode struct {
+// Node is a member of the cluster.
+type Node struct {
 	maintenance.RestartMember
 	// Run identifies the node's process. It is empty if that is unknown at the moment.
 	Run string
@@ -56,14 +55,14 @@ type Limit struct {
 	Total bool
 }
 
-// RollingCluster is the cluster to restart. Its methods must have timeouts.
-type RollingCluster interface {
+// Cluster is the cluster to restart. Its methods must have timeouts.
+type Cluster interface {
 	// Nodes returns the current status of all members.
-	Nodes(context.Context) ([]RollingNode, error)
+	Nodes(context.Context) ([]Node, error)
 	// CheckAccess returns an error that says what is missing to restart the given nodes, if anything.
-	CheckAccess(context.Context, []RollingNode) error
+	CheckAccess(context.Context, []Node) error
 	// Restart asks a node to end the run n.Run.
-	Restart(ctx context.Context, n RollingNode) error
+	Restart(ctx context.Context, n Node) error
 }
 
 // permanentError ends the command at once.
@@ -94,7 +93,7 @@ type Maintenance struct {
 
 // roll is one rolling restart.
 type roll struct {
-	cluster RollingCluster
+	cluster Cluster
 	work    Maintenance // Its functions are nil for a plain restart.
 	timeout Limit
 	out     io.Writer
@@ -106,12 +105,12 @@ type roll struct {
 }
 
 // RestartAll restarts all nodes of c, and reports its progress to out. timeout limits each wait.
-func RestartAll(ctx context.Context, c RollingCluster, timeout Limit, out io.Writer) error {
+func RestartAll(ctx context.Context, c Cluster, timeout Limit, out io.Writer) error {
 	return Maintain(ctx, c, Maintenance{Doing: "Restarting", Done: "Restarted"}, timeout, out)
 }
 
 // Maintain is like RestartAll, but does work on each node.
-func Maintain(ctx context.Context, c RollingCluster, work Maintenance, timeout Limit, out io.Writer) error {
+func Maintain(ctx context.Context, c Cluster, work Maintenance, timeout Limit, out io.Writer) error {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return err
@@ -151,9 +150,9 @@ func Maintain(ctx context.Context, c RollingCluster, work Maintenance, timeout L
 	return nil
 }
 
-func (r *roll) choosePending(ctx context.Context, nodes []RollingNode) error {
+func (r *roll) choosePending(ctx context.Context, nodes []Node) error {
 	for _, id := range r.work.Nodes {
-		if !slices.ContainsFunc(nodes, func(n RollingNode) bool { return n.ID == id }) {
+		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == id }) {
 			return fmt.Errorf("%s is not a member; \"deucalion peers\" lists the nodes", id)
 		}
 	}
@@ -177,8 +176,8 @@ func (r *roll) choosePending(ctx context.Context, nodes []RollingNode) error {
 }
 
 // restartNext returns the next node once its restart has begun.
-func (r *roll) restartNext(ctx context.Context) (next RollingNode, _ error) {
-	err := r.poll(ctx, func(nodes []RollingNode) (err error) {
+func (r *roll) restartNext(ctx context.Context) (next Node, _ error) {
+	err := r.poll(ctx, func(nodes []Node) (err error) {
 		for _, n := range nodes {
 			run, isPending := r.pending[n.ID]
 			// A restart that someone else has caused does not replace the maintenance.
@@ -214,7 +213,7 @@ func (r *roll) restartNext(ctx context.Context) (next RollingNode, _ error) {
 // checkWithoutStopped returns an error if the first restart needs a node that had already shut down
 // when the command started. Its peers cannot tell a stop from a restart, so they expect it back for
 // minutes, and the operator would learn only then that it has to be started.
-func (r *roll) checkWithoutStopped(nodes []RollingNode) error {
+func (r *roll) checkWithoutStopped(nodes []Node) error {
 	if len(r.restarted) > 0 {
 		return nil
 	}
@@ -240,14 +239,14 @@ func (r *roll) checkWithoutStopped(nodes []RollingNode) error {
 }
 
 // hasEnded reports whether the given run of n is known to have ended, or to be ending.
-func hasEnded(run string, n RollingNode) bool {
+func hasEnded(run string, n Node) bool {
 	return n.Run != "" && n.Run != run || n.State != nil && n.State.Stopping
 }
 
 // chooseNext returns the pending node that should restart first. Impaired voters go first, because
 // the quorum misses them least, and the restart may repair them. The leader goes last.
-func chooseNext(nodes []RollingNode, pending map[string]string) (RollingNode, error) {
-	var candidates []RollingNode
+func chooseNext(nodes []Node, pending map[string]string) (Node, error) {
+	var candidates []Node
 	var busy error
 	for _, n := range nodes {
 		_, isPending := pending[n.ID]
@@ -259,13 +258,13 @@ func chooseNext(nodes []RollingNode, pending map[string]string) (RollingNode, er
 		}
 	}
 	if busy != nil {
-		return RollingNode{}, busy
+		return Node{}, busy
 	}
 	if len(candidates) == 0 {
-		return RollingNode{}, lastingError{fmt.Errorf("cannot reach %s", strings.Join(slices.Sorted(maps.Keys(pending)), ", "))}
+		return Node{}, lastingError{fmt.Errorf("cannot reach %s", strings.Join(slices.Sorted(maps.Keys(pending)), ", "))}
 	}
 	all := members(nodes)
-	rank := func(n RollingNode) int {
+	rank := func(n Node) int {
 		switch {
 		case n.Role == "leader":
 			return 3
@@ -276,7 +275,7 @@ func chooseNext(nodes []RollingNode, pending map[string]string) (RollingNode, er
 		}
 		return 0
 	}
-	return slices.MinFunc(candidates, func(a, b RollingNode) int {
+	return slices.MinFunc(candidates, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.ID, b.ID))
 	}), nil
 }
@@ -285,13 +284,13 @@ func chooseNext(nodes []RollingNode, pending map[string]string) (RollingNode, er
 // the verification of the work.
 func (r *roll) awaitReturn(ctx context.Context, id string) error {
 	var (
-		last      RollingNode
+		last      Node
 		backSince time.Time
 	)
 	start := time.Now()
 	verify := r.verifier(id)
-	err := r.poll(ctx, func(nodes []RollingNode) error {
-		i := slices.IndexFunc(nodes, func(n RollingNode) bool { return n.ID == id })
+	err := r.poll(ctx, func(nodes []Node) error {
+		i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == id })
 		if i < 0 {
 			return fmt.Errorf("node %s is not a member", id)
 		}
@@ -343,7 +342,7 @@ func (r *roll) verifier(id string) func(context.Context) error {
 var errSettling = errors.New("it has not stayed ready for " + settleTime.String())
 
 // notBack returns the reason that n has not returned from the end of oldRun, or "".
-func notBack(n RollingNode, oldRun string, all []maintenance.RestartMember) string {
+func notBack(n Node, oldRun string, all []maintenance.RestartMember) string {
 	unavailable := maintenance.Unavailable(n.RestartMember, all)
 	switch {
 	case n.Work.Step != "":
@@ -362,7 +361,7 @@ func notBack(n RollingNode, oldRun string, all []maintenance.RestartMember) stri
 	return ""
 }
 
-func members(nodes []RollingNode) []maintenance.RestartMember {
+func members(nodes []Node) []maintenance.RestartMember {
 	all := make([]maintenance.RestartMember, len(nodes))
 	for i, n := range nodes {
 		all[i] = n.RestartMember

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ const blockedAdvice = `"deucalion peers" shows the state of each node. Start or 
 	`If a node is down since an upgrade, install the earlier package on it; systemd then starts it by itself.`
 
 // failureAdvice says where to find out why n has not come back, and how to go on.
-func failureAdvice(n RollingNode) string {
+func failureAdvice(n Node) string {
 	advice := fmt.Sprintf(`Read the log of node %s, such as with "sudo journalctl -u deucalion -n 50" on its machine, or with "docker logs" or "kubectl logs". `+
 		"If the node is only slow, raise --timeout. Otherwise correct the flags, or put the earlier package back, on all nodes. ", n.ID)
 	if n.State != nil && n.State.InPlace {
@@ -31,14 +31,14 @@ func (r *roll) summary() string {
 }
 
 // describeRestart returns what an operator should know about the way in which n restarts.
-func describeRestart(n RollingNode) string {
+func describeRestart(n Node) string {
 	if n.State != nil && n.State.InPlace {
 		return " (in place, with the same command line and environment)"
 	}
 	return ""
 }
 
-func describeReturn(n RollingNode) string {
+func describeReturn(n Node) string {
 	switch {
 	case n.Disk != "":
 		return "; its disk is still low"

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 // Unlike a restart, this is mostly for a node that is down, or that is no member. Such a node cannot
 // check the quorum itself. The other nodes must have a quorum and a leader without it, which proves
 // that they hold every committed sample.
-func Rebuild(ctx context.Context, c RollingCluster, work Maintenance, timeout Limit, out io.Writer) error {
+func Rebuild(ctx context.Context, c Cluster, work Maintenance, timeout Limit, out io.Writer) error {
 	id := work.Nodes[0]
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
@@ -31,12 +31,12 @@ func Rebuild(ctx context.Context, c RollingCluster, work Maintenance, timeout Li
 		return fmt.Errorf("node %s: %w\nNothing was changed", id, err)
 	}
 	r := &roll{cluster: c, work: work, timeout: timeout, out: out, pending: map[string]string{}}
-	err = r.poll(ctx, func(nodes []RollingNode) error {
+	err = r.poll(ctx, func(nodes []Node) error {
 		err := checkRebuild(id, nodes)
 		if err != nil && !errors.As(err, new(maintenance.RestartBusyError)) {
 			return lastingError{err}
 		}
-		i := slices.IndexFunc(nodes, func(n RollingNode) bool { return n.ID == id })
+		i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == id })
 		if err != nil || i < 0 || nodes[i].State == nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func Rebuild(ctx context.Context, c RollingCluster, work Maintenance, timeout Li
 	return nil
 }
 
-func checkRebuild(id string, nodes []RollingNode) error {
+func checkRebuild(id string, nodes []Node) error {
 	all := members(nodes)
 	if err := maintenance.CheckRestart(id, all); err != nil {
 		return err

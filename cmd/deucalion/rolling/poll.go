@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 
 // poll calls step with the current status until it succeeds. It returns the last error once the
 // timeout has passed. The status itself may fail meanwhile, because its source restarts too.
-func (r *roll) poll(ctx context.Context, step func([]RollingNode) error) error {
+func (r *roll) poll(ctx context.Context, step func([]Node) error) error {
 	start := time.Now()
 	lastReport, lastHope, lastProgress := start, start, start
 	seen := observed{}
@@ -65,7 +65,7 @@ type furthest struct {
 type observed map[string]furthest
 
 // advance records the status of the nodes, and reports whether any has got further than before.
-func (o observed) advance(nodes []RollingNode) (advanced bool) {
+func (o observed) advance(nodes []Node) (advanced bool) {
 	for _, n := range nodes {
 		now := o[n.ID]
 		if n.Reachable() {

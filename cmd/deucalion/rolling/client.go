@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package rolling
 
 import (
 	"context"
@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	// rollingTimeout exceeds the time for which a node waits for its peers.
-	rollingTimeout = 12 * time.Second
+	// requestTimeout exceeds the time for which a node waits for its peers.
+	requestTimeout = 12 * time.Second
 	// startProbeTimeout is short, because the machine of an unreachable node may be off.
 	startProbeTimeout = time.Second
 )
 
-// RollingClient implements RollingCluster with the HTTP API. Not safe for concurrent use.
-type RollingClient struct {
+// Client implements Cluster with the HTTP API. Not safe for concurrent use.
+type Client struct {
 	addresses []*client.Server
 	current   int // The index of the address that is asked first.
 	clusterID string
@@ -34,10 +34,10 @@ type RollingClient struct {
 	seenAt map[string]string
 }
 
-// NewRollingClient returns a client for the cluster at the given addresses, each of which is
+// NewClient returns a client for the cluster at the given addresses, each of which is
 // a node or a load balancer. There must be at least one.
-func NewRollingClient(addresses []*client.Server) *RollingClient {
-	return &RollingClient{addresses: addresses, seenAt: map[string]string{}}
+func NewClient(addresses []*client.Server) *Client {
+	return &Client{addresses: addresses, seenAt: map[string]string{}}
 }
 
 // status is the response of /api/v1/cluster.
@@ -60,8 +60,8 @@ type member struct {
 // otherClusterError means that an address belongs to another cluster than the first that responded.
 type otherClusterError struct{ error }
 
-func (c *RollingClient) status(ctx context.Context, a *client.Server) (s status, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+func (c *Client) status(ctx context.Context, a *client.Server) (s status, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := client.ReadResponse[status](client.Do(ctx, a.Local(), http.MethodGet, "api/v1/cluster", nil, nil))
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *RollingClient) status(ctx context.Context, a *client.Server) (s status,
 }
 
 // bestStatus returns the status from a node that knows a leader, or else from any node.
-func (c *RollingClient) bestStatus(ctx context.Context) (best status, _ error) {
+func (c *Client) bestStatus(ctx context.Context) (best status, _ error) {
 	var errs []error
 	for range c.addresses {
 		s, err := c.status(ctx, c.addresses[c.current])
@@ -102,14 +102,14 @@ func (c *RollingClient) bestStatus(ctx context.Context) (best status, _ error) {
 	return best, nil
 }
 
-// Nodes implements RollingCluster.
-func (c *RollingClient) Nodes(ctx context.Context) (nodes []RollingNode, _ error) {
+// Nodes implements Cluster.
+func (c *Client) Nodes(ctx context.Context) (nodes []Node, _ error) {
 	s, err := c.bestStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range s.Members {
-		n := RollingNode{RestartMember: m.RestartMember, Work: m.CatchUp.Step}
+		n := Node{RestartMember: m.RestartMember, Work: m.CatchUp.Step}
 		switch {
 		case !m.Reachable():
 			n.Work = c.startOf(ctx, m.ID)
@@ -123,7 +123,7 @@ func (c *RollingClient) Nodes(ctx context.Context) (nodes []RollingNode, _ error
 
 // startOf returns the progress of the start of node id, if it has been seen at one of the addresses. A
 // node that is loading its data is not reachable for its peers yet.
-func (c *RollingClient) startOf(ctx context.Context, id string) progress.Status {
+func (c *Client) startOf(ctx context.Context, id string) progress.Status {
 	ctx, cancel := context.WithTimeout(ctx, startProbeTimeout)
 	defer cancel()
 	for _, a := range c.addresses {
@@ -139,27 +139,27 @@ func (c *RollingClient) startOf(ctx context.Context, id string) progress.Status 
 	return progress.Status{}
 }
 
-// CheckAccess implements RollingCluster.
-func (c *RollingClient) CheckAccess(ctx context.Context, nodes []RollingNode) error {
+// CheckAccess implements Cluster.
+func (c *Client) CheckAccess(ctx context.Context, nodes []Node) error {
 	for _, a := range c.addresses {
 		if _, err := c.status(ctx, a); errors.As(err, new(otherClusterError)) {
 			return fmt.Errorf("the addresses in --url must belong to one cluster: %w", err)
 		}
 	}
-	i := slices.IndexFunc(nodes, func(n RollingNode) bool { return n.State != nil })
+	i := slices.IndexFunc(nodes, func(n Node) bool { return n.State != nil })
 	if i < 0 {
 		return nil
 	}
 	// A request for a run that does not exist has no effect, but needs the role and the admin API.
-	err := c.Restart(ctx, RollingNode{RestartMember: nodes[i].RestartMember, Run: "none"})
+	err := c.Restart(ctx, Node{RestartMember: nodes[i].RestartMember, Run: "none"})
 	if errors.As(err, new(permanentError)) {
 		return err
 	}
 	return nil
 }
 
-// Restart implements RollingCluster. Any node can pass the request on.
-func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
+// Restart implements Cluster. Any node can pass the request on.
+func (c *Client) Restart(ctx context.Context, n Node) error {
 	var failure error
 	for i := range c.addresses {
 		a := c.addresses[(c.current+i)%len(c.addresses)]
@@ -184,8 +184,8 @@ func (c *RollingClient) Restart(ctx context.Context, n RollingNode) error {
 	return failure
 }
 
-func requestRestart(ctx context.Context, a *client.Server, n RollingNode) error {
-	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
+func requestRestart(ctx context.Context, a *client.Server, n Node) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	node := a.Local().WithQuery(url.Values{"id": {n.ID}, "run": {n.Run}})
 	resp, err := client.Do(ctx, node, http.MethodPost, "api/v1/admin/cluster/restart_node", nil, nil)
