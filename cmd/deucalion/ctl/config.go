@@ -65,7 +65,7 @@ func configPushCommand(stdout, stderr io.Writer) cli.Job {
 		if err != nil {
 			return err
 		}
-		if err := AddPush(*dir, result.Version.Origin); err != nil {
+		if err := addPush(*dir, result.Version.Origin); err != nil {
 			fmt.Fprintf(stderr, "warning: cannot record the push, so the next one from this directory needs --force: %s\n", err)
 		}
 		return printPushResult(stdout, stderr, result)
@@ -74,7 +74,7 @@ func configPushCommand(stdout, stderr io.Writer) cli.Job {
 
 // checkFresh fails if a push of dir would replace files that dir has never had.
 func (c *configClient) checkFresh(ctx context.Context, dir string, files config.Bundle, current config.Version) error {
-	seen, err := HasPush(dir, current.Origin)
+	seen, err := hasPush(dir, current.Origin)
 	if seen || err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (c *configClient) pushWithoutQuorum(ctx context.Context, dir string, files 
 
 // checkOverrideIsFresh fails unless dir has had the files of the version that it would replace.
 func checkOverrideIsFresh(dir string, replaced config.Version) error {
-	seen, err := HasPush(dir, replaced.Origin)
+	seen, err := hasPush(dir, replaced.Origin)
 	switch {
 	case seen || err != nil || replaced.Number == 0:
 		return err

@@ -32,14 +32,14 @@ func read(dir string) ([]string, error) {
 	return strings.Fields(string(text)), err
 }
 
-// HasPush reports whether dir has had the files with the given origin.
-func HasPush(dir, origin string) (bool, error) {
+// hasPush reports whether dir has had the files with the given origin.
+func hasPush(dir, origin string) (bool, error) {
 	origins, err := read(dir)
 	return slices.Contains(origins, origin), err
 }
 
-// AddPush records that dir has the files with the given origin.
-func AddPush(dir, origin string) error {
+// addPush records that dir has the files with the given origin.
+func addPush(dir, origin string) error {
 	origins, err := read(dir)
 	if err != nil || slices.Contains(origins, origin) {
 		return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/lowdisk"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -105,7 +106,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) cli.Job {
 
 // previewFreeSpace prints the retention that frees enough space on the low disks.
 func previewFreeSpace(ctx context.Context, node client.Endpoint, w io.Writer, asJSON bool) error {
-	advice, err := Fetch(ctx, node)
+	advice, err := lowdisk.Fetch(ctx, node)
 	if err != nil {
 		return err
 	}

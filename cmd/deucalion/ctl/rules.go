@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
@@ -84,7 +85,7 @@ type ruleComparison struct {
 	node  *nodeFlags
 
 	// Set by load.
-	contents   *RuleDir
+	contents   *ruledir.Contents
 	have, want []rulestore.Group
 	change     rulestore.Change
 }
@@ -96,9 +97,9 @@ func newRuleComparison(app *kingpin.Application) *ruleComparison {
 
 const skippedTestFormat = "skipping %s, which is a promtool test file\n"
 
-func printSkippedFiles(stderr io.Writer, contents *RuleDir) {
+func printSkippedFiles(stderr io.Writer, contents *ruledir.Contents) {
 	for _, file := range contents.Ignored {
-		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(RuleExtensions, ", "))
+		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(ruledir.Extensions, ", "))
 	}
 	for _, file := range slices.Sorted(maps.Keys(contents.Tests)) {
 		fmt.Fprintf(stderr, skippedTestFormat, cli.Printable(file))
@@ -106,7 +107,7 @@ func printSkippedFiles(stderr io.Writer, contents *RuleDir) {
 }
 
 func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
-	contents, err := ReadRuleDir(*c.dir)
+	contents, err := ruledir.Read(*c.dir)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
@@ -81,7 +82,7 @@ func (b *ruleBackfill) addPath(path string) error {
 	}
 	files := map[string]string{path: path}
 	if info.IsDir() {
-		contents, err := ReadRuleDir(path)
+		contents, err := ruledir.Read(path)
 		if err != nil {
 			return err
 		}
@@ -93,7 +94,7 @@ func (b *ruleBackfill) addPath(path string) error {
 		if err != nil {
 			return err
 		}
-		if IsTestFile(text) {
+		if ruledir.IsTestFile(text) {
 			fmt.Fprintf(b.stderr, skippedTestFormat, cli.Printable(files[namespace]))
 			continue
 		}

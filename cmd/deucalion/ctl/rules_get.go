@@ -15,6 +15,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ruledir"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -41,14 +42,14 @@ func rulesGetCommand(stdout, stderr io.Writer) cli.Job {
 		case asJSON():
 			err = cli.PrintJSON(stdout, orEmpty(groups))
 		case *dir != "":
-			if err = WriteRuleDir(*dir, groups); err == nil {
+			if err = ruledir.Write(*dir, groups); err == nil {
 				fmt.Fprintf(stdout, "Wrote %s to %s.\n", english.Plural(len(groups), "group", ""), *dir)
 			}
 		case len(groups) == 0:
 			fmt.Fprintln(stderr, "no stored rule groups")
 		default:
 			var files []string
-			for _, list := range ByNamespace(groups) {
+			for _, list := range ruledir.ByNamespace(groups) {
 				files = append(files, string(rulestore.FormatFile(list, true)))
 			}
 			if len(files) > 1 {

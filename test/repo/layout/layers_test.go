@@ -73,7 +73,11 @@ var tiers = []tier{
 	{5, []string{"history/bucket history/migrate", "history/client history/store", "history/shipper", "history/backup"}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{"server"}},
-	{8, []string{"cmd/deucalion/cli cmd/deucalion/provision cmd/deucalion/rolling", "cmd/deucalion/ctl", "cmd/*"}},
+	{8, []string{
+		"cmd/deucalion/cli cmd/deucalion/lowdisk cmd/deucalion/provision cmd/deucalion/rolling cmd/deucalion/ruledir",
+		"cmd/deucalion/ctl",
+		"cmd/*",
+	}},
 }
 
 // locate returns the tier and the layer of a package, or nil if it is not listed.

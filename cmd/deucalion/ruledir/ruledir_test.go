@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl_test
+package ruledir_test
 
 import (
 	"encoding/binary"
@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cmd/deucalion/ctl"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/ruledir"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -65,7 +65,7 @@ func TestRead(t *testing.T) {
 		}, []string{"a", "subpath", "team/new"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := ctl.ReadRuleDir(directory(t, c.files))
+			got, err := ruledir.Read(directory(t, c.files))
 			require.NoError(t, err)
 			require.Len(t, got.Groups, len(c.namespaces))
 			for i, g := range got.Groups {
@@ -101,7 +101,7 @@ func TestReadRejectsHalfWrittenFiles(t *testing.T) {
 		valid + "- name: h\n  rules:\n": "line 9: " + noRules,
 		`{"groups": [{"name": "h"}]}`:   "line 1: " + noRules,
 	} {
-		_, err := ctl.ReadRuleDir(directory(t, map[string]string{"a.yml": text, "b.yml": valid}))
+		_, err := ruledir.Read(directory(t, map[string]string{"a.yml": text, "b.yml": valid}))
 		require.ErrorContains(t, err, "a.yml: "+want, "%q", text)
 	}
 }
@@ -122,22 +122,22 @@ func TestReadFails(t *testing.T) {
 		"forms a loop":                         {"team/up": "->.."},
 		"UTF-8":                                {"a.yml": strings.Replace(valid, "öß", "\xf6\xdf", 1)},
 	} {
-		_, err := ctl.ReadRuleDir(directory(t, files))
+		_, err := ruledir.Read(directory(t, files))
 		require.ErrorContains(t, err, want)
 	}
-	_, err := ctl.ReadRuleDir(filepath.Join(t.TempDir(), "typo"))
+	_, err := ruledir.Read(filepath.Join(t.TempDir(), "typo"))
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
 func TestEmptied(t *testing.T) {
 	dir := directory(t, map[string]string{"team/a.yml": valid, "team/vendor/.git": "", "docs/README.md": ""})
-	got, err := ctl.ReadRuleDir(dir)
+	got, err := ruledir.Read(dir)
 	require.NoError(t, err)
 	for namespace, want := range map[string]string{"team/vendor/x/y": "team/vendor", "docs/a": "docs", "team/b": "", "docs2/a": "", "own": ""} {
 		require.Equal(t, want, got.Emptied(namespace), namespace)
 	}
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "mount"), 0o755))
-	got, err = ctl.ReadRuleDir(dir)
+	got, err = ruledir.Read(dir)
 	require.NoError(t, err)
 	require.Equal(t, "mount", got.Emptied("own"))
 	require.Empty(t, got.Emptied("team/a"))
@@ -148,7 +148,7 @@ func TestMisnamedFile(t *testing.T) {
 	for _, name := range []string{"team.yml.txt", "kept.yml", "kept.yml.orig"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("groups: []"), 0o666))
 	}
-	c, err := ctl.ReadRuleDir(dir)
+	c, err := ruledir.Read(dir)
 	require.NoError(t, err)
 	require.Equal(t, filepath.Join(dir, "team.yml.txt"), c.Misnamed("team"))
 	require.Empty(t, c.Misnamed("kept")+c.Misnamed("tea"))
@@ -157,7 +157,7 @@ func TestMisnamedFile(t *testing.T) {
 func TestOnlyTestFilesAreSkipped(t *testing.T) {
 	const test = "rule_files: [a.yml]\ntests:\n- alert_rule_test: [{alertname: A}]\n"
 	dir := directory(t, map[string]string{"a_test.yml": valid, "b.yml": test, "c.test.yml": utf16Text(binary.LittleEndian, test)})
-	got, err := ctl.ReadRuleDir(dir)
+	got, err := ruledir.Read(dir)
 	require.NoError(t, err)
 	require.Len(t, got.Groups, 1)
 	require.Len(t, got.Tests, 2)
@@ -169,7 +169,7 @@ func TestOnlyTestFilesAreSkipped(t *testing.T) {
 		"", "tests: []", "rule_files: [a.yml]", "group" + list, "tests" + list, "rule_files: [a.yml]\ntests" + list,
 		test + valid, test + "group" + list, test + "---\n" + valid,
 	} {
-		_, err := ctl.ReadRuleDir(directory(t, map[string]string{"a_test.yml": text}))
+		_, err := ruledir.Read(directory(t, map[string]string{"a_test.yml": text}))
 		require.Error(t, err, text)
 	}
 }
@@ -185,10 +185,10 @@ func TestWriteRoundTrips(t *testing.T) {
 		}
 	}
 	dir := filepath.Join(t.TempDir(), "new")
-	require.NoError(t, ctl.WriteRuleDir(dir, groups))
-	got, err := ctl.ReadRuleDir(dir)
+	require.NoError(t, ruledir.Write(dir, groups))
+	got, err := ruledir.Read(dir)
 	require.NoError(t, err)
 	require.Zero(t, rulestore.Diff(got.Groups, groups))
 	require.FileExists(t, filepath.Join(dir, "team/db.yml"))
-	require.ErrorContains(t, ctl.WriteRuleDir(dir, groups), "not empty")
+	require.ErrorContains(t, ruledir.Write(dir, groups), "not empty")
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package ruledir
 
 import (
 	"crypto/sha256"
@@ -32,8 +32,8 @@ func ByNamespace(groups []rulestore.Group) (lists [][]rulestore.Group) {
 	return lists
 }
 
-// WriteRuleDir is the inverse of ReadRuleDir. The groups must be sorted by ID, and dir must be new or empty.
-func WriteRuleDir(dir string, groups []rulestore.Group) error {
+// Write is the inverse of Read. The groups must be sorted by ID, and dir must be new or empty.
+func Write(dir string, groups []rulestore.Group) error {
 	if err := durable.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func writeFiles(dir string, groups []rulestore.Group) error {
 			return err
 		}
 	}
-	written, err := ReadRuleDir(dir)
+	written, err := Read(dir)
 	if err == nil && !rulestore.Diff(written.Groups, groups).Empty() {
 		return errors.New("the files differ from the stored groups; check whether the file system ignores case")
 	}

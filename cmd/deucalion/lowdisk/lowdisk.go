@@ -1,14 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
-
-// The code in lowdisk*.go finds the retention that frees enough space on the nodes whose disks are
-// low.
+// Package lowdisk finds the retention that frees enough space on the nodes whose disks are low.
 //
 // It measures nothing. A node that is short of space publishes how far its blocks must shrink, and
 // the leader removes hidden samples by the same figures. They are in /api/v1/cluster, which a node
 // also serves while it is not ready.
+package lowdisk
 
 import (
 	"fmt"
@@ -27,23 +25,23 @@ const (
 	sizeUnit = 1 << 20
 )
 
-// LowDiskNode is the part of a node's entry in /api/v1/cluster that the advice depends on.
-type LowDiskNode struct {
-	ID          string          `json:"id"`
-	Role        string          `json:"role"`
-	Voter       bool            `json:"voter"`
-	Disk        string          `json:"disk"`
-	Reclaiming  bool            `json:"reclaiming"`
-	BlocksBytes int64           `json:"blocks_bytes"`
-	Request     *LowDiskRequest `json:"space_request"`
+// node is the part of a node's entry in /api/v1/cluster that the advice depends on.
+type node struct {
+	ID          string        `json:"id"`
+	Role        string        `json:"role"`
+	Voter       bool          `json:"voter"`
+	Disk        string        `json:"disk"`
+	Reclaiming  bool          `json:"reclaiming"`
+	BlocksBytes int64         `json:"blocks_bytes"`
+	Request     *spaceRequest `json:"space_request"`
 	Settings    struct {
 		RetentionTime time.Duration `json:"retention_time_ns"` // 0 means no limit.
 		Policy        string        `json:"retention_policy"`
 	} `json:"settings"`
 }
 
-// LowDiskRequest describes the space that a node needs. Times are Unix milliseconds.
-type LowDiskRequest struct {
+// spaceRequest describes the space that a node needs. Times are Unix milliseconds.
+type spaceRequest struct {
 	MaxBytes     int64   `json:"max_bytes"`
 	Cutoff       int64   `json:"cutoff"`
 	BlockEnds    []int64 `json:"block_ends"`
@@ -53,7 +51,7 @@ type LowDiskRequest struct {
 
 // cutoff returns the time before which samples must expire. The leader purges only up to one of
 // BlockEnds, so a cutoff between two of them would free too little.
-func (r *LowDiskRequest) cutoff() int64 {
+func (r *spaceRequest) cutoff() int64 {
 	i, _ := slices.BinarySearch(r.BlockEnds, r.Cutoff)
 	if i == len(r.BlockEnds) { // The list is limited.
 		return r.Cutoff
@@ -78,8 +76,8 @@ type Need struct {
 	RemovesBefore  time.Time `json:"removes_before"`
 }
 
-// Advise returns the highest limits that free enough space at the time now.
-func Advise(nodes []LowDiskNode, now time.Time) Advice {
+// advise returns the highest limits that free enough space at the time now.
+func advise(nodes []node, now time.Time) Advice {
 	a := Advice{Needs: []Need{}, Warnings: []string{}}
 	retention, size := expiry.Forever, int64(math.MaxInt64)
 	for _, n := range nodes {
@@ -95,7 +93,7 @@ func Advise(nodes []LowDiskNode, now time.Time) Advice {
 		retention, size = min(retention, now.Sub(cutoff)), min(size, n.Request.MaxBytes)
 	}
 	// While other files link the blocks, any limit would lose samples and free nothing.
-	if len(a.Needs) == 0 || slices.ContainsFunc(nodes, LowDiskNode.hasLinkedBlocks) {
+	if len(a.Needs) == 0 || slices.ContainsFunc(nodes, node.hasLinkedBlocks) {
 		return a
 	}
 	retention = retention.Truncate(timeUnit)
@@ -129,7 +127,7 @@ func (a *Advice) warnf(format string, args ...any) {
 
 // obstacle returns the reason that the advice may not end the shortage of n, or "". The reason
 // completes a sentence that starts with the name of the node.
-func obstacle(n LowDiskNode) string {
+func obstacle(n node) string {
 	isShort := n.Disk != "" || n.Request != nil
 	switch {
 	case !n.reachable():
@@ -151,19 +149,19 @@ func obstacle(n LowDiskNode) string {
 	return ""
 }
 
-func (n LowDiskNode) reachable() bool { return n.Role != "unreachable" }
+func (n node) reachable() bool { return n.Role != "unreachable" }
 
-func (n LowDiskNode) hasLinkedBlocks() bool {
+func (n node) hasLinkedBlocks() bool {
 	return n.Voter && n.Request != nil && n.Request.LinkedBy != ""
 }
 
-func hasPolicyRules(n LowDiskNode) bool {
+func hasPolicyRules(n node) bool {
 	return n.Settings.Policy != "" && n.Settings.Policy != expiry.NoRules
 }
 
 // allKeepAtMost reports whether no reachable voter has a longer retention time than limit.
-func allKeepAtMost(nodes []LowDiskNode, limit time.Duration) bool {
-	return !slices.ContainsFunc(nodes, func(n LowDiskNode) bool {
+func allKeepAtMost(nodes []node, limit time.Duration) bool {
+	return !slices.ContainsFunc(nodes, func(n node) bool {
 		keepsLonger := n.Settings.RetentionTime == 0 || n.Settings.RetentionTime > limit
 		return n.Voter && n.reachable() && keepsLonger
 	})

@@ -1,12 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
-
-// The code in ruledir*.go reads a directory of rule files for "deucalion rules".
+// Package ruledir reads and writes a directory of rule files for "deucalion rules".
 //
-// A sync deletes the groups that the directory lacks, so ReadRuleDir fails on anything that it
+// A sync deletes the groups that the directory lacks, so Read fails on anything that it
 // cannot read instead of skipping it.
+package ruledir
 
 import (
 	"errors"
@@ -25,15 +24,15 @@ import (
 	"github.com/deucaliondb/deucalion/query"
 )
 
-// RuleExtensions lists the file name extensions of rule files.
-var RuleExtensions = []string{".yml", ".yaml", ".rules"}
+// Extensions lists the file name extensions of rule files.
+var Extensions = []string{".yml", ".yaml", ".rules"}
 
-// RuleDir holds the rule files of a directory.
-type RuleDir struct {
+// Contents holds the rule files of a directory.
+type Contents struct {
 	Groups []rulestore.Group
 	// Files maps each namespace to the path of its file.
 	Files map[string]string
-	// Ignored lists the files that have none of the RuleExtensions.
+	// Ignored lists the files that have none of the Extensions.
 	Ignored []string
 	// Tests maps the path of each promtool test file to the namespace of a rule file at that path.
 	Tests map[string]string
@@ -51,7 +50,7 @@ type subdirectory struct {
 // Emptied returns the subdirectory without rule files from which the file of a namespace may be
 // missing, or "" if there is none. An entirely empty directory counts for every namespace, because
 // its files may have named their own.
-func (c *RuleDir) Emptied(namespace string) (dir string) {
+func (c *Contents) Emptied(namespace string) (dir string) {
 	if c.Files[namespace] != "" {
 		return ""
 	}
@@ -69,7 +68,7 @@ func (c *RuleDir) Emptied(namespace string) (dir string) {
 // Misnamed returns the ignored file that would hold a namespace if it had another extension, such as
 // "team.yml.txt", or the test file that has taken the place of its rule file. It returns "" if there
 // is none or the namespace has a file.
-func (c *RuleDir) Misnamed(namespace string) string {
+func (c *Contents) Misnamed(namespace string) string {
 	if c.Files[namespace] != "" {
 		return ""
 	}
@@ -86,10 +85,10 @@ func (c *RuleDir) Misnamed(namespace string) string {
 	return ""
 }
 
-// ReadRuleDir reads and validates the rule files in dir and its subdirectories. The namespace of a
-// file is its path within dir without the extension, unless the file names another. ReadRuleDir
+// Read reads and validates the rule files in dir and its subdirectories. The namespace of a
+// file is its path within dir without the extension, unless the file names another. Read
 // follows symbolic links and skips names that start with a dot. The error lists all invalid files.
-func ReadRuleDir(dir string) (*RuleDir, error) {
+func Read(dir string) (*Contents, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
 		return nil, err
@@ -98,7 +97,7 @@ func ReadRuleDir(dir string) (*RuleDir, error) {
 		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
 	// The server decides which experimental syntax is allowed.
-	r := reader{RuleDir{Files: map[string]string{}, Tests: map[string]string{}}, query.NewParser(parser.Options{
+	r := reader{Contents{Files: map[string]string{}, Tests: map[string]string{}}, query.NewParser(parser.Options{
 		EnableExperimentalFunctions: true,
 		EnableBinopFillModifiers:    true,
 		EnableUnquotedUTF8Names:     true,
@@ -106,11 +105,11 @@ func ReadRuleDir(dir string) (*RuleDir, error) {
 	if err := r.readDir(dir, "", []os.FileInfo{info}); err != nil {
 		return nil, err
 	}
-	return &r.RuleDir, nil
+	return &r.Contents, nil
 }
 
 type reader struct {
-	RuleDir
+	Contents
 	parser parser.Parser
 }
 
@@ -130,7 +129,7 @@ func (r *reader) readDir(dir, relative string, parents []os.FileInfo) error {
 			err = fmt.Errorf("%s: the symbolic link forms a loop", file)
 		case info.IsDir():
 			err = r.readDir(file, name, append(parents, info))
-		case !slices.Contains(RuleExtensions, strings.ToLower(path.Ext(name))):
+		case !slices.Contains(Extensions, strings.ToLower(path.Ext(name))):
 			r.Ignored, r.ignoredNames = append(r.Ignored, file), append(r.ignoredNames, name)
 		case !info.Mode().IsRegular() || info.Size() > rulestore.MaxTotalBytes:
 			err = fmt.Errorf("%s: not a regular file of at most %d bytes", file, rulestore.MaxTotalBytes)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package ctl
+package lowdisk
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const requestTimeout = time.Minute
 func Fetch(ctx context.Context, base client.Endpoint) (Advice, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := client.ReadResponse[struct{ Nodes []LowDiskNode }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
+	resp, err := client.ReadResponse[struct{ Nodes []node }](client.Do(ctx, base, http.MethodGet, "api/v1/cluster", nil, nil))
 	if client.HasStatus(err, http.StatusOK) {
 		return Advice{}, fmt.Errorf("%s did not respond like a Deucalion node: %w", base.URL, err)
 	}
@@ -34,5 +34,5 @@ func Fetch(ctx context.Context, base client.Endpoint) (Advice, error) {
 	if err != nil {
 		return Advice{}, fmt.Errorf("the response of %s has no valid Date header: %w", base.URL, err)
 	}
-	return Advise(resp.Data.Nodes, now), nil
+	return advise(resp.Data.Nodes, now), nil
 }
