@@ -15,7 +15,6 @@
 //	configpush*.go        a push of the configuration to all nodes
 //	pushed*.go            this node's part in a push
 //	retentionpreview*.go  the estimate of what a retention policy removes
-//	balancers*.go         the wait for load balancers during a shutdown
 package server
 
 import (
@@ -39,6 +38,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/server/balancer"
 )
 
 // Server is one node of a Deucalion cluster. It cannot be restarted after Stop.
@@ -65,7 +65,7 @@ type Server struct {
 	queries     *queryPath
 	monitoring  *monitoring
 	shutdown    Shutdown
-	balancers   balancerWatch
+	balancers   balancer.Watch
 
 	reloadRequests chan struct{} // see Reload
 	quit           chan struct{} // closed by a request to /-/quit

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/server/balancer"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
@@ -92,9 +93,10 @@ func (s *Server) start() (err error) {
 	// A stopping node serves until the load balancers have noticed. Meanwhile it scrapes only the local
 	// targets of its machine, and is no longer the leader, so a supervisor may kill it without harm.
 	var stoppedAt time.Time
-	env.Shutdown.DeferTimeout(maxBalancerWait, func(ctx context.Context) error {
+	env.Shutdown.DeferTimeout(balancer.MaxWait, func(ctx context.Context) error {
 		n := s.replication.Cluster
-		s.balancers.Wait(ctx, balancedNode{n.ID(), n.Roster.IsLeader, n.Ready, n.Reporter.PollMembers}, stoppedAt, s.logger)
+		node := balancer.Node{ID: n.ID(), IsLeader: n.Roster.IsLeader, Ready: n.Ready, PollMembers: n.Reporter.PollMembers}
+		s.balancers.Wait(ctx, node, stoppedAt, s.logger)
 		return nil
 	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP

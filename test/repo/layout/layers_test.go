@@ -72,7 +72,10 @@ var tiers = []tier{
 	}},
 	{5, []string{"history/bucket history/migrate", "history/client history/store", "history/shipper", "history/backup"}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
-	{7, []string{"server"}},
+	{7, []string{
+		"server/balancer",
+		"server",
+	}},
 	{8, []string{
 		"cmd/deucalion/cli cmd/deucalion/lowdisk cmd/deucalion/provision cmd/deucalion/rolling cmd/deucalion/ruledir",
 		"cmd/deucalion/ctl",

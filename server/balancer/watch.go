@@ -1,14 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
-
-// The code in balancers*.go keeps a stopping node serving until its load balancers have stopped
-// sending.
+// Package balancer keeps a stopping node serving until its load balancers have stopped sending.
 //
 // The timing of the checks cannot tell when that is: one address may check for several backends or
 // machines, each of which counts its own failures. So the node watches the requests too. Silence
 // alone is no proof either, because requests may be rare. checker.reasonToWait combines the two.
+package balancer
 
 import (
 	"net"
@@ -31,16 +29,16 @@ const (
 	ownAgent = "Deucalion/"
 )
 
-// balancerWatch records who checks the readiness of this node, and when requests arrive. The zero
+// Watch records who checks the readiness of this node, and when requests arrive. The zero
 // value is ready to use. Safe for concurrent use.
-type balancerWatch struct {
+type Watch struct {
 	mu       sync.Mutex
 	checkers map[string][]*checker // By IP address. There is one for each User-Agent.
 	all      traffic               // The requests from all addresses.
 }
 
 // ObserveCheck records a readiness check and its result.
-func (w *balancerWatch) ObserveCheck(r *http.Request, passed bool) {
+func (w *Watch) ObserveCheck(r *http.Request, passed bool) {
 	host, agent := clientOf(r)
 	if isProbe(host, agent) || web.IsForwarded(r) {
 		return
@@ -55,14 +53,14 @@ func (w *balancerWatch) ObserveCheck(r *http.Request, passed bool) {
 }
 
 // ObserveRequests records the requests to next that a load balancer may have sent.
-func (w *balancerWatch) ObserveRequests(next http.Handler) http.Handler {
+func (w *Watch) ObserveRequests(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w.observeRequest(r)
 		next.ServeHTTP(rw, r)
 	})
 }
 
-func (w *balancerWatch) observeRequest(r *http.Request) {
+func (w *Watch) observeRequest(r *http.Request) {
 	host, agent := clientOf(r)
 	forwarded := web.IsForwarded(r)
 	if !forwarded && (web.IsMonitoring(r) || strings.HasPrefix(agent, ownAgent)) {
@@ -82,7 +80,7 @@ type awaitedBalancer struct{ address, agent, reason string }
 
 // awaited returns one of the load balancers that a node must wait for, if its shutdown began at
 // stoppedAt.
-func (w *balancerWatch) awaited(stoppedAt time.Time) (_ awaitedBalancer, found bool) {
+func (w *Watch) awaited(stoppedAt time.Time) (_ awaitedBalancer, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
@@ -98,7 +96,7 @@ func (w *balancerWatch) awaited(stoppedAt time.Time) (_ awaitedBalancer, found b
 }
 
 // findOrAdd returns nil if there is no room for another checker. One that has left starts anew.
-func (w *balancerWatch) findOrAdd(host, agent string, now time.Time) *checker {
+func (w *Watch) findOrAdd(host, agent string, now time.Time) *checker {
 	known := slices.IndexFunc(w.checkers[host], func(c *checker) bool { return c.agent == agent && !c.hasLeft(now) })
 	if known >= 0 {
 		return w.checkers[host][known]
@@ -116,7 +114,7 @@ func (w *balancerWatch) findOrAdd(host, agent string, now time.Time) *checker {
 	return c
 }
 
-func (w *balancerWatch) forgetFormer(now time.Time) {
+func (w *Watch) forgetFormer(now time.Time) {
 	for host, checkers := range w.checkers {
 		w.checkers[host] = slices.DeleteFunc(checkers, func(c *checker) bool { return c.hasLeft(now) })
 		if len(w.checkers[host]) == 0 {

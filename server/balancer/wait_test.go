@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package balancer
 
 import (
 	"cmp"
@@ -110,7 +110,7 @@ func (c client) request() *http.Request {
 // the shutdown.
 func measureWait(t *testing.T, n stoppingNode, readyAt float64, clients ...client) (seconds float64, log string) {
 	synctest.Test(t, func(t *testing.T) {
-		var watch balancerWatch
+		var watch Watch
 		stoppedAt := time.Now().Add(time.Hour)
 		handler := watch.ObserveRequests(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			at := time.Since(stoppedAt).Seconds()
@@ -127,7 +127,7 @@ func measureWait(t *testing.T, n stoppingNode, readyAt float64, clients ...clien
 		}
 		time.Sleep(time.Until(stoppedAt))
 		var out strings.Builder
-		watch.Wait(t.Context(), balancedNode{n.ID(), n.IsLeader, n.Ready, n.Nodes}, stoppedAt, slog.New(slog.NewTextHandler(&out, nil)))
+		watch.Wait(t.Context(), Node{n.ID(), n.IsLeader, n.Ready, n.Nodes}, stoppedAt, slog.New(slog.NewTextHandler(&out, nil)))
 		seconds = time.Since(stoppedAt).Seconds()
 		log = out.String()
 	})
@@ -236,7 +236,7 @@ func TestWaitOnlyIfItHelps(t *testing.T) {
 // A script that has once seen the node ready, and now polls until the restart is over.
 func TestOldCheckMakesNoBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var watch balancerWatch
+		var watch Watch
 		watch.ObserveCheck(client{}.request(), true)
 		time.Sleep(time.Minute)
 		stoppedAt := time.Now()
@@ -251,7 +251,7 @@ func TestOldCheckMakesNoBalancer(t *testing.T) {
 
 func TestCheckersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var watch balancerWatch
+		var watch Watch
 		for i := range 2 * maxCheckerHosts {
 			watch.ObserveCheck(client{host: "a", agent: fmt.Sprint(i)}.request(), true)
 			watch.ObserveCheck(client{host: fmt.Sprint(i)}.request(), true)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package balancer
 
 import (
 	"context"
@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	// maxBalancerWait bounds the wait from the start of the shutdown. It covers two failed checks at
+	// MaxWait bounds the wait from the start of the shutdown. It covers two failed checks at
 	// the 30 s that AWS uses by default, and leaves the later steps a part of ShutdownTimeout.
-	maxBalancerWait = time.Minute + noticeMargin
+	MaxWait = time.Minute + noticeMargin
 	pollInterval    = 500 * time.Millisecond
 )
 
-// balancedNode is what Wait needs to know of a cluster.Node.
-type balancedNode struct {
-	id          string
-	isLeader    func() bool
-	ready       func() error
-	pollMembers func(context.Context) []peers.Status
+// Node is what Wait needs to know of a cluster.Node.
+type Node struct {
+	ID          string
+	IsLeader    func() bool
+	Ready       func() error
+	PollMembers func(context.Context) []peers.Status
 }
 
 // Wait returns once the load balancers have stopped sending to n, which has failed its readiness
-// checks since stoppedAt. It returns earlier if ctx is done, after maxBalancerWait, or if the wait
+// checks since stoppedAt. It returns earlier if ctx is done, after MaxWait, or if the wait
 // would help nobody.
-func (w *balancerWatch) Wait(ctx context.Context, n balancedNode, stoppedAt time.Time, logger *slog.Logger) {
-	ctx, cancel := context.WithDeadline(ctx, stoppedAt.Add(maxBalancerWait))
+func (w *Watch) Wait(ctx context.Context, n Node, stoppedAt time.Time, logger *slog.Logger) {
+	ctx, cancel := context.WithDeadline(ctx, stoppedAt.Add(MaxWait))
 	defer cancel()
 	waited := func() time.Duration { return time.Since(stoppedAt).Round(100 * time.Millisecond) }
 	for isWaiting := false; ; isWaiting = true {
@@ -51,23 +51,23 @@ func (w *balancerWatch) Wait(ctx context.Context, n balancedNode, stoppedAt time
 			return
 		}
 		if !isWaiting {
-			about.Info("Serving requests until the load balancers have noticed the shutdown", "limit", maxBalancerWait)
+			about.Info("Serving requests until the load balancers have noticed the shutdown", "limit", MaxWait)
 		}
 		timeutil.Sleep(ctx, pollInterval)
 	}
 }
 
 // obstacleToWaiting returns why n must not wait for its load balancers, or "".
-func (n balancedNode) obstacleToWaiting(ctx context.Context) string {
-	members := n.pollMembers(ctx)
+func (n Node) obstacleToWaiting(ctx context.Context) string {
+	members := n.PollMembers(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return "the time limit is reached"
-	case !errors.Is(n.ready(), cluster.ErrDraining):
+	case !errors.Is(n.Ready(), cluster.ErrDraining):
 		return "this node was removed from the cluster"
-	case !othersHaveQuorum(n.id, members):
+	case !othersHaveQuorum(n.ID, members):
 		return "the other nodes have no quorum without this one"
-	case n.isLeader():
+	case n.IsLeader():
 		return "this node is still the leader, and evaluates no rules"
 	}
 	return ""
