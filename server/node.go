@@ -14,11 +14,13 @@ package server
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
 // Env holds the dependencies that all components share.
@@ -34,8 +36,28 @@ type Env struct {
 	// Progress tracks the start. It may be nil.
 	Progress *progress.Tracker
 	// Shutdown collects the steps that stop the components.
-	Shutdown *Shutdown
+	Shutdown *shutdown.Stack
 }
 
 // ComponentLogger returns a logger that adds the attribute component=name.
 func (e Env) ComponentLogger(name string) *slog.Logger { return e.Logger.With("component", name) }
+
+// Timeouts of the shutdown steps. Their sum may exceed shutdown.Timeout, which then shortens the
+// last steps.
+const (
+	// remoteWriteTimeout bounds the flush to remote-write endpoints. The next leader sends the
+	// rest.
+	remoteWriteTimeout = 8 * time.Second
+	// rulesTimeout is short because no node evaluates rules while the ruler stops. The next leader
+	// catches up on the missed evaluations.
+	rulesTimeout    = 3 * time.Second
+	transferTimeout = 4 * time.Second
+	scrapeTimeout   = 10 * time.Second
+	// DrainTimeout bounds the wait for in-flight HTTP requests.
+	DrainTimeout = 10 * time.Second
+	// clusterTimeout leaves time for the final snapshot.
+	clusterTimeout = 60 * time.Second
+	// ReloadTimeout bounds the wait for a configuration reload in progress. It can be short because
+	// every component that can block a reload has stopped by then.
+	ReloadTimeout = 5 * time.Second
+)

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
 // newTestReloader returns a reloader that has loaded file and works without a cluster.
@@ -124,14 +125,14 @@ func TestStopDuringReload(t *testing.T) {
 		return nil
 	})
 	requests := make(chan struct{}, 1)
-	var shutdown Shutdown
-	shutdown.DeferTimeout(ReloadTimeout, r.wait)
-	shutdown.DeferFunc(func() { close(aborted) })
-	shutdown.DeferFunc(r.startWatching(requests))
+	var steps shutdown.Stack
+	steps.DeferTimeout(ReloadTimeout, r.wait)
+	steps.DeferFunc(func() { close(aborted) })
+	steps.DeferFunc(r.startWatching(requests))
 	requests <- struct{}{}
 	<-reloading
 	stopped := make(chan error, 1)
-	go func() { stopped <- shutdown.Run(context.Background()) }()
+	go func() { stopped <- steps.Run(context.Background()) }()
 	select {
 	case err := <-stopped:
 		require.NoError(t, err)

@@ -39,6 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
 // Server is one node of a Deucalion cluster. It cannot be restarted after Stop.
@@ -64,7 +65,7 @@ type Server struct {
 	longTerm    *LongTerm
 	queries     *queryPath
 	monitoring  *monitoring
-	shutdown    Shutdown
+	shutdown    shutdown.Stack
 	balancers   balancer.Watch
 
 	reloadRequests chan struct{} // see Reload

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
@@ -146,8 +147,11 @@ func (s *Server) start() (err error) {
 	})
 	// Before that, a deleted pod keeps working for as long as the quorum needs it.
 	if c := s.replication.Cluster; pods != nil {
-		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Reporter.PollMembers, remove: c.Membership.SuspendPeer, logger: s.logger}
-		env.Shutdown.DeferFunc(t.wait)
+		t := shutdown.Termination{
+			Pod: pods.Pod(), ID: c.ID(), Pods: pods.Pods, Replicas: pods.Replicas,
+			Members: c.Reporter.PollMembers, Remove: c.Membership.SuspendPeer, Logger: s.logger,
+		}
+		env.Shutdown.DeferFunc(t.Wait)
 	}
 	return nil
 }

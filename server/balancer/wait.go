@@ -16,9 +16,9 @@ import (
 
 const (
 	// MaxWait bounds the wait from the start of the shutdown. It covers two failed checks at
-	// the 30 s that AWS uses by default, and leaves the later steps a part of ShutdownTimeout.
-	MaxWait = time.Minute + noticeMargin
-	pollInterval    = 500 * time.Millisecond
+	// the 30 s that AWS uses by default, and leaves the later steps a part of shutdown.Timeout.
+	MaxWait      = time.Minute + noticeMargin
+	pollInterval = 500 * time.Millisecond
 )
 
 // Node is what Wait needs to know of a cluster.Node.

@@ -43,6 +43,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/server"
+	"github.com/deucaliondb/deucalion/server/shutdown"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -88,7 +89,7 @@ type process struct {
 	longTerm *server.LongTerm
 	scrapes  *scrape.Scraper
 	rules    *rules.Ruler
-	shutdown server.Shutdown
+	shutdown shutdown.Stack
 	registry *prometheus.Registry
 	fatal    atomic.Pointer[error]
 

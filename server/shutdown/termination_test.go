@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package shutdown
 
 import (
 	"context"
@@ -110,27 +110,27 @@ func TestTermination(t *testing.T) {
 					return pods, members, nil
 				}
 				self := strconv.Itoa(c.self)
-				term := termination{pod: self, id: self, logger: slog.New(slog.DiscardHandler)}
-				term.pods = func(context.Context) ([]corev1.Pod, error) {
+				term := Termination{Pod: self, ID: self, Logger: slog.New(slog.DiscardHandler)}
+				term.Pods = func(context.Context) ([]corev1.Pod, error) {
 					pods, _, err := state()
 					return pods, err
 				}
-				term.members = func(context.Context) []peers.Status {
+				term.Members = func(context.Context) []peers.Status {
 					_, members, _ := state()
 					return members
 				}
-				term.replicas = func(context.Context) (int, error) {
+				term.Replicas = func(context.Context) (int, error) {
 					if c.replicas == 0 {
 						return 0, errors.New("forbidden")
 					}
 					return c.replicas, nil
 				}
-				term.remove = func(_ context.Context, id string) (*membership.Removal, error) {
+				term.Remove = func(_ context.Context, id string) (*membership.Removal, error) {
 					require.Equal(t, self, id)
 					left = true
 					return &membership.Removal{}, nil
 				}
-				term.wait()
+				term.Wait()
 				require.Equal(t, c.want, time.Since(start))
 				require.Equal(t, c.leaves, left)
 			})
@@ -143,10 +143,10 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		killed := time.Now().Add(10 * time.Minute)
 		pods, members := describePods("down up deleted", killed)
-		term := termination{pod: "2", id: "2", logger: slog.New(slog.DiscardHandler)}
-		term.members = func(context.Context) []peers.Status { return members }
-		term.replicas = func(context.Context) (int, error) { return 3, nil }
-		term.pods = func(ctx context.Context) ([]corev1.Pod, error) {
+		term := Termination{Pod: "2", ID: "2", Logger: slog.New(slog.DiscardHandler)}
+		term.Members = func(context.Context) []peers.Status { return members }
+		term.Replicas = func(context.Context) (int, error) { return 3, nil }
+		term.Pods = func(ctx context.Context) ([]corev1.Pod, error) {
 			if time.Until(killed) > shutdownReserve+terminationInterval {
 				return pods, nil
 			}
@@ -155,8 +155,8 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		term.wait()
-		require.Greater(t, time.Until(killed), ShutdownTimeout)
+		term.Wait()
+		require.Greater(t, time.Until(killed), Timeout)
 	})
 }
 
@@ -164,7 +164,7 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 func TestGracePeriodsCoverShutdown(t *testing.T) {
 	const podGrace = `terminationGracePeriodSeconds: (\d+)`
 	durations := func(file, pattern string) (found []time.Duration) {
-		text, err := os.ReadFile("../deploy/" + file)
+		text, err := os.ReadFile("../../deploy/" + file)
 		require.NoError(t, err)
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
 			value := strings.TrimSuffix(m[1], "in") // systemd writes "2min".

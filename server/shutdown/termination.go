@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package shutdown
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 const (
 	terminationInterval = time.Second
 	// shutdownReserve is the part of the grace period that is left for the shutdown itself.
-	shutdownReserve = ShutdownTimeout + shutdownMargin
+	shutdownReserve = Timeout + shutdownMargin
 	// shutdownMargin covers the last terminationInterval of the wait, and the shutdown steps that
 	// have no timeout.
 	shutdownMargin = 5 * time.Second
@@ -35,7 +35,7 @@ const (
 	maxStayingLag = 256
 )
 
-// termination delays the shutdown of a deleted pod while the quorum needs its vote.
+// Termination delays the shutdown of a deleted pod while the quorum needs its vote.
 //
 // With parallel pod management, which a cold start needs, the StatefulSet controller deletes all
 // surplus pods and the highest outdated pod at once, even if lower pods are down. It ignores
@@ -43,19 +43,19 @@ const (
 //
 // Deleted pods stop from the highest to the lowest. That order needs no lock: a node counts on the
 // votes of lower deleted pods, which in turn do not count on its vote.
-type termination struct {
-	pod      string // The name of this pod.
-	id       string // The ID of this node.
-	pods     func(context.Context) ([]corev1.Pod, error)
-	replicas func(context.Context) (int, error)
-	members  func(context.Context) []peers.Status
-	remove   func(ctx context.Context, id string) (*membership.Removal, error)
-	logger   *slog.Logger
+type Termination struct {
+	Pod      string // The name of this pod.
+	ID       string // The ID of this node.
+	Pods     func(context.Context) ([]corev1.Pod, error)
+	Replicas func(context.Context) (int, error)
+	Members  func(context.Context) []peers.Status
+	Remove   func(ctx context.Context, id string) (*membership.Removal, error)
+	Logger   *slog.Logger
 }
 
-// wait returns when the node should shut down. It does not delay a container that is stopped
+// Wait returns when the node should shut down. It does not delay a container that is stopped
 // without a deletion of its pod, because the grace period is unknown then.
-func (t *termination) wait() {
+func (t *Termination) Wait() {
 	// Each call has its own timeout, but must not run into the reserve once the deadline is known.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -68,16 +68,16 @@ func (t *termination) wait() {
 	start := time.Now()
 	for lastNeeded := start; ; time.Sleep(terminationInterval) {
 		// The pods are listed last. A higher pod that is deleted after that finds this node stopping.
-		members := t.members(ctx)
-		if latest, err := t.replicas(ctx); err == nil {
+		members := t.Members(ctx)
+		if latest, err := t.Replicas(ctx); err == nil {
 			replicas = latest
 		}
-		if latest, err := t.pods(ctx); err == nil {
+		if latest, err := t.Pods(ctx); err == nil {
 			pods = latest
 		} else if limiter.Allow("list") {
-			t.logger.Warn("Cannot list the pods to check whether the quorum needs this node", "err", err)
+			t.Logger.Warn("Cannot list the pods to check whether the quorum needs this node", "err", err)
 		}
-		self := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == t.pod })
+		self := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == t.Pod })
 		if self < 0 {
 			if time.Since(lastNeeded) >= terminationPatience {
 				return
@@ -97,7 +97,7 @@ func (t *termination) wait() {
 		deadline := pods[self].DeletionTimestamp.Add(-shutdownReserve)
 		switch {
 		case time.Since(lastNeeded) >= terminationPatience:
-			t.logger.Warn("Shutting down without further delay because the quorum is already lost")
+			t.Logger.Warn("Shutting down without further delay because the quorum is already lost")
 			return
 		case votes.selfIsLast && votes.staying >= peers.Majority(votes.voters-1):
 			if time.Since(start) < serviceRemovalTime {
@@ -105,17 +105,17 @@ func (t *termination) wait() {
 			}
 			// A scale-down passes through an even number of voters, where the others may be unable
 			// to remove this node without its vote. If the pod is only replaced, the node rejoins.
-			t.logger.Info("Leaving the cluster so that the remaining voters have a quorum")
-			_, err := t.remove(ctx, t.id)
+			t.Logger.Info("Leaving the cluster so that the remaining voters have a quorum")
+			_, err := t.Remove(ctx, t.ID)
 			if err == nil {
 				return
 			}
-			t.logger.Warn("Failed to leave the cluster before shutdown", "err", err)
+			t.Logger.Warn("Failed to leave the cluster before shutdown", "err", err)
 		case len(pods) == 2 && votes.voters == 2 && replicas != 1:
 			return // Two voters never tolerate a failure.
 		}
 		if !time.Now().Before(deadline) {
-			t.logger.Error("Shutting down although the quorum needs this node, because the pod's grace period is ending", "unavailable", votes.unavailable)
+			t.Logger.Error("Shutting down although the quorum needs this node, because the pod's grace period is ending", "unavailable", votes.unavailable)
 			return
 		}
 		if !deadline.Equal(armed) {
@@ -123,7 +123,7 @@ func (t *termination) wait() {
 			defer time.AfterFunc(time.Until(deadline)+terminationInterval, cancel).Stop()
 		}
 		if limiter.Allow("wait") {
-			t.logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node; "+
+			t.Logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node; "+
 				"if the update repairs them, replace them first with kubectl delete pod",
 				"unavailable", votes.unavailable, "deadline", deadline)
 		}
@@ -148,10 +148,10 @@ type voteCount struct {
 }
 
 // countVotes counts for the pod pods[self]. The pods are sorted by ordinal.
-func (t *termination) countVotes(members []peers.Status, pods []corev1.Pod, self int) voteCount {
+func (t *Termination) countVotes(members []peers.Status, pods []corev1.Pod, self int) voteCount {
 	var committed uint64
 	for _, m := range members {
-		if m.ID == t.id {
+		if m.ID == t.ID {
 			committed = m.CommitIndex
 		}
 	}
@@ -161,7 +161,7 @@ func (t *termination) countVotes(members []peers.Status, pods []corev1.Pod, self
 			continue
 		}
 		c.voters++
-		if m.ID == t.id {
+		if m.ID == t.ID {
 			c.selfVotes = m.CanVote()
 			continue
 		}

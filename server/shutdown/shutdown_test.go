@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package shutdown
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // A step that hangs does not use up the time of later steps, and its error is returned.
 func TestShutdownStepsHaveSeparateTimeouts(t *testing.T) {
-	var s Shutdown
+	var s Stack
 	var order []string
 	s.DeferTimeout(time.Minute, func(ctx context.Context) error {
 		order = append(order, "first")
@@ -30,15 +30,15 @@ func TestShutdownStepsHaveSeparateTimeouts(t *testing.T) {
 	require.Equal(t, []string{"second", "first"}, order)
 }
 
-// However many steps hang, they take ShutdownTimeout together, and none is skipped. The wait of a
+// However many steps hang, they take Timeout together, and none is skipped. The wait of a
 // deleted pod before them does not count.
 func TestShutdownTimeoutBoundsAllSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const steps, podWait = 3, time.Hour
-		var s Shutdown
+		var s Stack
 		ran := 0
 		for range steps {
-			s.DeferTimeout(clusterTimeout, func(ctx context.Context) error {
+			s.DeferTimeout(time.Minute, func(ctx context.Context) error {
 				ran++
 				<-ctx.Done()
 				return nil
@@ -47,7 +47,7 @@ func TestShutdownTimeoutBoundsAllSteps(t *testing.T) {
 		s.DeferFunc(func() { time.Sleep(podWait) })
 		start := time.Now()
 		require.NoError(t, s.Run(t.Context()))
-		require.Equal(t, podWait+ShutdownTimeout, time.Since(start))
+		require.Equal(t, podWait+Timeout, time.Since(start))
 		require.Equal(t, steps, ran)
 	})
 }

@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+// Package shutdown stops the components of a node in order and within a time limit, and delays the
+// shutdown of a deleted pod while the quorum needs it.
+package shutdown
 
 import (
 	"context"
@@ -12,46 +14,26 @@ import (
 	"time"
 )
 
-// ShutdownTimeout bounds the steps that have a timeout, taken together. The grace periods in
+// Timeout bounds the steps that have a timeout, taken together. The grace periods in
 // deploy/ and the delay of a deleted pod rely on it.
-const ShutdownTimeout = 85 * time.Second
+const Timeout = 85 * time.Second
 
-// Timeouts of the shutdown steps. Their sum may exceed ShutdownTimeout, which then shortens the
-// last steps.
-const (
-	// remoteWriteTimeout bounds the flush to remote-write endpoints. The next leader sends the
-	// rest.
-	remoteWriteTimeout = 8 * time.Second
-	// rulesTimeout is short because no node evaluates rules while the ruler stops. The next leader
-	// catches up on the missed evaluations.
-	rulesTimeout    = 3 * time.Second
-	transferTimeout = 4 * time.Second
-	scrapeTimeout   = 10 * time.Second
-	// DrainTimeout bounds the wait for in-flight HTTP requests.
-	DrainTimeout = 10 * time.Second
-	// clusterTimeout leaves time for the final snapshot.
-	clusterTimeout = 60 * time.Second
-	// ReloadTimeout bounds the wait for a configuration reload in progress. It can be short because
-	// every component that can block a reload has stopped by then.
-	ReloadTimeout = 5 * time.Second
-)
-
-// Shutdown is a stack of cleanup steps. Like deferred calls, the steps run in the reverse order of
+// Stack is a stack of cleanup steps. Like deferred calls, the steps run in the reverse order of
 // their registration. The zero value is ready to use. Not safe for concurrent use.
-type Shutdown struct {
+type Stack struct {
 	steps []func(context.Context) error
-	// deadline is ShutdownTimeout after the start of the first step that has a timeout. Earlier
+	// deadline is Timeout after the start of the first step that has a timeout. Earlier
 	// steps do not count, because a deleted pod waits in one of them.
 	deadline time.Time
 }
 
 // Defer registers a step without a timeout.
-func (s *Shutdown) Defer(stop func() error) {
+func (s *Stack) Defer(stop func() error) {
 	s.steps = append(s.steps, func(context.Context) error { return stop() })
 }
 
 // DeferFunc registers a step that has no timeout and cannot fail.
-func (s *Shutdown) DeferFunc(stop func()) {
+func (s *Stack) DeferFunc(stop func()) {
 	s.Defer(func() error {
 		stop()
 		return nil
@@ -59,11 +41,11 @@ func (s *Shutdown) DeferFunc(stop func()) {
 }
 
 // DeferTimeout registers a step with a timeout. The timeout starts when the step does, so that a
-// step that hangs does not use up the time of the others. It ends early at ShutdownTimeout.
-func (s *Shutdown) DeferTimeout(timeout time.Duration, stop func(context.Context) error) {
+// step that hangs does not use up the time of the others. It ends early at Timeout.
+func (s *Stack) DeferTimeout(timeout time.Duration, stop func(context.Context) error) {
 	s.steps = append(s.steps, func(ctx context.Context) error {
 		if s.deadline.IsZero() {
-			s.deadline = time.Now().Add(ShutdownTimeout)
+			s.deadline = time.Now().Add(Timeout)
 		}
 		ctx, cancel := context.WithTimeout(ctx, min(timeout, time.Until(s.deadline)))
 		defer cancel()
@@ -73,7 +55,7 @@ func (s *Shutdown) DeferTimeout(timeout time.Duration, stop func(context.Context
 
 // DeferBestEffort is like DeferTimeout for a step whose error only means that work was aborted. The
 // error is logged as a warning with the message msg, and does not fail the shutdown.
-func (s *Shutdown) DeferBestEffort(timeout time.Duration, stop func(context.Context) error, logger *slog.Logger, msg string) {
+func (s *Stack) DeferBestEffort(timeout time.Duration, stop func(context.Context) error, logger *slog.Logger, msg string) {
 	s.DeferTimeout(timeout, func(ctx context.Context) error {
 		if err := stop(ctx); err != nil {
 			logger.Warn(msg, "err", err)
@@ -83,7 +65,7 @@ func (s *Shutdown) DeferBestEffort(timeout time.Duration, stop func(context.Cont
 }
 
 // Go runs work in a new goroutine, and registers a step that cancels its context and waits for it.
-func (s *Shutdown) Go(work func(context.Context)) {
+func (s *Stack) Go(work func(context.Context)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { work(ctx) })
@@ -95,7 +77,7 @@ func (s *Shutdown) Go(work func(context.Context)) {
 
 // Run runs all steps and returns their joined errors. Canceling ctx aborts the steps that have a
 // timeout, but skips none.
-func (s *Shutdown) Run(ctx context.Context) error {
+func (s *Stack) Run(ctx context.Context) error {
 	var errs []error
 	for _, step := range slices.Backward(s.steps) {
 		errs = append(errs, step(ctx))
