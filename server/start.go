@@ -133,7 +133,7 @@ func (s *Server) start() (err error) {
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	env.Shutdown.DeferFunc(s.pushed.startFollowing())
-	front.finish(s.balancers.ObserveRequests(handler))
+	front.Finish(s.balancers.ObserveRequests(handler))
 	s.logger.Info("Serving the HTTP API")
 	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	s.restartGate.Started()

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
+	"github.com/deucaliondb/deucalion/server/startup"
 )
 
 // webServer is the HTTP server together with the URL under which users reach it.
@@ -46,6 +47,22 @@ func listen(env Env, cfg WebConfig) (*webServer, error) {
 		env.Shutdown.Go(w.followFile)
 	}
 	return w, nil
+}
+
+// serveStartup serves HTTP before the components exist.
+func (s *Server) serveStartup(env Env) *startup.Handler {
+	cfg := &s.cfg.Web
+	starting := &api.Starting{Site: cfg.API.Site, Access: s.accessOptions()}
+	starting.Site.ExternalURL = s.web.externalURL
+	if s.probes != nil {
+		starting.PassProbe = s.probes.passSlowStart
+	}
+	up := startup.NewHandler(env.Progress, starting)
+	s.web.Serve(up, cfg.ReadTimeout, s.serveErr)
+	// This only matters if the start fails. Otherwise an earlier step has drained the requests.
+	env.Shutdown.DeferBestEffort(startup.Hold, s.web.Stop, s.logger, "Aborted in-flight HTTP requests after a failed start")
+	env.Shutdown.Go(func(ctx context.Context) { up.Watch(ctx, s.logger) })
+	return up
 }
 
 // newHandler returns the handler for the HTTP API and the web UI, which expose all components. pods

@@ -73,7 +73,7 @@ var tiers = []tier{
 	{5, []string{"history/bucket history/migrate", "history/client history/store", "history/shipper", "history/backup"}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{
-		"server/balancer server/shutdown",
+		"server/balancer server/shutdown server/startup",
 		"server",
 	}},
 	{8, []string{

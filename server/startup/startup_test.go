@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package startup
 
 import (
 	"bytes"
@@ -20,10 +20,10 @@ import (
 )
 
 func TestOnlyHealthChecksDoNotWaitForTheStart(t *testing.T) {
-	for path, want := range map[string]time.Duration{"/-/healthy": 0, "/-/ready": 0, "/api/v1/query": startHold} {
+	for path, want := range map[string]time.Duration{"/-/healthy": 0, "/-/ready": 0, "/api/v1/query": Hold} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, tracker := progress.Track(t.Context())
-			s := newStartup(tracker, &api.Starting{Site: api.SiteOptions{RoutePrefix: "/"}})
+			s := NewHandler(tracker, &api.Starting{Site: api.SiteOptions{RoutePrefix: "/"}})
 			began := time.Now()
 			s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
 			require.Equal(t, want, time.Since(began), path)
@@ -34,11 +34,11 @@ func TestOnlyHealthChecksDoNotWaitForTheStart(t *testing.T) {
 func TestStartIsHealthyUntilItStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, tracker := progress.Track(t.Context())
-		s := newStartup(tracker, &api.Starting{
+		s := NewHandler(tracker, &api.Starting{
 			Site: api.SiteOptions{RoutePrefix: "/"}, PassProbe: func(context.Context) bool { return true },
 		})
 		var log bytes.Buffer
-		go s.watch(ctx, slog.New(slog.NewTextHandler(&log, nil)))
+		go s.Watch(ctx, slog.New(slog.NewTextHandler(&log, nil)))
 		get := func(path, agent string) *httptest.ResponseRecorder {
 			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 			r.Header.Set("User-Agent", agent)
@@ -63,7 +63,7 @@ func TestStartIsHealthyUntilItStalls(t *testing.T) {
 		require.Contains(t, stalled.Body.String(), "no progress for 1h")
 
 		synctest.Wait()
-		s.finish(http.NotFoundHandler())
+		s.Finish(http.NotFoundHandler())
 		require.Equal(t, http.StatusNotFound, get("/-/healthy", "").Code)
 		require.Contains(t, log.String(), "Opening blocks: 4 of 10 blocks")
 		require.Contains(t, log.String(), "The start makes no progress")

@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+// Package startup serves HTTP while a node starts, and detects a start that has stalled.
+package startup
 
 import (
 	"cmp"
@@ -17,17 +18,17 @@ import (
 )
 
 const (
-	// startHold is how long after the ports open a request waits for the end of the start. Most starts
+	// Hold is how long after the ports open a request waits for the end of the start. Most starts
 	// are that quick, and a short wait is better than a refusal.
-	startHold        = time.Second
+	Hold             = time.Second
 	startLogInterval = 10 * time.Second
 	// maxStartStall is how long a start may make no progress before /-/healthy fails, so that a
 	// supervisor restarts the node. It is generous, because deleting and syncing files do not tick.
 	maxStartStall = time.Hour
 )
 
-// startup is the HTTP handler of a node. It reports the progress of the start until finish is called.
-type startup struct {
+// Handler is the HTTP handler of a node. It reports the progress of the start until Finish is called.
+type Handler struct {
 	tracker  *progress.Tracker
 	starting http.Handler
 	began    time.Time
@@ -37,41 +38,25 @@ type startup struct {
 	handler  http.Handler // Set before finished is closed.
 }
 
-// newStartup sets the Status of starting.
-func newStartup(tracker *progress.Tracker, starting *api.Starting) *startup {
-	s := &startup{tracker: tracker, starting: starting, began: time.Now(), finished: make(chan struct{})}
+// NewHandler sets the Status of starting.
+func NewHandler(tracker *progress.Tracker, starting *api.Starting) *Handler {
+	s := &Handler{tracker: tracker, starting: starting, began: time.Now(), finished: make(chan struct{})}
 	starting.Status = s.status
 	return s
 }
 
-// serveStartup serves HTTP before the components exist.
-func (s *Server) serveStartup(env Env) *startup {
-	web := &s.cfg.Web
-	starting := &api.Starting{Site: web.API.Site, Access: s.accessOptions()}
-	starting.Site.ExternalURL = s.web.externalURL
-	if s.probes != nil {
-		starting.PassProbe = s.probes.passSlowStart
-	}
-	up := newStartup(env.Progress, starting)
-	s.web.Serve(up, web.ReadTimeout, s.serveErr)
-	// This only matters if the start fails. Otherwise an earlier step has drained the requests.
-	env.Shutdown.DeferBestEffort(startHold, s.web.Stop, s.logger, "Aborted in-flight HTTP requests after a failed start")
-	env.Shutdown.Go(func(ctx context.Context) { up.watch(ctx, s.logger) })
-	return up
-}
-
-// finish passes all requests to h from now on.
-func (s *startup) finish(h http.Handler) {
+// Finish passes all requests to h from now on.
+func (s *Handler) Finish(h http.Handler) {
 	s.handler = h
 	close(s.finished)
 }
 
 // ServeHTTP implements http.Handler.
-func (s *startup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !s.isFinished() && !isHealthCheck(r) {
 		select {
 		case <-s.finished:
-		case <-time.After(startHold - time.Since(s.began)):
+		case <-time.After(Hold - time.Since(s.began)):
 		}
 	}
 	if s.isFinished() {
@@ -87,7 +72,7 @@ func isHealthCheck(r *http.Request) bool {
 	return strings.HasSuffix(r.URL.Path, "/-/healthy") || strings.HasSuffix(r.URL.Path, "/-/ready")
 }
 
-func (s *startup) isFinished() bool {
+func (s *Handler) isFinished() bool {
 	select {
 	case <-s.finished:
 		return true
@@ -96,7 +81,7 @@ func (s *startup) isFinished() bool {
 	}
 }
 
-func (s *startup) status() (progress.Status, error) {
+func (s *Handler) status() (progress.Status, error) {
 	status := s.tracker.Status()
 	status.Step = cmp.Or(status.Step, "Opening the data directory")
 	if s.stalled.Load() {
@@ -105,8 +90,8 @@ func (s *startup) status() (progress.Status, error) {
 	return status, nil
 }
 
-// watch logs the progress and detects a stall, until the start has finished or ctx is done.
-func (s *startup) watch(ctx context.Context, logger *slog.Logger) {
+// Watch logs the progress and detects a stall, until the start has finished or ctx is done.
+func (s *Handler) Watch(ctx context.Context, logger *slog.Logger) {
 	var ticks uint64
 	for advanced := time.Now(); ; {
 		select {
