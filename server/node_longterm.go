@@ -15,6 +15,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/changes"
 	"github.com/deucaliondb/deucalion/history/migrate"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/history/store"
@@ -130,6 +131,18 @@ func (l *LongTerm) StartUploads(env Env) error {
 	}
 	l.Admin = shipper.NewAdmin(o)
 	return nil
+}
+
+// Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
+// remote_read endpoints.
+func (l *LongTerm) Changes(remote func() bool) *changes.Source {
+	otherSources := func(mint, maxt int64) bool {
+		// A cached result would keep its warnings. Only those about the bucket end with a recorded
+		// change.
+		hasGap := len(l.Gaps.In(gaps.Migration|gaps.Expired, mint, maxt)) > 0
+		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || hasGap
+	}
+	return changes.New(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, otherSources)
 }
 
 // HasBucket reports whether this node is configured with a bucket.

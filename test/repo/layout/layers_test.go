@@ -70,7 +70,12 @@ var tiers = []tier{
 		"monitor/rules",
 		"monitor/island",
 	}},
-	{5, []string{"history/bucket history/migrate", "history/client history/store", "history/shipper", "history/backup"}},
+	{5, []string{
+		"history/bucket history/migrate",
+		"history/client history/store",
+		"history/changes history/shipper",
+		"history/backup",
+	}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{
 		"server/balancer server/shutdown server/startup",

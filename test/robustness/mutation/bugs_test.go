@@ -46,7 +46,7 @@ const (
 
 // staleCache is the comparison of a query's results with and without the result cache.
 var staleCache = detector{
-	test{pkg: "server", name: "TestResultCacheIsExact"},
+	test{pkg: "history/changes", name: "TestResultCacheIsExact"},
 	`Not equal: .* Messages: .* at index \d+$`,
 }
 
@@ -412,7 +412,7 @@ var bugs = []bug{
 		name:        "cache-ignores-catalog",
 		description: "The result cache ignores changes of the bucket's catalog.",
 		patches: []patch{{
-			"server/node_changes.go",
+			"history/changes/changes.go",
 			"!unchanged",
 			"!unchanged && !BUG",
 		}},
@@ -422,7 +422,7 @@ var bugs = []bug{
 		name:        "cache-ignores-clock",
 		description: "The result cache ignores blocks in the bucket that become visible as time passes.",
 		patches: []patch{{
-			"server/node_changes.go",
+			"history/changes/changes.go",
 			"s.newest >= from",
 			"s.newest >= from && !BUG",
 		}},
@@ -432,7 +432,7 @@ var bugs = []bug{
 		name:        "cache-ignores-held-samples",
 		description: "The result cache ignores the held samples of an HA standby.",
 		patches: []patch{{
-			"server/node_changes.go",
+			"history/changes/changes.go",
 			"s.fsm.ShowsHeldSamples(ctx, h, ms)",
 			"s.fsm.ShowsHeldSamples(ctx, h, ms) && !BUG",
 		}},
@@ -442,7 +442,7 @@ var bugs = []bug{
 		name:        "cache-ignores-other-sources",
 		description: "The result cache ignores samples that are not replicated.",
 		patches: []patch{{
-			"server/node_changes.go",
+			"history/changes/changes.go",
 			"s.otherSources(h.Start, h.End)",
 			"s.otherSources(h.Start, h.End) && !BUG",
 		}},

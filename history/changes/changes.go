@@ -1,7 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+// Package changes tells the result cache which samples have changed, on a node or in its bucket.
+package changes
 
 import (
 	"cmp"
@@ -21,12 +22,11 @@ import (
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blockdedup"
-	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
-// SampleChanges implements query.CacheSource for LongTerm.Queryable. Local storage records its own
-// changes. Those of the bucket are found by comparing the catalog with the one that was last seen.
-type SampleChanges struct {
+// Source implements query.CacheSource. Local storage records its own changes. Those of the bucket
+// are found by comparing the catalog with the one that was last seen.
+type Source struct {
 	fsm     *fsm.FSM
 	journal *storage.Journal
 	catalog *bucket.CatalogReader
@@ -47,30 +47,20 @@ type SampleChanges struct {
 	replicas *storage.ChangeRange
 }
 
-// Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
-// remote_read endpoints.
-func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
-	otherSources := func(mint, maxt int64) bool {
-		// A cached result would keep its warnings. Only those about the bucket end with a recorded
-		// change.
-		hasGap := len(l.Gaps.In(gaps.Migration|gaps.Expired, mint, maxt)) > 0
-		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || hasGap
-	}
-	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, otherSources)
-}
-
-func newSampleChanges(f *fsm.FSM, readsBucket bool, otherSources func(mint, maxt int64) bool) *SampleChanges {
-	return &SampleChanges{fsm: f, journal: f.Storage().Changes(), catalog: bucket.NewCatalogReader(f), readsBucket: readsBucket, otherSources: otherSources}
+// New returns the changes of the samples in f and its bucket. The other arguments set the fields of
+// the same names.
+func New(f *fsm.FSM, readsBucket bool, otherSources func(mint, maxt int64) bool) *Source {
+	return &Source{fsm: f, journal: f.Storage().Changes(), catalog: bucket.NewCatalogReader(f), readsBucket: readsBucket, otherSources: otherSources}
 }
 
 // Version implements query.CacheSource.
-func (s *SampleChanges) Version() uint64 {
+func (s *Source) Version() uint64 {
 	s.followCatalog()
 	return s.journal.Version()
 }
 
 // Since implements query.CacheSource.
-func (s *SampleChanges) Since(version uint64) []storage.ChangeRange {
+func (s *Source) Since(version uint64) []storage.ChangeRange {
 	deduplicated := s.followCatalog()
 	changed := s.journal.Since(version)
 	for i, r := range changed {
@@ -89,12 +79,12 @@ func electionsAround(r storage.ChangeRange) storage.ChangeRange {
 }
 
 // Untracked implements query.CacheSource.
-func (s *SampleChanges) Untracked(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
+func (s *Source) Untracked(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
 	return s.otherSources(h.Start, h.End) || s.fsm.ShowsHeldSamples(ctx, h, ms)
 }
 
 // followCatalog records the changes of the bucket since the last call. It returns s.replicas.
-func (s *SampleChanges) followCatalog() *storage.ChangeRange {
+func (s *Source) followCatalog() *storage.ChangeRange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -118,14 +108,14 @@ func (s *SampleChanges) followCatalog() *storage.ChangeRange {
 	return s.replicas
 }
 
-func (s *SampleChanges) record(r storage.ChangeRange) {
+func (s *Source) record(r storage.ChangeRange) {
 	if !s.readsBucket {
 		r = storage.AllTimes
 	}
 	s.journal.Record(r)
 }
 
-func (s *SampleChanges) compareCatalog() {
+func (s *Source) compareCatalog() {
 	s.outdated, s.bucket = s.fsm.Changed(kv.History.Prefix()), s.fsm.Settings().Bucket
 	c, err := s.catalog.Get()
 	s.unknown = err != nil || s.bucket && !c.Listed && len(c.Blocks) == 0

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package changes
 
 import (
 	"context"
@@ -100,7 +100,7 @@ func newCacheModel(t *testing.T, seed uint64, withBucket bool) *cacheModel {
 	})
 	m.budget = querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	t.Cleanup(func() { require.NoError(t, errors.Join(m.budget.Close(), f.Close())) })
-	cache := query.NewCache(query.CacheOptions{Source: newSampleChanges(f, withBucket, func(_, _ int64) bool { return m.island }), MaxBytes: 1 << 24})
+	cache := query.NewCache(query.CacheOptions{Source: New(f, withBucket, func(_, _ int64) bool { return m.island }), MaxBytes: 1 << 24})
 	m.engine = query.New(promql.EngineOpts{
 		MaxSamples: 1e6, Timeout: time.Minute, EnableAtModifier: true, EnableNegativeOffset: true, Parser: parser.NewParser(parser.Options{}),
 		NoStepSubqueryIntervalFn: func(int64) int64 { return m.subqueryStep },
