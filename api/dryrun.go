@@ -6,7 +6,7 @@ package api
 // This file counts the samples that a delete would remove. The API serves the result, and the
 // command line prints it.
 //
-// For the effect of a retention policy, see server/retentionpreview_estimator.go.
+// For the effect of a retention policy, see history/retentionpreview.
 
 import (
 	"context"

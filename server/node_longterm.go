@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	promstorage "github.com/prometheus/prometheus/storage"
@@ -17,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/changes"
 	"github.com/deucaliondb/deucalion/history/migrate"
+	"github.com/deucaliondb/deucalion/history/retentionpreview"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/history/store"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -51,6 +51,8 @@ type LongTerm struct {
 	// Stored is like Exact, but omits the islands, and includes the bucket even if queries against it
 	// are disabled. It fails if the bucket has a gap.
 	Stored promstorage.Queryable
+	// Retention previews a retention policy, and counts the samples that a change hides.
+	Retention *retentionpreview.Previewer
 	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
 	Admin *shipper.Admin
 
@@ -59,7 +61,6 @@ type LongTerm struct {
 	catalog *bucket.CatalogReader
 	bucket  *bucket.LazyBucket // nil without a bucket
 	samples *store.Samples     // exact samples, local and in the bucket; nil without a bucket
-	hidden  atomic.Pointer[hiddenCount]
 }
 
 // OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
@@ -71,7 +72,11 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 			return nil, err
 		}
 	}
-	l.watchHiddenSamples(env)
+	l.Retention = retentionpreview.New(retentionpreview.Options{
+		FSM: r.FSM, Catalog: l.catalog, Bucket: r.bucketCache, Labels: l.externalLabels,
+		Logger: env.ComponentLogger("retention"), Registerer: env.Registerer,
+	})
+	env.Shutdown.Go(l.Retention.Run)
 	l.Gaps = gaps.NewList(migrate.GapSource(r.Cluster, r.FSM), shipper.GapSource(r.FSM, r.bucketCache), r.Island.GapSource())
 	exact := shipper.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
 	queryable := shipper.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)

@@ -122,7 +122,7 @@ func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules exp
 		}
 		times.Bucket = cmp.Or(rules.Extend(times.Bucket), expiry.Forever)
 	}
-	result, err := s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention(repl)}), times.Bucket)
+	result, err := s.longTerm.Retention.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention(repl)}), times.Bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +142,6 @@ func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
 		},
 		Limits: func() expiry.Limits { return formatLimits(s.retentionInEffect(repl)) },
 		Choice: s.retentionChoice,
-		Hidden: func() *expiry.Hidden { return s.longTerm.HiddenSamples() },
+		Hidden: s.longTerm.Retention.HiddenSamples,
 	}
 }

@@ -14,7 +14,6 @@
 //	configcheck*.go       the check of the files that a configuration refers to
 //	configpush*.go        a push of the configuration to all nodes
 //	pushed*.go            this node's part in a push
-//	retentionpreview*.go  the estimate of what a retention policy removes
 package server
 
 import (

@@ -49,7 +49,7 @@ func TestHiddenBlocksAreCountedOnce(t *testing.T) {
 		w.restart(pastGracePeriod)
 		blocks := w.catalog().Blocks
 		hidden := func() (samples int64, incomplete string) {
-			h := w.machines[0].running.Load().longTerm.HiddenSamples()
+			h := w.machines[0].running.Load().longTerm.Retention.HiddenSamples()
 			samples, _ = h.Total()
 			return samples, h.Incomplete
 		}

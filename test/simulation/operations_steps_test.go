@@ -262,7 +262,7 @@ func (c command) awaitBucketDelete() error {
 
 func (c command) awaitHiddenCount() error {
 	return c.await(func(p *process) error {
-		h := p.longTerm.HiddenSamples()
+		h := p.longTerm.Retention.HiddenSamples()
 		if h == nil {
 			return errors.New("no samples are hidden")
 		}

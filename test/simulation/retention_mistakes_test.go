@@ -178,7 +178,7 @@ func (r *mistakeRun) revertTooLate(int) {
 	} else {
 		r.cleanTombstones()
 	}
-	require.Nil(r.w, r.node().longTerm.HiddenSamples())
+	require.Nil(r.w, r.node().longTerm.Retention.HiddenSamples())
 	r.load(intendedPolicy)
 	r.restore()
 	r.advance(0)

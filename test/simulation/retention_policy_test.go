@@ -284,7 +284,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		const policy = "rules: [{match: orders, retention: 3d}, {match: refunds, retention: 30d}]"
 		w.must(func(ctx context.Context, p *process) error {
 			rules, _ := expiry.Parse([]byte(policy))
-			got, err := p.longTerm.PreviewPolicy(ctx, rules, 0)
+			got, err := p.longTerm.Retention.PreviewPolicy(ctx, rules, 0)
 			require.NoError(w, err)
 			require.EqualValues(w, 1, got.Rules[0].Series)
 			require.InEpsilon(w, 3*len(old)*2, got.Rules[0].BucketBytes, 0.5, "three days of about two bytes per sample")
@@ -352,7 +352,7 @@ func TestBucketDefaultRuleHasAnUndoWindow(t *testing.T) {
 		w.requireSamples(orders, written)
 
 		w.must(func(ctx context.Context, p *process) error {
-			got, err := p.longTerm.PreviewPolicy(ctx, expiry.Policy{{Retention: expiry.Forever}}, 6*day)
+			got, err := p.longTerm.Retention.PreviewPolicy(ctx, expiry.Policy{{Retention: expiry.Forever}}, 6*day)
 			require.NoError(w, err)
 			require.Positive(w, got.Rules[0].BucketBytes, "the preview counts blocks that expire as a whole")
 			return nil

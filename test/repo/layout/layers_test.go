@@ -73,7 +73,7 @@ var tiers = []tier{
 	{5, []string{
 		"history/bucket history/migrate",
 		"history/client history/store",
-		"history/changes history/shipper",
+		"history/changes history/retentionpreview history/shipper",
 		"history/backup",
 	}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},

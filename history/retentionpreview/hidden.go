@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package retentionpreview
 
 import (
 	"cmp"
@@ -19,23 +19,23 @@ import (
 
 // decodedChunks is how many chunks of each source are decoded, by location. Reading a chunk in the
 // bucket may cost a request.
-var decodedChunks = [...]int{LocalBlocks: 4096, BucketBlocks: 64, ReadOnlyBlocks: 64}
+var decodedChunks = [...]int{localBlocks: 4096, bucketBlocks: 64, readOnlyBlocks: 64}
 
-// HiddenCounter adds up the samples that the settings in effect hide, but previous ones would show.
-type HiddenCounter struct {
+// hiddenCounter adds up the samples that the settings in effect hide, but previous ones would show.
+type hiddenCounter struct {
 	// policy and the previous ones end with a default rule.
 	policy   expiry.Policy
 	previous []expiry.Previous
 	// removable are the cutoffs below which the rules of policy have no hidden samples.
 	removable expiry.Policy
-	total     HiddenCount
+	total     hiddenCount
 	state     expiry.State
 }
 
-// NewHiddenCounter returns a counter for a state. The retention times count back from now, in
+// newHiddenCounter returns a counter for a state. The retention times count back from now, in
 // milliseconds.
-func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
-	c := &HiddenCounter{policy: s.Hiding(), removable: s.Removable(), state: s}
+func newHiddenCounter(s expiry.State, now int64) *hiddenCounter {
+	c := &hiddenCounter{policy: s.Hiding(), removable: s.Removable(), state: s}
 	if !c.policy.HasDefault() {
 		c.policy = append(slices.Clip(c.policy), expiry.Rule{Retention: expiry.Forever, Cutoff: expiry.NoCutoff})
 	}
@@ -54,7 +54,7 @@ func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
 }
 
 // Result returns the totals.
-func (c *HiddenCounter) Result() *expiry.Hidden {
+func (c *hiddenCounter) Result() *expiry.Hidden {
 	h := &expiry.Hidden{Rules: []expiry.HiddenByRule{}, Changes: c.state.Reductions()}
 	if c.state.BucketRemoved() {
 		h.Incomplete = "the samples in the bucket are not counted, because a majority of the nodes lacks --objstore.config-file"
@@ -72,10 +72,10 @@ func (c *HiddenCounter) Result() *expiry.Hidden {
 	return h
 }
 
-// HiddenPart is the time range [From, To) of a source.
-type HiddenPart struct {
+// hiddenPart is the time range [From, To) of a source.
+type hiddenPart struct {
 	From, To int64
-	Where    Location
+	Where    location
 	// Copy is set if local storage has the same samples, so that only their size counts.
 	Copy bool
 	// Whole is set for a block in the bucket that has expired with all of its series.
@@ -83,10 +83,10 @@ type HiddenPart struct {
 }
 
 // Affects reports whether a part may have hidden samples.
-func (c *HiddenCounter) Affects(p HiddenPart) bool { return len(c.candidates(p)) > 0 }
+func (c *hiddenCounter) Affects(p hiddenPart) bool { return len(c.candidates(p)) > 0 }
 
 // candidates selects the series that may have hidden samples in a part.
-func (c *HiddenCounter) candidates(p HiddenPart) []storage.Deletion {
+func (c *hiddenCounter) candidates(p hiddenPart) []storage.Deletion {
 	rules := slices.Clone(c.policy)
 	for i := range rules {
 		if p.Whole {
@@ -104,7 +104,7 @@ func (c *HiddenCounter) candidates(p HiddenPart) []storage.Deletion {
 }
 
 // Add counts the hidden samples in a part of a source, which must not hide them itself.
-func (c *HiddenCounter) Add(ctx context.Context, s *querier.Source, p HiddenPart) error {
+func (c *hiddenCounter) Add(ctx context.Context, s *querier.Source, p hiddenPart) error {
 	n, err := c.Measure(ctx, s, p)
 	if err == nil {
 		c.Merge(n)
@@ -112,19 +112,19 @@ func (c *HiddenCounter) Add(ctx context.Context, s *querier.Source, p HiddenPart
 	return err
 }
 
-// HiddenCount holds the hidden samples of each rule. The zero value is empty.
-type HiddenCount struct {
+// hiddenCount holds the hidden samples of each rule. The zero value is empty.
+type hiddenCount struct {
 	// Each Series is the highest number in any one part.
 	rules  []expiry.HiddenByRule
 	series []distinct
 }
 
-func (c *HiddenCounter) newCount() HiddenCount {
-	return HiddenCount{make([]expiry.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))}
+func (c *hiddenCounter) newCount() hiddenCount {
+	return hiddenCount{make([]expiry.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))}
 }
 
 // Merge adds a result of Measure to the totals.
-func (c *HiddenCounter) Merge(n HiddenCount) {
+func (c *hiddenCounter) Merge(n hiddenCount) {
 	for i, r := range n.rules {
 		if r.Series > 0 {
 			addHidden(&c.total.rules[i], r)
@@ -145,7 +145,7 @@ func addHidden(r *expiry.HiddenByRule, more expiry.HiddenByRule) {
 
 // Key identifies the result of Measure for a part of an unchanged source, among counters for the
 // same settings. The cutoffs advance with time, but matter only while they are within the part.
-func (c *HiddenCounter) Key(p HiddenPart) string {
+func (c *hiddenCounter) Key(p hiddenPart) string {
 	var cutoffs []int64
 	for _, r := range slices.Concat(append(c.policies(), c.removable)...) {
 		cutoffs = append(cutoffs, min(max(r.Cutoff, p.From), p.To))
@@ -154,7 +154,7 @@ func (c *HiddenCounter) Key(p HiddenPart) string {
 }
 
 // policies returns the policy in effect and the previous ones.
-func (c *HiddenCounter) policies() []expiry.Policy {
+func (c *hiddenCounter) policies() []expiry.Policy {
 	all := []expiry.Policy{c.policy}
 	for _, old := range c.previous {
 		all = append(all, old.Policy)
@@ -164,12 +164,12 @@ func (c *HiddenCounter) policies() []expiry.Policy {
 
 // Measure is like Add, but returns the count instead of adding it. In the bucket, it extrapolates from
 // a sample of the series, because years of indexes can have terabytes.
-func (c *HiddenCounter) Measure(ctx context.Context, s *querier.Source, p HiddenPart) (_ HiddenCount, err error) {
+func (c *hiddenCounter) Measure(ctx context.Context, s *querier.Source, p hiddenPart) (_ hiddenCount, err error) {
 	selected := postingsOf(ctx, s, c.candidates(p)...)
 	var weights sample
-	if p.Where != LocalBlocks {
+	if p.Where != localBlocks {
 		if weights, err = drawSample(ctx, s, selected, c.policies()); err != nil {
-			return HiddenCount{}, err
+			return hiddenCount{}, err
 		}
 		selected = weights.postings()
 	}
@@ -196,7 +196,7 @@ func (c *HiddenCounter) Measure(ctx context.Context, s *querier.Source, p Hidden
 		if !p.Copy {
 			r.Samples = int64(math.Ceil(weight * hidden.samples))
 		}
-		if p.Where == LocalBlocks {
+		if p.Where == localBlocks {
 			r.LocalBytes = hidden.bytes
 		} else {
 			r.BucketBytes = int64(weight * float64(hidden.bytes))
@@ -208,7 +208,7 @@ func (c *HiddenCounter) Measure(ctx context.Context, s *querier.Source, p Hidden
 }
 
 // keptUntil returns the end of the undo window of the sample of a series at time t.
-func (c *HiddenCounter) keptUntil(ls labels.Labels, t int64) (until int64) {
+func (c *hiddenCounter) keptUntil(ls labels.Labels, t int64) (until int64) {
 	for _, old := range c.previous {
 		if old.Policy.Cutoff(ls) <= t {
 			until = max(until, old.Until)

@@ -1,14 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
-
-// The code in retentionpreview*.go estimates how much data each rule of a retention policy would
-// remove, and how much a change of the policy has hidden. It reads the indexes of the blocks, but
-// hardly any samples.
-//
-// Package storage/expiry defines the policy, and cluster/retention enforces it. The
-// preview of a delete is in api/dryrun.go.
+package retentionpreview
 
 import (
 	"context"
@@ -19,32 +12,32 @@ import (
 	"github.com/deucaliondb/deucalion/storage/querier"
 )
 
-// Location says whose space the samples of a source take up.
-type Location int
+// location says whose space the samples of a source take up.
+type location int
 
-// Values of Location.
+// Values of location.
 const (
-	LocalBlocks Location = iota
-	BucketBlocks
-	// ReadOnlyBlocks is a block in object storage that the cluster queries but does not rewrite.
-	ReadOnlyBlocks
+	localBlocks location = iota
+	bucketBlocks
+	// readOnlyBlocks is a block in object storage that the cluster queries but does not rewrite.
+	readOnlyBlocks
 )
 
-// Estimator adds up the effect of a policy on blocks and memtables.
-type Estimator struct {
+// estimator adds up the effect of a policy on blocks and memtables.
+type estimator struct {
 	policy  expiry.Policy
 	effects []expiry.Effect
 	series  []distinct
 	matches *matches
 }
 
-// NewEstimator returns an Estimator for a policy with its cutoffs.
-func NewEstimator(p expiry.Policy) *Estimator {
-	return &Estimator{policy: p, effects: make([]expiry.Effect, len(p)), series: make([]distinct, len(p)), matches: newMatches(p)}
+// newEstimator returns an estimator for a policy with its cutoffs.
+func newEstimator(p expiry.Policy) *estimator {
+	return &estimator{policy: p, effects: make([]expiry.Effect, len(p)), series: make([]distinct, len(p)), matches: newMatches(p)}
 }
 
 // Result returns the totals.
-func (e *Estimator) Result() *expiry.Preview {
+func (e *estimator) Result() *expiry.Preview {
 	for i, r := range e.policy {
 		e.effects[i].Rule, e.effects[i].Series = r, e.series[i].count()
 		if !r.IsDefault() {
@@ -55,15 +48,15 @@ func (e *Estimator) Result() *expiry.Preview {
 }
 
 // Match counts the series of a source to which each rule applies, whatever their age.
-func (e *Estimator) Match(ctx context.Context, s *querier.Source) error { return e.matches.add(ctx, s) }
+func (e *estimator) Match(ctx context.Context, s *querier.Source) error { return e.matches.add(ctx, s) }
 
 // Add counts the samples of a source from mint on that the policy would remove.
-func (e *Estimator) Add(ctx context.Context, s *querier.Source, mint int64, where Location) error {
+func (e *estimator) Add(ctx context.Context, s *querier.Source, mint int64, where location) error {
 	return e.add(ctx, e.policy, s, mint, where)
 }
 
 // AddWhole counts all samples of a block that would expire as a whole, each under its rule.
-func (e *Estimator) AddWhole(ctx context.Context, s *querier.Source, where Location) error {
+func (e *estimator) AddWhole(ctx context.Context, s *querier.Source, where location) error {
 	passed := slices.Clone(e.policy)
 	for i := range passed {
 		passed[i].Cutoff = s.MaxTime + 1
@@ -71,7 +64,7 @@ func (e *Estimator) AddWhole(ctx context.Context, s *querier.Source, where Locat
 	return e.add(ctx, passed, s, storage.NoTime, where)
 }
 
-func (e *Estimator) add(ctx context.Context, policy expiry.Policy, s *querier.Source, mint int64, where Location) error {
+func (e *estimator) add(ctx context.Context, policy expiry.Policy, s *querier.Source, mint int64, where location) error {
 	z := &sizer{source: s}
 	return eachSeries(ctx, s, storage.NewExpiry(policy).Pending(max(s.MinTime, mint), s.MaxTime+1, 0), func(x series) error {
 		rule := policy.Find(x.labels)
@@ -80,9 +73,9 @@ func (e *Estimator) add(ctx context.Context, policy expiry.Policy, s *querier.So
 			e.series[rule].add(x.labels.Hash())
 		}
 		switch where {
-		case LocalBlocks:
+		case localBlocks:
 			e.effects[rule].LocalBytes += lost.bytes
-		case BucketBlocks:
+		case bucketBlocks:
 			e.effects[rule].BucketBytes += lost.bytes
 		}
 		return err

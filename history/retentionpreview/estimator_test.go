@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package retentionpreview
 
 import (
 	"errors"
@@ -70,7 +70,7 @@ func TestTyposInSelectors(t *testing.T) {
 		{`{job!="biling"}`, 2, `no series has job="biling"`},
 		{`{environment!="prod"}`, 2, `no series has the label "environment", so .* matches every series`},
 	} {
-		e := NewEstimator(policy(t, x.selector, "7y").WithDefault(time.Hour))
+		e := newEstimator(policy(t, x.selector, "7y").WithDefault(time.Hour))
 		require.NoError(t, errors.Join(e.Match(t.Context(), s), e.Match(t.Context(), s)))
 		require.Equal(t, x.matched, *e.Result().Rules[0].Matched, x.selector)
 		require.Regexp(t, x.warning, strings.Join(e.Result().Warnings, "\n"))
@@ -85,9 +85,9 @@ func TestHiddenSamples(t *testing.T) {
 		0:      policy(t, `{job="billing"}`, "9h").WithDefault(5 * time.Hour),
 	} {
 		previous := []expiry.Previous{{Policy: old.Policy, Longest: 8 * time.Hour, Until: 34 * previewHour}}
-		c := NewHiddenCounter(expiry.NewState(p, expiry.Times{Local: p.Extend(5 * time.Hour)}, previous, 10*previewHour), 10*previewHour)
-		require.NoError(t, c.Add(t.Context(), s, HiddenPart{To: 10 * previewHour}))
-		require.NoError(t, c.Add(t.Context(), s, HiddenPart{To: 10 * previewHour, Where: BucketBlocks, Copy: true}))
+		c := newHiddenCounter(expiry.NewState(p, expiry.Times{Local: p.Extend(5 * time.Hour)}, previous, 10*previewHour), 10*previewHour)
+		require.NoError(t, c.Add(t.Context(), s, hiddenPart{To: 10 * previewHour}))
+		require.NoError(t, c.Add(t.Context(), s, hiddenPart{To: 10 * previewHour, Where: bucketBlocks, Copy: true}))
 		samples, removedFrom := c.Result().Total()
 		require.Equal(t, []int64{want, 34 * previewHour}, []int64{samples, removedFrom})
 	}
@@ -100,8 +100,8 @@ func TestSamplesHiddenByRetentionTime(t *testing.T) {
 		times := expiry.Times{Local: age}
 		s = expiry.NewState(nil, times, s.ReplacedBy(nil, times, int64(80+i)*previewHour), 10*previewHour)
 	}
-	c := NewHiddenCounter(s, 10*previewHour)
-	require.NoError(t, c.Add(t.Context(), source(t), HiddenPart{To: 10 * previewHour}))
+	c := newHiddenCounter(s, 10*previewHour)
+	require.NoError(t, c.Add(t.Context(), source(t), hiddenPart{To: 10 * previewHour}))
 	require.Contains(t, c.Result().Warning(), "720 samples from 1970-01-01T02:00:00Z to 1970-01-01T07:59:")
 	require.Contains(t, c.Result().Warning(), "before 1970-01-04T08:00:00Z")
 	require.Contains(t, c.Result().Changes, "shortened storage.tsdb.retention.time from 8h to 2h")
@@ -109,7 +109,7 @@ func TestSamplesHiddenByRetentionTime(t *testing.T) {
 
 func TestRemovedBucketIsReported(t *testing.T) {
 	old, times := expiry.State{Times: expiry.Times{Local: time.Hour, Bucket: expiry.Forever}}, expiry.Times{Local: time.Hour}
-	h := NewHiddenCounter(expiry.NewState(nil, times, old.ReplacedBy(nil, times, previewHour), 0), 0).Result()
+	h := newHiddenCounter(expiry.NewState(nil, times, old.ReplacedBy(nil, times, previewHour), 0), 0).Result()
 	require.Equal(t, []string{"removed objstore.config-file"}, h.Changes)
 	require.Contains(t, h.Warning(), "may hide samples")
 }
@@ -133,10 +133,10 @@ func TestBucketIsSampled(t *testing.T) {
 	s := sourceOf(t, all)
 	index := &countingIndex{IndexReader: s.Index}
 	s.Index = index
-	part := HiddenPart{To: previewHour, Where: BucketBlocks}
-	counter := func(old expiry.Policy, now int64) *HiddenCounter {
+	part := hiddenPart{To: previewHour, Where: bucketBlocks}
+	counter := func(old expiry.Policy, now int64) *hiddenCounter {
 		previous := []expiry.Previous{{Policy: old, Longest: 24 * time.Hour, Until: 82 * previewHour}}
-		return NewHiddenCounter(expiry.NewState(expiry.Policy{{Retention: 2 * time.Hour}}, expiry.Times{Local: 2 * time.Hour}, previous, now), now)
+		return newHiddenCounter(expiry.NewState(expiry.Policy{{Retention: 2 * time.Hour}}, expiry.Times{Local: 2 * time.Hour}, previous, now), now)
 	}
 	for want, old := range map[int64]expiry.Policy{
 		web + 1: {{Retention: 24 * time.Hour}},
