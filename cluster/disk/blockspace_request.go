@@ -7,7 +7,7 @@ import (
 	"cmp"
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // RequestAttr is published by a node whose disk is low, or is about to be.
@@ -36,7 +36,7 @@ type Request struct {
 // majority of the voters has. Otherwise one wrong flag would destroy hidden samples on all nodes.
 // others holds the values of the other voters that have responded.
 func AgreedMinFree(own int64, others []int64, voters int) int64 {
-	votes := peers.Tally[int64]{Voters: voters, Votes: append([]int64{own}, others...)}
+	votes := tally.Tally[int64]{Voters: voters, Votes: append([]int64{own}, others...)}
 	agreed, _ := votes.Quantile(func(a, b int64) int { return cmp.Compare(b, a) }) // 0 without a quorum.
 	return min(own, agreed)
 }

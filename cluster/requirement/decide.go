@@ -6,11 +6,11 @@ package requirement
 import (
 	"errors"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // decide returns the required features after a vote. A feature without a majority keeps its state.
-func decide(required Set, votes peers.Tally[Offer]) Set {
+func decide(required Set, votes tally.Tally[Offer]) Set {
 	for _, f := range features {
 		switch {
 		case votes.Holds(func(o Offer) bool { return o.On&f.set != 0 }):

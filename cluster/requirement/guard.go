@@ -31,7 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
@@ -194,9 +194,9 @@ func (g *Guard) observe(previous *view) *view {
 }
 
 // votes returns the offers of the voters among members.
-func (g *Guard) votes(members []cluster.Member) peers.Tally[Offer] {
+func (g *Guard) votes(members []cluster.Member) tally.Tally[Offer] {
 	voters := g.node.Roster.Voters()
-	t := peers.Tally[Offer]{Voters: len(voters)}
+	t := tally.Tally[Offer]{Voters: len(voters)}
 	for _, m := range members {
 		switch {
 		case !slices.Contains(voters, m.ID):

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/durable"
@@ -33,7 +33,7 @@ func TestDecide(t *testing.T) {
 		"a lost flag is no vote":       {TLS, []Offer{off, lost, lost}, TLS},
 		"the second node turns it off": {TLS | Roles, []Offer{off, off, on}, Roles},
 	} {
-		require.Equal(t, tc.want, decide(tc.before, peers.Tally[Offer]{Voters: 3, Votes: tc.votes}), name)
+		require.Equal(t, tc.want, decide(tc.before, tally.Tally[Offer]{Voters: 3, Votes: tc.votes}), name)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
@@ -45,8 +45,8 @@ func (v votes) settings() settings.RetentionTally {
 	return settings.TallyRetention(len(v), values)
 }
 
-func (v votes) tally() peers.Tally[settings.RetentionVote] {
-	return peers.Tally[settings.RetentionVote]{Voters: len(v), Votes: v}
+func (v votes) tally() tally.Tally[settings.RetentionVote] {
+	return tally.Tally[settings.RetentionVote]{Voters: len(v), Votes: v}
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait

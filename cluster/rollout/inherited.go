@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // InheritedValues holds the values of a group of settings, by name. "" means that a setting is absent.
@@ -103,7 +103,7 @@ func (g Guard) mayFollow(name, value, inEffect string, voters []InheritingVoter)
 		return true
 	}
 	consents := func(v InheritingVoter) bool { return v.reported() && g.KeepsAll(value, v.Values[name]) }
-	majorityConsents := peers.Tally[InheritingVoter]{Voters: len(voters), Votes: voters}.Holds(consents)
+	majorityConsents := tally.Tally[InheritingVoter]{Voters: len(voters), Votes: voters}.Holds(consents)
 	return majorityConsents || g.KeepsAll(value, inEffect)
 }
 
@@ -212,11 +212,11 @@ func (r InheritedRecord) nextSetting(name, inEffect string, voters, known, joine
 }
 
 func majority(voters []InheritingVoter, name string) (string, bool) {
-	t := peers.Tally[string]{Voters: len(voters)}
+	t := tally.Tally[string]{Voters: len(voters)}
 	for _, v := range voters {
 		if v.reported() {
 			t.Votes = append(t.Votes, v.Values[name])
 		}
 	}
-	return peers.MajorityOf(t)
+	return tally.MajorityOf(t)
 }

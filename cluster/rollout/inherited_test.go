@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // parseVoters reads voters such as "a=x b'=y c". An apostrophe marks a wiped node, and a node without
@@ -56,7 +56,7 @@ func TestValueInEffect(t *testing.T) {
 				text, want, _ := strings.Cut(step, ": ")
 				voters, before := parseVoters(text), inEffect
 				for range 3 { // The first tally runs before the leader has updated the record.
-					votes := peers.Tally[string]{Voters: len(voters)}
+					votes := tally.Tally[string]{Voters: len(voters)}
 					for _, v := range voters {
 						vote, inherits := record.Inherited(v, "setting", inEffect)
 						if !inherits {
@@ -66,7 +66,7 @@ func TestValueInEffect(t *testing.T) {
 							votes.Votes = append(votes.Votes, vote)
 						}
 					}
-					if winner, ok := peers.MajorityOf(votes); ok {
+					if winner, ok := tally.MajorityOf(votes); ok {
 						inEffect = winner
 					}
 					require.Contains(t, []string{before, want}, inEffect, step)

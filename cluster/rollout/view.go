@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
@@ -115,8 +115,8 @@ func (v *View) Voter(node string, section Section) InheritingVoter {
 	return InheritingVoter{ID: node, Directory: v.Directories[node], Values: InheritedValues(hashes)}
 }
 
-func (v *View) votes(section Section, id string) peers.Tally[string] {
-	t := peers.Tally[string]{Voters: len(v.Voters)}
+func (v *View) votes(section Section, id string) tally.Tally[string] {
+	t := tally.Tally[string]{Voters: len(v.Voters)}
 	for _, node := range v.Voters {
 		m := v.Members[node]
 		hashes, loaded := m.Loaded[section]
@@ -184,7 +184,7 @@ func (v *View) decide(section Section, id, have string) string {
 	if t.Voters == 1 && len(v.Inheritance) == 0 {
 		return ""
 	}
-	winner, ok := peers.MajorityOf(t)
+	winner, ok := tally.MajorityOf(t)
 	complete := len(t.Votes) == t.Voters
 	switch {
 	case ok && winner == Removed:

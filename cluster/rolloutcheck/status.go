@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // maxItems limits the items that are listed for a section, because a job can have thousands of
@@ -122,7 +123,7 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Dif
 			}
 			votes := c.votes(section, id)
 			_, hasHeirs := c.view.Inheritance[string(section)].Settings[id]
-			if _, decided := peers.MajorityOf(votes); decided && !hasHeirs {
+			if _, decided := tally.MajorityOf(votes); decided && !hasHeirs {
 				pending = "has a configuration that the leader has not committed yet"
 			} else if len(votes.Votes) >= peers.Majority(votes.Voters) {
 				differing[section] = append(differing[section], id)
@@ -177,8 +178,8 @@ func (c comparison) isMachineLocal(section rollout.Section, id string) (local bo
 }
 
 // votes returns the hashes of the voters that have an item.
-func (c comparison) votes(section rollout.Section, id string) peers.Tally[string] {
-	t := peers.Tally[string]{Voters: len(c.view.Voters)}
+func (c comparison) votes(section rollout.Section, id string) tally.Tally[string] {
+	t := tally.Tally[string]{Voters: len(c.view.Voters)}
 	for _, voter := range c.view.Voters {
 		if hash := c.view.Members[voter].Loaded[section][id]; hash != rollout.Abstain {
 			t.Votes = append(t.Votes, hash)

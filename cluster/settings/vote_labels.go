@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 // externalLabels decides each label separately. External labels identify the cluster to
@@ -22,7 +22,7 @@ func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 	}
 	for _, name := range labelNames(append([]labels.Labels{current}, p.Labels...)...) {
 		t := p.labelValues(votes, name)
-		winner, agreed := peers.MajorityOf(t)
+		winner, agreed := tally.MajorityOf(t)
 		switch {
 		case current.Has(name) && p.isPerNode(name): // Heirs would follow one node's own value.
 		case agreed:
@@ -48,17 +48,17 @@ func (p Poll) sharedLabels(ls labels.Labels) labels.Labels {
 // isPerNode reports whether every responding voter has a label, and no value has a majority.
 func (p Poll) isPerNode(name string) bool {
 	t := p.labelValues(p.Labels, name)
-	_, agreed := peers.MajorityOf(t)
+	_, agreed := tally.MajorityOf(t)
 	return !agreed && !slices.Contains(t.Votes, "")
 }
 
 // labelValues returns each responding voter's value of a label, "" for a voter that lacks it.
-func (p Poll) labelValues(sets []labels.Labels, name string) peers.Tally[string] {
+func (p Poll) labelValues(sets []labels.Labels, name string) tally.Tally[string] {
 	values := make([]string, len(sets))
 	for i, ls := range sets {
 		values[i] = ls.Get(name)
 	}
-	return peers.Tally[string]{Voters: p.Voters, Votes: values}
+	return tally.Tally[string]{Voters: p.Voters, Votes: values}
 }
 
 // labelNames returns the sorted union of the names.

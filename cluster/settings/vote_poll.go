@@ -11,8 +11,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -39,8 +39,8 @@ type Poll struct {
 }
 
 // tally returns the given values as the votes of the poll's voters.
-func (p Poll) tally(values ...[]Values) peers.Tally[Values] {
-	return peers.Tally[Values]{Voters: p.Voters, Votes: slices.Concat(values...)}
+func (p Poll) tally(values ...[]Values) tally.Tally[Values] {
+	return tally.Tally[Values]{Voters: p.Voters, Votes: slices.Concat(values...)}
 }
 
 // HasQuorum reports whether a majority has responded.
@@ -151,7 +151,7 @@ func (p Poll) decideBucketRetention(s *entry.Settings) {
 // elect returns the value of a majority. Without one it returns current, or the first voter's
 // value if isNew is set.
 func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T {
-	winner, agreed := peers.MajorityBy(p.tally(p.Values), field)
+	winner, agreed := tally.MajorityBy(p.tally(p.Values), field)
 	switch {
 	case agreed:
 		return winner

@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
@@ -66,7 +66,7 @@ func undoWindowBallot(v Values) (int64, bool) { return int64(expiry.UndoWindowOf
 func orUnlimited[T ~int64](limit T) int64 { return cmp.Or(int64(limit), Unlimited) }
 
 func (b ballot) count(voters int, values []Values) Limit {
-	limits := peers.Tally[int64]{Voters: voters}
+	limits := tally.Tally[int64]{Voters: voters}
 	for _, v := range values {
 		limit, votes := b(v)
 		if votes {
@@ -95,7 +95,7 @@ type RetentionTally struct {
 // TallyRetention counts the votes of those among the voters that have reported their values.
 func TallyRetention(voters int, values []Values) RetentionTally {
 	count := func(b ballot) Limit { return b.count(voters, values) }
-	all := peers.Tally[Values]{Voters: voters, Votes: values}
+	all := tally.Tally[Values]{Voters: voters, Votes: values}
 	r := RetentionTally{
 		Time:          count(timeBallot),
 		Size:          count(sizeBallot),
@@ -104,7 +104,7 @@ func TallyRetention(voters int, values []Values) RetentionTally {
 		WithBucket:    all.Holds(func(v Values) bool { return v.Bucket }),
 		WithoutBucket: all.Holds(func(v Values) bool { return !v.Bucket }),
 	}
-	r.Policy, r.PolicyAgreed = peers.MajorityBy(all, func(v Values) string { return v.RetentionPolicy })
+	r.Policy, r.PolicyAgreed = tally.MajorityBy(all, func(v Values) string { return v.RetentionPolicy })
 	return r
 }
 

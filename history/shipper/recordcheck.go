@@ -13,8 +13,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -119,7 +119,7 @@ type voterCheck struct {
 // voterRecordChecks returns the latest record check of each reachable voter that has a bucket. New
 // nodes that have never had the cluster's bucket do not count as voters, so that they can neither
 // stop the uploads nor move them to another bucket.
-func (s *shipper) voterRecordChecks() (checks peers.Tally[voterCheck]) {
+func (s *shipper) voterRecordChecks() (checks tally.Tally[voterCheck]) {
 	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Roster.Reports(), s.opts.Cluster.Settings.Agreement().View()
 	for _, id := range s.opts.Cluster.Roster.Voters() {
 		check, known := own, true

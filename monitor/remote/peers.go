@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -180,12 +181,12 @@ func (v voterEndpoints) betterThan(id string, own probeOutcome) bool {
 }
 
 // freshVotes returns the endpoints in the voters' files right now, including those of this node.
-func (s *Shipper) freshVotes() peers.Tally[[]endpointInfo] {
+func (s *Shipper) freshVotes() tally.Tally[[]endpointInfo] {
 	all := s.otherVoters()
 	if c := s.opts.Cluster; slices.Contains(c.Roster.Voters(), c.Roster.ID()) {
 		all = append(all, s.report())
 	}
-	votes := peers.Tally[[]endpointInfo]{Voters: len(all)}
+	votes := tally.Tally[[]endpointInfo]{Voters: len(all)}
 	for _, infos := range all {
 		if infos != nil {
 			votes.Votes = append(votes.Votes, slices.DeleteFunc(slices.Clone(infos), func(e endpointInfo) bool { return e.Kept }))

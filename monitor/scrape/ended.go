@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -164,7 +164,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 	}
 	requests.Wait()
 	voters := e.node.Roster.Voters()
-	poll := presencePoll{at: time.Now(), asked: len(members), voters: peers.Tally[presenceReport]{Voters: len(voters)}}
+	poll := presencePoll{at: time.Now(), asked: len(members), voters: tally.Tally[presenceReport]{Voters: len(voters)}}
 	for i, r := range reports {
 		if r == nil {
 			continue
@@ -181,7 +181,7 @@ type presencePoll struct {
 	at     time.Time
 	asked  int // The number of live nodes.
 	all    []presenceReport
-	voters peers.Tally[presenceReport]
+	voters tally.Tally[presenceReport]
 }
 
 // allLack reports whether all voters have responded, and no node has the job.

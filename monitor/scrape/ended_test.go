@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -51,7 +51,7 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 		"its last discoverer is down":      {[]presenceReport{failing, failing}, 0},
 		"its last discoverer restarts":     {[]presenceReport{failing, failing, starting}, 0},
 	} {
-		p := presencePoll{at: now, asked: 3, all: c.reports, voters: peers.Tally[presenceReport]{Voters: 3, Votes: c.reports}}
+		p := presencePoll{at: now, asked: 3, all: c.reports, voters: tally.Tally[presenceReport]{Voters: 3, Votes: c.reports}}
 		require.False(t, p.allLack("app"), name)
 		require.Equal(t, c.after != 0, p.isRemoved(last, defaultMaxStall), name)
 		if c.after != 0 {
@@ -88,7 +88,7 @@ func TestDiscoveryThatFailsAfterARestart(t *testing.T) {
 		for _, job := range c.nodes {
 			all = append(all, presenceReport{"app": job})
 		}
-		p := presencePoll{at: now, asked: 3, all: all, voters: peers.Tally[presenceReport]{Voters: 3, Votes: all}}
+		p := presencePoll{at: now, asked: 3, all: all, voters: tally.Tally[presenceReport]{Voters: 3, Votes: all}}
 		require.Equal(t, c.removed, p.isRemoved(last, defaultMaxStall), name)
 	}
 }
@@ -99,7 +99,7 @@ func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 	isRemoved := func(completeAt time.Time) bool {
 		inv := inventory{catalog: catalog{completeAt: map[string][]time.Time{"app": {completeAt}}}}
 		all := []presenceReport{{"app": inv.presence("app", []uint64{1}, time.Hour)}}
-		return presencePoll{now, 1, all, peers.Tally[presenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
+		return presencePoll{now, 1, all, tally.Tally[presenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
 	}
 	require.False(t, isRemoved(now.Add(discoveryGrace-time.Second)))
 	require.True(t, isRemoved(now))
@@ -128,7 +128,7 @@ func TestRestartEndsNoLocalTarget(t *testing.T) {
 	for _, id := range []string{"n1", "n2"} {
 		all = append(all, presenceReport{"j": inventoryOf(id).presence("j", []uint64{last.Target}, time.Hour)})
 	}
-	poll := presencePoll{now, 3, all, peers.Tally[presenceReport]{Voters: 3, Votes: all}}
+	poll := presencePoll{now, 3, all, tally.Tally[presenceReport]{Voters: 3, Votes: all}}
 	require.False(t, poll.isRemoved(last, defaultMaxStall))
 	poll.asked = 2
 	require.True(t, poll.isRemoved(last, defaultMaxStall), "all live nodes lack the target")

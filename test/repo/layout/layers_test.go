@@ -48,7 +48,7 @@ var tiers = []tier{
 	}},
 	{3, []string{
 		// The building blocks of cluster.Node.
-		"cluster/attribute cluster/flow cluster/raftlog cluster/transport",
+		"cluster/attribute cluster/flow cluster/raftlog cluster/tally cluster/transport",
 		"cluster/config cluster/health cluster/kubernetes",
 		"cluster/peers",
 		"cluster/disk cluster/gossip cluster/rejoin cluster/rollout",

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package peers_test
+package tally_test
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/tally"
 )
 
 func TestTally(t *testing.T) {
@@ -26,8 +26,8 @@ func TestTally(t *testing.T) {
 		{4, []int{7, 7, 9, 9}, 0, 9},
 		{5, []int{7, 7}, 0, 0},
 	} {
-		votes := peers.Tally[int]{Voters: c.voters, Votes: c.votes}
-		got, ok := peers.MajorityOf(votes)
+		votes := tally.Tally[int]{Voters: c.voters, Votes: c.votes}
+		got, ok := tally.MajorityOf(votes)
 		require.Equal(t, c.majority, got, "%v", c)
 		require.Equal(t, c.majority != 0, ok, "%v", c)
 		got, ok = votes.Quantile(cmp.Compare)

@@ -1,10 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package peers
-
-// This file counts the votes of a cluster's voters. A majority always means a majority of all
+// Package tally counts the votes of a cluster's voters. A majority always means a majority of all
 // voters, not of those that have voted.
+package tally
 
 import "slices"
 
