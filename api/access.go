@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/deucaliondb/deucalion/api/web"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // maxLoggedText limits each value that a client can put into the log.
@@ -162,16 +162,13 @@ func (a *API) logAdminCall(r *http.Request, caller web.Caller, code int) {
 	}
 }
 
-// rolesHashField is published by package server on the nodes that have a roles file.
-var rolesHashField = attribute.NewField[string]("roles_hash")
-
 // RolesWarning returns a warning if the reachable members enforce different roles, and otherwise "".
 func RolesWarning(members []peers.Status) string {
 	var each []string
 	distinct := map[string]bool{}
 	for _, m := range members {
 		if m.Role != peers.RoleUnreachable {
-			hash := rolesHashField.Get(m).Or("no roles")
+			hash := protocol.RolesHashField.Get(m).Or("no roles")
 			distinct[hash] = true
 			each = append(each, m.ID+": "+hash)
 		}

@@ -8,16 +8,17 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
 
 // QuarantineList is the response of the admin calls that list and lift quarantines.
 type QuarantineList struct {
-	Work []quarantine.QuarantinedWork `json:"work"`
+	Work []protocol.QuarantinedWork `json:"work"`
 }
 
-func quarantineResult(work []quarantine.QuarantinedWork) adminResult {
-	return adminResult{data: QuarantineList{append([]quarantine.QuarantinedWork{}, work...)}}
+func quarantineResult(work []protocol.QuarantinedWork) adminResult {
+	return adminResult{data: QuarantineList{append([]protocol.QuarantinedWork{}, work...)}}
 }
 
 // listQuarantine returns the quarantined work of the cluster.

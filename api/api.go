@@ -24,6 +24,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
@@ -141,7 +142,7 @@ func newAPI(cfg Config) *API {
 	a.guardSources()
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
-	receiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
+	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, cfg.Status.Island})

@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
@@ -88,7 +89,7 @@ type SeriesUse struct {
 func filesWarnings(members []peers.Status) []string {
 	files := map[string]config.NodeFilesStatus{}
 	for _, m := range members {
-		status, reported := config.NodeFilesField.Get(m).LastKnown()
+		status, reported := protocol.NodeFilesField.Get(m).LastKnown()
 		if reported && m.Role != peers.RoleUnreachable {
 			files[m.ID] = status
 		}

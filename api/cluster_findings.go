@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 )
@@ -240,7 +241,7 @@ func isConfigurationDifference(c health.Condition) bool {
 func (d *diagnosis) checkConfiguration(n nodeStatus) {
 	isDegraded := slices.ContainsFunc(n.Degraded.get(), isConfigurationDifference)
 	isSection := func(x rollout.Difference) bool {
-		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s settings.Difference) bool { return s.Setting == x.Name })
+		return !slices.ContainsFunc(n.SettingsDifferences.get(), func(s protocol.SettingDifference) bool { return s.Setting == x.Name })
 	}
 	for _, own := range cmp.Or(d.status.Configuration, &rollout.Status{}).Nodes {
 		switch {

@@ -10,20 +10,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/config"
-	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/health"
-	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/quarantine"
-	"github.com/deucaliondb/deucalion/cluster/requirement"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/settings"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/history/migrate"
-	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
@@ -58,146 +50,65 @@ type nodeStatus struct {
 	ClockOff        bool     `json:"clock_off,omitempty"`
 
 	// Node attributes and status fields. Each is nil unless the member reports it.
-	Addresses           *reported[[]string]                     `json:"addresses,omitempty"`
-	Migration           *reported[migrate.Progress]             `json:"adopting,omitempty"`
-	AlertRelabelingHash *reported[string]                       `json:"alert_relabeling_hash,omitempty"`
-	Alertmanagers       *reported[[]string]                     `json:"alertmanagers,omitempty"`
-	BlocksBytes         *reported[int64]                        `json:"blocks_bytes,omitempty"`
-	Bucket              *reported[bucketCheck]                  `json:"bucket,omitempty"`
-	Capacity            *reported[capacity.NodeCapacity]        `json:"capacity,omitempty"`
-	CatchUp             *reported[snapshotstore.Progress]       `json:"catch_up,omitempty"`
-	ConfigHash          *reported[string]                       `json:"config_hash,omitempty"`
-	Configuration       *reported[rollout.Summary]              `json:"configuration,omitempty"`
-	ConfigInEffect      *reported[string]                       `json:"configuration_in_effect,omitempty"`
-	DefaultWindow       *reported[time.Duration]                `json:"default_out_of_order_window_ns,omitempty"`
-	Degraded            *reported[[]health.Condition]           `json:"degraded,omitempty"`
-	Digest              *reported[consistency.Status]           `json:"digest,omitempty"`
-	DirectoryID         *reported[string]                       `json:"directory_id,omitempty"`
-	Elections           *reported[[]peers.Election]             `json:"elections,omitempty"`
-	ExternalLabels      *reported[map[string]string]            `json:"external_labels,omitempty"`
-	Quarantined         *reported[[]quarantine.QuarantinedWork] `json:"held_back,omitempty"`
-	LongTermStorage     *reported[shipper.Status]               `json:"history,omitempty"`
-	InheritedSize       *reported[inheritedSize]                `json:"inherited_size,omitempty"`
-	Island              *reported[islandState]                  `json:"island,omitempty"`
-	IslandEnded         *reported[time.Time]                    `json:"island_ended,omitempty"`
-	Files               *reported[config.NodeFilesStatus]       `json:"files,omitempty"`
-	LastCrash           *reported[quarantine.InflightCrash]     `json:"last_end,omitempty"`
-	LocalFlags          *reported[map[string]string]            `json:"local_flags,omitempty"`
-	Loopback            *reported[string]                       `json:"loopback,omitempty"`
-	MachineLocal        *reported[map[string][]string]          `json:"machine_local,omitempty"`
-	Memory              *reported[memory.Report]                `json:"memory,omitempty"`
-	MinFreeBytes        *reported[int64]                        `json:"min_free_bytes,omitempty"`
-	PushedConfig        *reported[config.NodeStatus]            `json:"pushed_config,omitempty"`
-	Receivers           *reported[[]string]                     `json:"receivers,omitempty"`
-	ReloadError         *reported[string]                       `json:"reload_error,omitempty"`
-	ReloadFailed        *reported[bool]                         `json:"reload_failed,omitempty"`
-	RemoteWrite         *reported[[]remoteWriteEndpoint]        `json:"remote_write,omitempty"`
-	Repairing           *reported[bool]                         `json:"repairs,omitempty"`
-	Requirements        *reported[requirement.Report]           `json:"requirements,omitempty"`
-	Restart             *reported[maintenance.RestartState]     `json:"restart,omitempty"`
-	RolesHash           *reported[string]                       `json:"roles_hash,omitempty"`
-	RulerStarted        *reported[time.Time]                    `json:"ruler_started,omitempty"`
-	RulesHash           *reported[string]                       `json:"rules_hash,omitempty"`
-	Scraping            *reported[bool]                         `json:"scrape,omitempty"`
-	ScrapingLocal       *reported[bool]                         `json:"scrape_local,omitempty"`
-	ScrapeMembers       *reported[scrapeMembers]                `json:"scrape_members,omitempty"`
-	ScrapeState         *reported[scrapeState]                  `json:"scrape_state,omitempty"`
-	SeriesOffenders     *reported[[]fsm.Offender]               `json:"series_offenders,omitempty"`
-	Settings            *reported[settings.Values]              `json:"settings,omitempty"`
-	SettingsDifferences *reported[[]settings.Difference]        `json:"settings_differences,omitempty"`
-	SizeCutoff          *reported[int64]                        `json:"size_cutoff,omitempty"`
-	Purged              *reported[purgeState]                   `json:"purged,omitempty"`
-	SpaceRequest        *reported[spaceRequest]                 `json:"space_request,omitempty"`
-	SnapshotTime        *reported[time.Time]                    `json:"snapshot_time,omitempty"`
-	TargetsHash         *reported[string]                       `json:"targets,omitempty"`
-	WaitingTargets      *reported[int64]                        `json:"waiting_targets,omitempty"`
-	UpgradeUndoWindow   *reported[time.Duration]                `json:"upgrade_undo_window_ns,omitempty"`
+	Addresses           *reported[[]string]                       `json:"addresses,omitempty"`
+	Migration           *reported[protocol.MigrationProgress]     `json:"adopting,omitempty"`
+	AlertRelabelingHash *reported[string]                         `json:"alert_relabeling_hash,omitempty"`
+	Alertmanagers       *reported[[]string]                       `json:"alertmanagers,omitempty"`
+	BlocksBytes         *reported[int64]                          `json:"blocks_bytes,omitempty"`
+	Bucket              *reported[protocol.OwnerRecordCheck]      `json:"bucket,omitempty"`
+	Capacity            *reported[protocol.NodeCapacity]          `json:"capacity,omitempty"`
+	CatchUp             *reported[protocol.CatchUpProgress]       `json:"catch_up,omitempty"`
+	ConfigHash          *reported[string]                         `json:"config_hash,omitempty"`
+	Configuration       *reported[rollout.Summary]                `json:"configuration,omitempty"`
+	ConfigInEffect      *reported[string]                         `json:"configuration_in_effect,omitempty"`
+	DefaultWindow       *reported[time.Duration]                  `json:"default_out_of_order_window_ns,omitempty"`
+	Degraded            *reported[[]health.Condition]             `json:"degraded,omitempty"`
+	Digest              *reported[protocol.DigestStatus]          `json:"digest,omitempty"`
+	DirectoryID         *reported[string]                         `json:"directory_id,omitempty"`
+	Elections           *reported[[]protocol.Election]            `json:"elections,omitempty"`
+	ExternalLabels      *reported[map[string]string]              `json:"external_labels,omitempty"`
+	Quarantined         *reported[[]protocol.QuarantinedWork]     `json:"held_back,omitempty"`
+	LongTermStorage     *reported[protocol.HistoryStatus]         `json:"history,omitempty"`
+	InheritedSize       *reported[protocol.InheritedSize]         `json:"inherited_size,omitempty"`
+	Island              *reported[protocol.IslandStatus]          `json:"island,omitempty"`
+	IslandEnded         *reported[time.Time]                      `json:"island_ended,omitempty"`
+	Files               *reported[config.NodeFilesStatus]         `json:"files,omitempty"`
+	LastCrash           *reported[protocol.InflightCrash]         `json:"last_end,omitempty"`
+	LocalFlags          *reported[map[string]string]              `json:"local_flags,omitempty"`
+	Loopback            *reported[string]                         `json:"loopback,omitempty"`
+	MachineLocal        *reported[map[rollout.Section][]string]   `json:"machine_local,omitempty"`
+	Memory              *reported[memory.Report]                  `json:"memory,omitempty"`
+	MinFreeBytes        *reported[int64]                          `json:"min_free_bytes,omitempty"`
+	PushedConfig        *reported[config.NodeStatus]              `json:"pushed_config,omitempty"`
+	Receivers           *reported[[]string]                       `json:"receivers,omitempty"`
+	ReloadError         *reported[string]                         `json:"reload_error,omitempty"`
+	ReloadFailed        *reported[bool]                           `json:"reload_failed,omitempty"`
+	RemoteWrite         *reported[[]protocol.RemoteWriteEndpoint] `json:"remote_write,omitempty"`
+	Repairing           *reported[bool]                           `json:"repairs,omitempty"`
+	Requirements        *reported[protocol.Requirements]          `json:"requirements,omitempty"`
+	Restart             *reported[protocol.RestartState]          `json:"restart,omitempty"`
+	RolesHash           *reported[string]                         `json:"roles_hash,omitempty"`
+	RulerStarted        *reported[time.Time]                      `json:"ruler_started,omitempty"`
+	RulesHash           *reported[string]                         `json:"rules_hash,omitempty"`
+	Scraping            *reported[bool]                           `json:"scrape,omitempty"`
+	ScrapingLocal       *reported[bool]                           `json:"scrape_local,omitempty"`
+	ScrapeMembers       *reported[protocol.ScrapeMembers]         `json:"scrape_members,omitempty"`
+	ScrapeState         *reported[protocol.ScrapeState]           `json:"scrape_state,omitempty"`
+	SeriesOffenders     *reported[[]fsm.Offender]                 `json:"series_offenders,omitempty"`
+	Settings            *reported[protocol.Settings]              `json:"settings,omitempty"`
+	SettingsDifferences *reported[[]protocol.SettingDifference]   `json:"settings_differences,omitempty"`
+	SizeCutoff          *reported[int64]                          `json:"size_cutoff,omitempty"`
+	Purged              *reported[protocol.Purged]                `json:"purged,omitempty"`
+	SpaceRequest        *reported[protocol.SpaceRequest]          `json:"space_request,omitempty"`
+	SnapshotTime        *reported[time.Time]                      `json:"snapshot_time,omitempty"`
+	TargetsHash         *reported[string]                         `json:"targets,omitempty"`
+	WaitingTargets      *reported[int64]                          `json:"waiting_targets,omitempty"`
+	UpgradeUndoWindow   *reported[time.Duration]                  `json:"upgrade_undo_window_ns,omitempty"`
 
 	// unknown holds the attributes that have no field above, such as those of a newer version. They
 	// are passed through unchanged.
 	unknown map[string]json.RawMessage
 }
-
-// The following types mirror attribute types that their packages do not export.
-// TestClusterSchemaCoversAttributes keeps them in sync.
-type (
-	// bucketCheck is the result of a node's latest search for the bucket's owner record.
-	bucketCheck struct {
-		Token string `json:"token"`
-		Found bool   `json:"found"`
-	}
-
-	// inheritedSize measures a node's blocks against a size limit that it inherits.
-	inheritedSize struct {
-		Bytes      int64   `json:"bytes"`
-		Percentage float64 `json:"percentage"`
-		Cutoff     int64   `json:"size_cutoff"`
-		Purged     uint64  `json:"purged"`
-	}
-
-	// islandState describes a node's current or latest period in island mode.
-	islandState struct {
-		Since         time.Time `json:"since,omitzero"`
-		Store         bool      `json:"store,omitempty"`
-		Newest        time.Time `json:"newest,omitzero"`
-		Covers        bool      `json:"covers,omitempty"`
-		FailedScrapes int64     `json:"failed_scrapes,omitempty"`
-		Oldest        time.Time `json:"oldest,omitzero"`
-		MergedFrom    time.Time `json:"merged_from,omitzero"`
-		MergeSteps    int64     `json:"merge_steps,omitempty"`
-		Unopened      bool      `json:"unopened,omitempty"`
-		Changed       time.Time `json:"changed,omitzero"`
-	}
-
-	// purgeState describes a node's blocks after it has removed expired samples.
-	purgeState struct {
-		Index      uint64 `json:"index"`
-		SizeCutoff int64  `json:"size_cutoff"`
-	}
-
-	// spaceRequest describes the space that a node with a nearly full disk needs.
-	spaceRequest struct {
-		MaxBytes     int64   `json:"max_bytes"`
-		Cutoff       int64   `json:"cutoff"`
-		Purged       uint64  `json:"purged"`
-		BlockEnds    []int64 `json:"block_ends,omitempty"`
-		AboveMinFree bool    `json:"above_min_free,omitempty"`
-		LinkedBy     string  `json:"linked_by,omitempty"`
-	}
-
-	// scrapeMembers is the committed set of scraping nodes that a node has applied.
-	scrapeMembers struct {
-		Version uint64         `json:"version"`
-		Nodes   []string       `json:"nodes,omitempty"`
-		Shares  map[string]int `json:"shares,omitempty"`
-	}
-
-	// scrapeState describes the scrapes that a node leaves to other nodes.
-	scrapeState struct {
-		DeclinedHash string `json:"declined_hash,omitempty"`
-		CannotCommit bool   `json:"cannot_commit,omitempty"`
-		Backlogged   bool   `json:"backlogged,omitempty"`
-		Overloaded   bool   `json:"overloaded,omitempty"`
-		Isolated     bool   `json:"isolated,omitempty"`
-		JobsHash     string `json:"jobs_hash,omitempty"`
-		SourcesHash  string `json:"sources_hash,omitempty"`
-		Spreads      bool   `json:"spreads,omitempty"`
-	}
-
-	// remoteWriteEndpoint is a remote_write section of a node's configuration.
-	remoteWriteEndpoint struct {
-		ID          string        `json:"id"`
-		Position    string        `json:"position"`
-		Timeout     time.Duration `json:"timeout_ns"`
-		Relabeling  string        `json:"relabeling,omitempty"`
-		LoadedAt    time.Time     `json:"loaded_at,omitzero"`
-		Kept        bool          `json:"kept,omitempty"`
-		InDoubt     bool          `json:"in_doubt,omitempty"`
-		Probe       string        `json:"probe,omitempty"`
-		ProbeStatus int           `json:"probe_status,omitempty"`
-		LogStart    uint64        `json:"log_start,omitempty"`
-	}
-)
 
 // newNodeStatus converts the status of a member. It omits undecodable attributes, so that the
 // response always matches the schema, and returns a warning for each of them.
@@ -211,60 +122,60 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 		Voters: s.Voters, LeaderInContact: s.Hears, Recovering: s.Recovering, Disk: s.Disk,
 		Corruption: s.Damaged, Err: s.Err, Reclaiming: s.Reclaiming, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
 	}
-	decodeAttribute(d, "adopting", &node.Migration)
-	decodeAttribute(d, "alert_relabeling_hash", &node.AlertRelabelingHash)
-	decodeAttribute(d, "addresses", &node.Addresses)
-	decodeAttribute(d, "alertmanagers", &node.Alertmanagers)
-	decodeAttribute(d, "blocks_bytes", &node.BlocksBytes)
-	decodeAttribute(d, "bucket", &node.Bucket)
-	decodeAttribute(d, "capacity", &node.Capacity)
-	decodeAttribute(d, "catch_up", &node.CatchUp)
-	decodeAttribute(d, "config_hash", &node.ConfigHash)
-	decodeAttribute(d, "configuration", &node.Configuration)
-	decodeAttribute(d, "configuration_in_effect", &node.ConfigInEffect)
-	decodeAttribute(d, "default_out_of_order_window_ns", &node.DefaultWindow)
-	decodeAttribute(d, "degraded", &node.Degraded)
-	decodeAttribute(d, "digest", &node.Digest)
-	decodeAttribute(d, "directory_id", &node.DirectoryID)
-	decodeAttribute(d, "elections", &node.Elections)
-	decodeAttribute(d, "external_labels", &node.ExternalLabels)
-	decodeAttribute(d, "held_back", &node.Quarantined)
-	decodeAttribute(d, "history", &node.LongTermStorage)
-	decodeAttribute(d, "inherited_size", &node.InheritedSize)
-	decodeAttribute(d, "island", &node.Island)
-	decodeAttribute(d, "island_ended", &node.IslandEnded)
-	decodeAttribute(d, "files", &node.Files)
-	decodeAttribute(d, "last_end", &node.LastCrash)
-	decodeAttribute(d, "local_flags", &node.LocalFlags)
-	decodeAttribute(d, "loopback", &node.Loopback)
-	decodeAttribute(d, "machine_local", &node.MachineLocal)
-	decodeAttribute(d, "memory", &node.Memory)
-	decodeAttribute(d, "min_free_bytes", &node.MinFreeBytes)
-	decodeAttribute(d, "pushed_config", &node.PushedConfig)
-	decodeAttribute(d, "receivers", &node.Receivers)
-	decodeAttribute(d, "reload_error", &node.ReloadError)
-	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
-	decodeAttribute(d, "remote_write", &node.RemoteWrite)
-	decodeAttribute(d, "repairs", &node.Repairing)
-	decodeAttribute(d, "requirements", &node.Requirements)
-	decodeAttribute(d, "restart", &node.Restart)
-	decodeAttribute(d, "roles_hash", &node.RolesHash)
-	decodeAttribute(d, "ruler_started", &node.RulerStarted)
-	decodeAttribute(d, "rules_hash", &node.RulesHash)
-	decodeAttribute(d, "scrape", &node.Scraping)
-	decodeAttribute(d, "scrape_local", &node.ScrapingLocal)
-	decodeAttribute(d, "scrape_members", &node.ScrapeMembers)
-	decodeAttribute(d, "scrape_state", &node.ScrapeState)
-	decodeAttribute(d, "series_offenders", &node.SeriesOffenders)
-	decodeAttribute(d, "settings", &node.Settings)
-	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
-	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)
-	decodeAttribute(d, "purged", &node.Purged)
-	decodeAttribute(d, "space_request", &node.SpaceRequest)
-	decodeAttribute(d, "snapshot_time", &node.SnapshotTime)
-	decodeAttribute(d, "targets", &node.TargetsHash)
-	decodeAttribute(d, "waiting_targets", &node.WaitingTargets)
-	decodeAttribute(d, "upgrade_undo_window_ns", &node.UpgradeUndoWindow)
+	decodeAttribute(d, protocol.MigrationAttr, &node.Migration)
+	decodeAttribute(d, protocol.AlertRelabelingHashAttr, &node.AlertRelabelingHash)
+	decodeNamed(d, protocol.AddressesAttr.Name(), &node.Addresses)
+	decodeAttribute(d, protocol.AlertmanagersAttr, &node.Alertmanagers)
+	decodeAttribute(d, protocol.BlocksBytesField, &node.BlocksBytes)
+	decodeAttribute(d, protocol.BucketAttr, &node.Bucket)
+	decodeAttribute(d, protocol.CapacityAttr, &node.Capacity)
+	decodeAttribute(d, protocol.CatchUpField, &node.CatchUp)
+	decodeAttribute(d, protocol.ConfigHashField, &node.ConfigHash)
+	decodeAttribute(d, protocol.ConfigAttr, &node.Configuration)
+	decodeAttribute(d, protocol.ConfigInEffectField, &node.ConfigInEffect)
+	decodeAttribute(d, protocol.DefaultWindowAttr, &node.DefaultWindow)
+	decodeAttribute(d, protocol.DegradedField, &node.Degraded)
+	decodeAttribute(d, protocol.DigestField, &node.Digest)
+	decodeAttribute(d, protocol.DirectoryAttr, &node.DirectoryID)
+	decodeAttribute(d, protocol.ElectionsField, &node.Elections)
+	decodeNamed(d, protocol.ExternalLabelsAttr.Name(), &node.ExternalLabels)
+	decodeAttribute(d, protocol.QuarantinedField, &node.Quarantined)
+	decodeAttribute(d, protocol.HistoryField, &node.LongTermStorage)
+	decodeAttribute(d, protocol.InheritedSizeAttr, &node.InheritedSize)
+	decodeAttribute(d, protocol.IslandAttr, &node.Island)
+	decodeAttribute(d, protocol.IslandEndedAttr, &node.IslandEnded)
+	decodeAttribute(d, protocol.NodeFilesField, &node.Files)
+	decodeAttribute(d, protocol.LastCrashField, &node.LastCrash)
+	decodeAttribute(d, protocol.LocalFlagsField, &node.LocalFlags)
+	decodeAttribute(d, protocol.LoopbackAttr, &node.Loopback)
+	decodeAttribute(d, protocol.MachineLocalField, &node.MachineLocal)
+	decodeAttribute(d, protocol.MemoryField, &node.Memory)
+	decodeAttribute(d, protocol.MinFreeAttr, &node.MinFreeBytes)
+	decodeAttribute(d, protocol.PushedConfigField, &node.PushedConfig)
+	decodeAttribute(d, protocol.ReceiversField, &node.Receivers)
+	decodeAttribute(d, protocol.ReloadErrorField, &node.ReloadError)
+	decodeAttribute(d, protocol.ReloadFailedField, &node.ReloadFailed)
+	decodeAttribute(d, protocol.RemoteWriteAttr, &node.RemoteWrite)
+	decodeAttribute(d, protocol.RepairingAttr, &node.Repairing)
+	decodeAttribute(d, protocol.RequirementsAttr, &node.Requirements)
+	decodeAttribute(d, protocol.RestartField, &node.Restart)
+	decodeAttribute(d, protocol.RolesHashField, &node.RolesHash)
+	decodeAttribute(d, protocol.RulerStartedAttr, &node.RulerStarted)
+	decodeAttribute(d, protocol.RulesHashAttr, &node.RulesHash)
+	decodeAttribute(d, protocol.ScrapingAttr, &node.Scraping)
+	decodeAttribute(d, protocol.LocalScrapingAttr, &node.ScrapingLocal)
+	decodeAttribute(d, protocol.ScrapeMembersAttr, &node.ScrapeMembers)
+	decodeAttribute(d, protocol.ScrapeStateAttr, &node.ScrapeState)
+	decodeAttribute(d, protocol.SeriesOffendersAttr, &node.SeriesOffenders)
+	decodeAttribute(d, protocol.SettingsAttr, &node.Settings)
+	decodeAttribute(d, protocol.SettingsDifferencesField, &node.SettingsDifferences)
+	decodeAttribute(d, protocol.SizeCutoffAttr, &node.SizeCutoff)
+	decodeAttribute(d, protocol.PurgedAttr, &node.Purged)
+	decodeAttribute(d, protocol.SpaceRequestAttr, &node.SpaceRequest)
+	decodeAttribute(d, protocol.SnapshotTimeField, &node.SnapshotTime)
+	decodeAttribute(d, protocol.TargetsHashAttr, &node.TargetsHash)
+	decodeAttribute(d, protocol.WaitingTargetsField, &node.WaitingTargets)
+	decodeAttribute(d, protocol.UpgradeUndoWindowAttr, &node.UpgradeUndoWindow)
 	node.unknown = d.remaining
 	return node, d.warnings
 }
@@ -309,8 +220,13 @@ type attributeDecoder struct {
 	warnings  []string
 }
 
-// decodeAttribute sets *field if the node reports the named attribute and it is decodable.
-func decodeAttribute[T any](d *attributeDecoder, name string, field **reported[T]) {
+// decodeAttribute sets *field if the node reports the attribute and it is decodable.
+func decodeAttribute[T any](d *attributeDecoder, declared attribute.Declaration[T], field **reported[T]) {
+	decodeNamed(d, declared.Name(), field)
+}
+
+// decodeNamed is like decodeAttribute, for an attribute whose type encodes itself. T is its encoding.
+func decodeNamed[T any](d *attributeDecoder, name string, field **reported[T]) {
 	delete(d.remaining, name)
 	r := &reported[T]{raw: d.set.Values[name]}
 	switch found, err := d.set.Decode(name, &r.Value); {

@@ -210,15 +210,15 @@ func declaration(files []*ast.File, name string) ast.Expr {
 	return nil
 }
 
-// attributeDeclaration returns the name and the type argument if node is a call of attribute.NewKey
-// or attribute.NewField. files are the files of its package.
+// attributeDeclaration returns the name and the type argument if node is a call of newAttribute or
+// newStatusField in package protocol. files are the files of its package.
 func attributeDeclaration(files []*ast.File, node ast.Node) (name string, typ ast.Expr) {
 	call, ok := node.(*ast.CallExpr)
 	if !ok {
 		return "", nil
 	}
 	instance, ok := call.Fun.(*ast.IndexExpr)
-	if !ok || !slices.Contains([]string{"attribute.NewKey", "attribute.NewField"}, types.ExprString(instance.X)) {
+	if !ok || !slices.Contains([]string{"newAttribute", "newStatusField"}, types.ExprString(instance.X)) {
 		return "", nil
 	}
 	arg := call.Args[0]
@@ -228,12 +228,12 @@ func attributeDeclaration(files []*ast.File, node ast.Node) (name string, typ as
 	return strings.Trim(types.ExprString(arg), `"`), instance.Index
 }
 
-// Every attribute and status field that a package declares must be in the schema, with the same
-// JSON fields. The test reads the source, because some of the types are unexported.
+// Every attribute and status field that package protocol declares must be in the schema, with the same
+// JSON fields. The test reads the source, because package protocol does not export a list.
 func TestClusterSchemaCoversAttributes(t *testing.T) {
 	schema, _ := clusterSpec(t)
 	documented := schema.Properties["data"].Properties["nodes"].Items.Properties
-	packages := parseSources(t, "cluster", "history", "monitor", "server")
+	packages := parseSources(t, "cluster", "fsm", "internal/memory")
 	var compared []string
 	for pkg, files := range packages {
 		for _, file := range files {

@@ -10,13 +10,10 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
-
-// receiversField lists the protocols that a node accepts.
-var receiversField = attribute.NewField[[]string]("receivers")
 
 // receivers returns the sorted names of the protocols that o enables. The result is never nil.
 func receivers(o remotewrite.Options) []string {
@@ -37,11 +34,11 @@ func ReceiversWarning(members []peers.Status) string {
 	var each []string
 	distinct := map[string]bool{}
 	for _, m := range members {
-		names := receiversField.Get(m).Or(nil)
+		names := protocol.ReceiversField.Get(m).Or(nil)
 		if names == nil { // The node is unreachable or still starting.
 			continue
 		}
-		refusesWrites := slices.ContainsFunc(health.DegradedField.Get(m).Or(nil), func(c health.Condition) bool {
+		refusesWrites := slices.ContainsFunc(protocol.DegradedField.Get(m).Or(nil), func(c health.Condition) bool {
 			return c.Reason == health.MissingFeature
 		})
 		if refusesWrites { // Its status 503 makes senders retry.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/test/testkit/filetest"
@@ -91,7 +92,7 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		n, total := l.behind, l.leader.offered()
 		n.wipe()
 		n.start()
-		var st *snapshotstore.Progress
+		var st *protocol.CatchUpProgress
 		n.eventually("half of the snapshot is fetched", func() bool {
 			st = n.CatchUp()
 			// By now, the leader's offers have been failing for longer than a heartbeat timeout.
@@ -102,7 +103,7 @@ func TestCatchUpResumesAfterACrash(t *testing.T) {
 		require.Equal(t, l.leader.ID(), st.Source)
 		require.NotEmpty(t, st.Started)
 		for _, s := range l.other.Reporter.PollMembers(t.Context()) {
-			require.Equal(t, s.ID == n.ID(), attribute.NewField[snapshotstore.Progress]("catch_up").Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
+			require.Equal(t, s.ID == n.ID(), protocol.CatchUpField.Get(s).State == attribute.Present, "only the lagging node may report a catch-up: %+v", s)
 		}
 		require.ErrorContains(t, n.Ready(), "fetching a snapshot from node "+l.leader.ID())
 		require.Regexp(t, `\d+ KiB of \d+ KiB done`, n.Ready().Error())

@@ -26,8 +26,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/filetest"
@@ -56,10 +56,14 @@ func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *consistency.Report)
 }
 
 // statusOf returns the digest status field of node id as n sees it, or nil if it is not present.
-func (n *testNode) statusOf(id string) *consistency.Status {
+func (n *testNode) statusOf(id string) *protocol.DigestStatus {
 	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == id {
-			return attribute.NewField[*consistency.Status]("digest").Get(s).Or(nil)
+			status, ok := protocol.DigestField.Get(s).LastKnown()
+			if !ok || s.Attributes().Stale {
+				return nil
+			}
+			return &status
 		}
 	}
 	return nil
@@ -67,7 +71,7 @@ func (n *testNode) statusOf(id string) *consistency.Status {
 
 // awaitStatus retries statusOf until there is a result, because a node on a busy machine may not
 // respond in time.
-func (n *testNode) awaitStatus(id string) (s *consistency.Status) {
+func (n *testNode) awaitStatus(id string) (s *protocol.DigestStatus) {
 	n.t.Helper()
 	n.eventually("there is a digest status for "+id, func() bool { s = n.statusOf(id); return s != nil })
 	return s

@@ -33,7 +33,9 @@
 //	transport      RPCs and file transfers over the cluster port, authenticated with mutual TLS
 //	gossip         node IDs, and discovery of nodes and their addresses
 //	peers          the member table: liveness and reports of all members, quorum and clock checks
-//	attribute      the typed values that nodes publish about themselves
+//	protocol       the declarations of everything that nodes tell and ask each other
+//	attribute      publishing and reading the values that protocol declares
+//	tally          counting the votes of the voters
 //	health         degraded conditions, and the fitness of a node to lead
 //	raftlog        the log and the stable store on disk
 //	rejoin         the safe return of a node that has lost its log or its vote

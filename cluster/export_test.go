@@ -8,7 +8,7 @@ import (
 	"net"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -70,7 +70,7 @@ func (n *Node) HoldTransfer(on bool) {
 func (n *Node) ListenAddress() string { return n.network.Listener().Addr().String() }
 
 // CatchUp returns the progress of the node's snapshot catch-up, or nil if none is running.
-func (n *Node) CatchUp() *snapshotstore.Progress { return n.Maintenance.CatchUp() }
+func (n *Node) CatchUp() *protocol.CatchUpProgress { return n.Maintenance.CatchUp() }
 
 // LeadingTerm returns the current term and whether the node is its leader.
 func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.LeadingTerm() }

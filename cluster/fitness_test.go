@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -72,7 +73,7 @@ func startGrayCluster(t *sim) (f *grayFaults, leader *testNode, rest []*testNode
 func (n *testNode) degraded() (reasons []health.Reason) {
 	for _, s := range n.Reporter.PollMembers(n.t.Context()) {
 		if s.ID == n.ID() {
-			for _, c := range health.DegradedField.Get(s).Or(nil) {
+			for _, c := range protocol.DegradedField.Get(s).Or(nil) {
 				reasons = append(reasons, c.Reason)
 			}
 		}

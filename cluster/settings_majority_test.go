@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -170,10 +171,10 @@ func TestWrongSettingsAfterRestartWithVoterDown(t *testing.T) {
 // agreedRetention returns the shortest age at which a majority of all voters would drop samples.
 func (n *testNode) agreedRetention() time.Duration {
 	votes := n.Settings.RetentionVotes(n.t.Context())
-	var values []settings.Values
+	var values []protocol.Settings
 	for _, v := range votes {
 		if v.Known {
-			values = append(values, settings.Values{RetentionTime: v.Retention.Time})
+			values = append(values, protocol.Settings{RetentionTime: v.Retention.Time})
 		}
 	}
 	return settings.TallyRetention(len(votes), values).Time.Age()

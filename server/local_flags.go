@@ -7,12 +7,7 @@ import (
 	"strconv"
 
 	"github.com/prometheus/common/model"
-
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
-
-// localFlagsField lets cluster.SettingsWarnings compare the results of localFlags.
-var localFlagsField = attribute.NewField[map[string]string]("local_flags")
 
 // localFlags returns the flags that each node applies on its own, but that decide the results of
 // queries and rules, or when alerting continues without a quorum. It omits the flags that only size a

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
@@ -20,7 +21,7 @@ func TestWarnsAboutUnequalFlags(t *testing.T) {
 		change(&cfg)
 		flags, err := json.Marshal(localFlags(&cfg))
 		require.NoError(t, err)
-		s.ID, s.Role, s.Told = id, peers.RoleFollower, map[string]json.RawMessage{localFlagsField.Name(): flags}
+		s.ID, s.Role, s.Told = id, peers.RoleFollower, map[string]json.RawMessage{protocol.LocalFlagsField.Name(): flags}
 		return s
 	}
 	warnings := func(change func(*Config)) []string {

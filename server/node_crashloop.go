@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/util/runutil"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
 
@@ -21,7 +22,7 @@ import (
 // process knows which work was running. Startup itself counts as such work.
 type Activity struct {
 	file      *quarantine.InflightFile
-	lastCrash *quarantine.InflightCrash // nil unless the previous process crashed
+	lastCrash *protocol.InflightCrash // nil unless the previous process crashed
 	endStart  func()
 }
 

@@ -16,7 +16,7 @@ import (
 const bucketCacheDir = "objstore-cache"
 
 // scratchPatterns match the directories in which a process builds temporary blocks.
-var scratchPatterns = []string{bucketCacheDir + "/block-*", "imports/*.upload", migrate.Attribute}
+var scratchPatterns = []string{bucketCacheDir + "/block-*", "imports/*.upload", migrate.WorkDirName}
 
 // removeScratch deletes the temporary blocks of an earlier process. Their owners would do so too
 // late, because the blocks may have filled the disk so that the node cannot start.

@@ -13,6 +13,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/changes"
 	"github.com/deucaliondb/deucalion/history/migrate"
@@ -191,7 +192,7 @@ func (l *LongTerm) pendingSamples(term uint64) error {
 		return errors.New("the samples of this node have not passed the consistency check after its catch-up")
 	}
 	for _, m := range l.repl.Cluster.Roster.Members() {
-		if migrationAttr.Get(m).Reported() { // A stale report counts too.
+		if protocol.MigrationAttr.Get(m).Reported() { // A stale report counts too.
 			return fmt.Errorf("node %s is migrating a Prometheus data directory", m.ID)
 		}
 	}

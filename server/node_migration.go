@@ -8,14 +8,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/history/migrate"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
-
-// migrationAttr is reported by a node while it migrates a Prometheus data directory.
-var migrationAttr = attribute.NewKey[migrate.Progress]("adopting")
 
 // rescueForeignBlocks moves the blocks that someone has put among the live blocks to where the
 // migration finds them, because a start deletes all live blocks.

@@ -10,21 +10,18 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/history/shipper"
-	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
-
-var memoryField = attribute.NewField[memory.Report]("memory")
 
 // ReplicationOptions configure StartReplication.
 type ReplicationOptions struct {
@@ -116,7 +113,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		now, _ := c.Clock.TrustedTime()
 		return c.Requests.PutAsLeader(ctx, deny.Expired(f, now))
 	}})
-	memoryField.Publish(c.Reporter, env.Memory.Report)
+	protocol.MemoryField.Publish(c.Reporter, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)
 
 	if err := c.Start(); err != nil {

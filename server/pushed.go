@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -65,7 +66,7 @@ func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	p.cluster, p.state = c, state
 	p.service = NewPushService(c, state, p, p.logger)
 	c.Settings.SetAbstention(func() bool { return p.reloader.config().absent })
-	config.StatusField.PublishOptional(c.Reporter, func() (config.NodeStatus, bool) {
+	protocol.PushedConfigField.PublishOptional(c.Reporter, func() (config.NodeStatus, bool) {
 		status := config.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
 		if failure := p.failure.Load(); failure != nil {
 			status.Error = *failure

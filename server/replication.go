@@ -11,26 +11,14 @@ import (
 	"github.com/prometheus/common/version"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
-
-// configHashField shows the hash of each node's configuration in /api/v1/cluster.
-var configHashField = attribute.NewField[string]("config_hash")
-
-// reloadFailedField keeps a rollout from looking complete when every node has rejected the new files.
-var reloadFailedField = attribute.NewField[bool]("reload_failed")
-
-var reloadErrorField = attribute.NewField[string]("reload_error")
-
-// defaultWindowAttr shows defaultWindow in /api/v1/cluster. It is polled because 0.9.0 takes a peer
-// without it for an older release, and would adopt that peer's window of 0.
-var defaultWindowAttr = attribute.NewKey[time.Duration]("default_out_of_order_window_ns")
 
 // replicationOptions returns the options for joining the cluster.
 func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
@@ -55,20 +43,20 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	return ReplicationOptions{
 		Cluster: c,
 		BeforeStart: func(n *cluster.Node) error {
-			defaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
+			protocol.DefaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
 			n.Leadership.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
 			if err := s.registerGuard(n, state); err != nil {
 				return err
 			}
 			s.openRestartGate(n)
-			localFlagsField.Publish(n.Reporter, func() map[string]string { return localFlags(cfg) })
-			configHashField.Publish(n.Reporter, func() string { return s.reloader.config().hash })
-			reloadFailedField.PublishOptional(n.Reporter, func() (bool, bool) {
+			protocol.LocalFlagsField.Publish(n.Reporter, func() map[string]string { return localFlags(cfg) })
+			protocol.ConfigHashField.Publish(n.Reporter, func() string { return s.reloader.config().hash })
+			protocol.ReloadFailedField.PublishOptional(n.Reporter, func() (bool, bool) {
 				ok, _ := s.reloader.lastReload()
 				return true, !ok
 			})
-			reloadErrorField.PublishOptional(n.Reporter, func() (string, bool) {
+			protocol.ReloadErrorField.PublishOptional(n.Reporter, func() (string, bool) {
 				status := s.reloader.status.Load()
 				return status.reason, !status.ok
 			})

@@ -8,18 +8,16 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 )
 
-var repairAttr = attribute.NewKey[bool]("repairs")
-
 // openRestartGate lets other nodes request a restart of c. It must be called before c starts,
-// so that every report of the node has maintenance.RestartField.
+// so that every report of the node has protocol.RestartField.
 func (s *Server) openRestartGate(c *cluster.Node) {
 	s.restartGate = maintenance.NewRestartGate(s.restartable(c), s.cfg.Restart, s.logger)
-	maintenance.RestartField.Publish(c.Reporter, s.restartGate.State)
+	protocol.RestartField.Publish(c.Reporter, s.restartGate.State)
 	c.RPC.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
 }
 
@@ -48,12 +46,12 @@ func (n restartableNode) NotReady() string {
 func (n restartableNode) Poll(ctx context.Context) (members []maintenance.RestartMember) {
 	for _, s := range n.Reporter.PollMembers(ctx) {
 		m := maintenance.RestartMember{
-			ID: s.ID, Role: s.Role, Voter: s.Voter, Restarting: s.Restarting, Repairing: repairAttr.Get(s).Reported(),
+			ID: s.ID, Role: s.Role, Voter: s.Voter, Restarting: s.Restarting, Repairing: protocol.RepairingAttr.Get(s).Reported(),
 			Lag: s.Lag, Recovering: s.Recovering, Disk: s.Disk, Err: s.Err,
 		}
-		if field := maintenance.RestartField.Get(s); field.Reported() {
+		if field := protocol.RestartField.Get(s); field.Reported() {
 			// An undecodable state must not count as available.
-			m.State = new(field.Or(maintenance.RestartState{Starting: true}))
+			m.State = new(field.Or(protocol.RestartState{Starting: true}))
 		}
 		members = append(members, m)
 	}

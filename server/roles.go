@@ -18,12 +18,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.
 var ErrRolesFile = errors.New("invalid roles file")
-
-var rolesHashField = attribute.NewField[string]("roles_hash")
 
 // rolesFile holds the policy from --web.roles.file. A file that cannot be loaded leaves the previous
 // policy in effect. Safe for concurrent use.
@@ -127,7 +126,7 @@ func (f *rolesFile) poll() {
 // start publishes the hash of the roles, and follows changes of the file until shutdown.
 func (f *rolesFile) start(env Env, status attribute.FieldPublisher) {
 	if f.path != "" {
-		rolesHashField.Publish(status, func() string { return f.policy.Load().Hash() })
+		protocol.RolesHashField.Publish(status, func() string { return f.policy.Load().Hash() })
 		env.Shutdown.Go(f.watch)
 	}
 }

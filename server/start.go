@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/server/balancer"
@@ -66,7 +66,7 @@ func (s *Server) start() (err error) {
 	s.reloader.setCluster(s.replication.Cluster)
 	s.roles.start(env, s.replication.Cluster.Reporter)
 	if s.files != nil {
-		config.NodeFilesField.Publish(s.replication.Cluster.Reporter, s.files.Status)
+		protocol.NodeFilesField.Publish(s.replication.Cluster.Reporter, s.files.Status)
 	}
 	s.quarantine = StartQuarantine(env, s.replication.Cluster, s.activity)
 

@@ -11,6 +11,8 @@
 //
 // Both appear in /api/v1/cluster. Reading either returns a Result, which distinguishes a value that
 // is present from one that is not reported, stale or undecodable.
+//
+// Package protocol declares all attributes and status fields.
 package attribute
 
 // Publisher publishes node attributes. It is implemented by *raftnode.Reporter.
@@ -21,6 +23,12 @@ type Publisher interface {
 // FieldPublisher publishes status fields. It is implemented by *raftnode.Reporter.
 type FieldPublisher interface {
 	AddStatusField(name string, value func() any)
+}
+
+// Declaration is a Key or a Field with values of type T.
+type Declaration[T any] interface {
+	Name() string
+	Get(node Source) Result[T]
 }
 
 // Key identifies a node attribute with values of type T.
@@ -81,6 +89,11 @@ func (f Field[T]) Publish(p FieldPublisher, value func() T) {
 // PublishOptional is like Publish, but the field is not reported while value returns false.
 func (f Field[T]) PublishOptional(p FieldPublisher, value func() (T, bool)) {
 	p.AddStatusField(f.name, nilIfAbsent(value))
+}
+
+// PublishUnlessNil is like Publish, but the field is not reported while value returns nil.
+func (f Field[T]) PublishUnlessNil(p FieldPublisher, value func() *T) {
+	p.AddStatusField(f.name, func() any { return value() })
 }
 
 // Get reads the status field of one node. Only the results of raftnode.Reporter.PollMembers include status

@@ -22,14 +22,12 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
-
-// capacityAttr is the node attribute with a node's current capacity.
-var capacityAttr = attribute.NewKey[NodeCapacity]("capacity")
 
 const (
 	updateInterval = 500 * time.Millisecond
@@ -61,19 +59,19 @@ type limiter struct {
 	local   localCapacity
 	members map[string]memberCapacity // Only used by update.
 
-	own     atomic.Pointer[NodeCapacity]
+	own     atomic.Pointer[protocol.NodeCapacity]
 	ignored atomic.Bool // Whether the limit exceeds the capacity of this node.
 }
 
 // memberCapacity is the capacity that a member has last reported.
 type memberCapacity struct {
-	NodeCapacity
+	protocol.NodeCapacity
 	at time.Time
 }
 
 func newLimiter(n node, f *fsm.FSM, maxSeries int64) *limiter {
 	lim := &limiter{cluster: n, fsm: f, local: localCapacity{fsm: f, maxSeries: maxSeries}, members: map[string]memberCapacity{}}
-	lim.own.Store(&NodeCapacity{Returning: true})
+	lim.own.Store(&protocol.NodeCapacity{Returning: true})
 	return lim
 }
 
@@ -86,9 +84,9 @@ func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Register
 	lim := newLimiter(used, f, series)
 	lim.update()
 	lim.registerMetrics(reg)
-	capacityAttr.Publish(n.Reporter, func() NodeCapacity { return *lim.own.Load() })
+	protocol.CapacityAttr.Publish(n.Reporter, func() protocol.NodeCapacity { return *lim.own.Load() })
 	n.Health.AddHealthCheck(health.SeriesCapacity, lim.checkHealth)
-	offendersAttr.PublishOptional(n.Reporter, func() ([]fsm.Offender, bool) {
+	protocol.SeriesOffendersAttr.PublishOptional(n.Reporter, func() ([]fsm.Offender, bool) {
 		offenders := f.Offenders()
 		return offenders, len(offenders) > 0
 	})
@@ -143,7 +141,7 @@ func (lim *limiter) run(ctx context.Context) {
 func (lim *limiter) update() {
 	now := time.Now()
 	for id, latest := range lim.cluster.Roster.Reports() {
-		if r := capacityAttr.Get(latest); r.State == attribute.Present {
+		if r := protocol.CapacityAttr.Get(latest); r.State == attribute.Present {
 			lim.members[id] = memberCapacity{r.Value, now}
 		}
 	}
@@ -155,7 +153,7 @@ func (lim *limiter) update() {
 	delete(machines, lim.cluster.Roster.ID())
 	lim.local.update(len(machines) == 0)
 	size := tableSize{lim.fsm.SeriesCount(), lim.fsm.LabelBytes()}
-	own := lim.own.Load().next(lim.local.get(), size, lim.cluster.Requests.Staleness() > downGrace)
+	own := nextCapacity(*lim.own.Load(), lim.local.get(), size, lim.cluster.Requests.Staleness() > downGrace)
 	lim.own.Store(&own)
 	lim.members[lim.cluster.Roster.ID()] = memberCapacity{own, now}
 	ignored := ignoredMembers(lim.members, len(machines)+1, size)
@@ -168,13 +166,13 @@ func (lim *limiter) update() {
 		}
 		m := lim.members[id]
 		m.Short = m.Short && m.at.Equal(now) // Memory pressure does not outlast a restart.
-		m.lower(&l, id)
+		lowerLimit(&l, m.NodeCapacity, id)
 	}
 	lim.fsm.LimitSeries(l)
 }
 
-// lower lowers l to the capacity c of node id.
-func (c NodeCapacity) lower(l *fsm.SeriesLimit, id string) {
+// lowerLimit lowers l to the capacity c of node id.
+func lowerLimit(l *fsm.SeriesLimit, c protocol.NodeCapacity, id string) {
 	below := func(capacity, limit int64) bool { return capacity > 0 && (limit == 0 || capacity < limit) }
 	if below(c.Bytes, l.Bytes) {
 		l.Bytes, l.BytesNode, l.BytesSeries = c.Bytes, id, c.Series

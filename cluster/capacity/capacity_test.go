@@ -18,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -32,7 +33,7 @@ type fakeNode struct {
 	index     uint64
 	first     uint64 // The first index of the log.
 	nodes     map[string]string
-	reported  map[string]NodeCapacity
+	reported  map[string]protocol.NodeCapacity
 	offenders []fsm.Offender // Reported by all other nodes.
 	staleness time.Duration
 }
@@ -87,7 +88,7 @@ func (c *fakeNode) Reports() map[string]peers.Report {
 	for id, o := range c.reported {
 		capacity, _ := json.Marshal(o)
 		offenders, _ := json.Marshal(c.offenders)
-		out[id] = peers.Report{Told: map[string]json.RawMessage{capacityAttr.Name(): capacity, offendersAttr.Name(): offenders}}
+		out[id] = peers.Report{Told: map[string]json.RawMessage{protocol.CapacityAttr.Name(): capacity, protocol.SeriesOffendersAttr.Name(): offenders}}
 	}
 	return out
 }
@@ -114,13 +115,13 @@ func TestSmallestNodeCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeNode(t, memory.Unlimited)
 		lim := newLimiter(c.components(), c.f, 90)
-		limitWith := func(reported map[string]NodeCapacity) fsm.SeriesLimit {
+		limitWith := func(reported map[string]protocol.NodeCapacity) fsm.SeriesLimit {
 			time.Sleep(updateInterval)
 			c.reported = reported
 			lim.update()
 			return c.f.SeriesLimit()
 		}
-		all := map[string]NodeCapacity{"n2": {Series: 70}, "n3": {Series: 80, Short: true}}
+		all := map[string]protocol.NodeCapacity{"n2": {Series: 70}, "n3": {Series: 80, Short: true}}
 		want := fsm.SeriesLimit{Series: 70, Node: "n2", Short: "n3"}
 		require.Equal(t, want, limitWith(all))
 		want.Short = ""
@@ -131,7 +132,7 @@ func TestSmallestNodeCounts(t *testing.T) {
 		delete(c.nodes, "n2")
 		require.EqualValues(t, 80, limitWith(nil).Series)
 
-		l := limitWith(map[string]NodeCapacity{"n3": {Series: 10, LabelBytes: 10, Bytes: 6000}})
+		l := limitWith(map[string]protocol.NodeCapacity{"n3": {Series: 10, LabelBytes: 10, Bytes: 6000}})
 		require.Equal(t, fsm.SeriesLimit{Series: 90, Node: "n1", Bytes: 6000, BytesNode: "n3", BytesSeries: 10}, l,
 			"estimates must not be enforced")
 	})
@@ -141,11 +142,11 @@ func TestOutgrownNodeDoesNotBlockOtherJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large, small := newFakeNode(t, memory.Unlimited), newFakeNode(t, memory.Unlimited)
 		ofLarge, ofSmall := newLimiter(large.components(), large.f, 1000), newLimiter(small.components(), small.f, 100)
-		roomy := NodeCapacity{Series: 1000}
-		small.reported = map[string]NodeCapacity{"n2": roomy, "n3": roomy}
+		roomy := protocol.NodeCapacity{Series: 1000}
+		small.reported = map[string]protocol.NodeCapacity{"n2": roomy, "n3": roomy}
 		exchange := func() {
 			ofSmall.update()
-			large.reported = map[string]NodeCapacity{"n2": roomy, "n3": *ofSmall.own.Load()}
+			large.reported = map[string]protocol.NodeCapacity{"n2": roomy, "n3": *ofSmall.own.Load()}
 			ofLarge.update()
 		}
 		require.Equal(t, 500, large.write(t, "grown", 500))
@@ -173,7 +174,7 @@ func TestOutgrownNodeDoesNotBlockOtherJobs(t *testing.T) {
 }
 
 func TestOnlyAReturningNodeIsOutgrown(t *testing.T) {
-	capacity, r := NodeCapacity{Series: 100}, NodeCapacity{Returning: true}
+	capacity, r := protocol.NodeCapacity{Series: 100}, protocol.NodeCapacity{Returning: true}
 	for i, step := range []struct {
 		series           int64
 		behind, outgrown bool
@@ -186,24 +187,24 @@ func TestOnlyAReturningNodeIsOutgrown(t *testing.T) {
 		{99, false, false},
 		{120, false, false},
 	} {
-		r = r.next(capacity, tableSize{series: step.series}, step.behind)
+		r = nextCapacity(r, capacity, tableSize{series: step.series}, step.behind)
 		require.Equal(t, step.outgrown, r.Outgrown, "step %d", i)
 	}
 }
 
 func TestLocalCapacity(t *testing.T) {
-	capacity := func(memoryLimit, maxSeries int64) NodeCapacity {
+	capacity := func(memoryLimit, maxSeries int64) protocol.NodeCapacity {
 		local := localCapacity{fsm: newFakeNode(t, memoryLimit).f, maxSeries: maxSeries}
 		local.update(false)
 		return local.get()
 	}
-	require.Equal(t, NodeCapacity{}, capacity(memory.Unlimited, Auto))
-	require.Equal(t, NodeCapacity{Series: 7}, capacity(memory.Unlimited, 7))
-	require.Equal(t, NodeCapacity{}, capacity(270<<20, 0))
+	require.Equal(t, protocol.NodeCapacity{}, capacity(memory.Unlimited, Auto))
+	require.Equal(t, protocol.NodeCapacity{Series: 7}, capacity(memory.Unlimited, 7))
+	require.Equal(t, protocol.NodeCapacity{}, capacity(270<<20, 0))
 	small, capped := capacity(270<<20, Auto), capacity(270<<20, 7)
 	require.Greater(t, small.Series, int64(150_000), "Prometheus holds that many in 300 MB")
 	require.Greater(t, small.Bytes, fsm.NominalBytes(80_000, 80_000*610), "or that many of cAdvisor")
-	require.Equal(t, NodeCapacity{Series: 7, MaxSeries: 7, Bytes: small.Bytes, LabelBytes: small.LabelBytes}, capped)
+	require.Equal(t, protocol.NodeCapacity{Series: 7, MaxSeries: 7, Bytes: small.Bytes, LabelBytes: small.LabelBytes}, capped)
 	require.Greater(t, capacity(8*270<<20, Auto).Series, 8*small.Series)
 }
 
@@ -275,7 +276,7 @@ func TestStoppedOffenderIsForgotten(t *testing.T) {
 		}
 		c.write(t, "infrequent", 100)
 		require.Equal(t, 900, c.write(t, "noisy", 2000))
-		c.reported, c.offenders = map[string]NodeCapacity{"n2": {}}, c.f.Offenders()
+		c.reported, c.offenders = map[string]protocol.NodeCapacity{"n2": {}}, c.f.Offenders()
 		require.EqualValues(t, 1000, after(time.Minute))
 		c.offenders = nil
 		require.EqualValues(t, 100, after(time.Second))

@@ -9,14 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
-
-// offendersAttr lists the offenders whose series a node has recently rejected.
-var offendersAttr = attribute.NewKey[[]fsm.Offender]("series_offenders")
 
 const (
 	forgetInterval = time.Second
@@ -103,7 +100,7 @@ func (fg *forgetter) planIdle(now int64) {
 func (fg *forgetter) planReclaims(now int64) {
 	active := fg.fsm.Offenders()
 	for _, report := range fg.cluster.Roster.Reports() {
-		active = append(active, offendersAttr.Get(report).Or(nil)...)
+		active = append(active, protocol.SeriesOffendersAttr.Get(report).Or(nil)...)
 	}
 	for _, o := range active {
 		o.Label, o.Target = "", "" // A reclaim ignores them, so they must not earn another one.

@@ -6,6 +6,7 @@ package capacity
 import (
 	"sync/atomic"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/memory"
 )
@@ -20,38 +21,18 @@ const (
 	priorSeries, typicalLabelBytes = 1000, 100
 )
 
-// NodeCapacity is the series capacity of one node.
-type NodeCapacity struct {
-	// Series is the maximum number of series, and LabelBytes the maximum size of their labels. 0
-	// means no limit. If Bytes is set, they are estimates, and not enforced.
-	Series     int64 `json:"series,omitempty"`
-	LabelBytes int64 `json:"label_bytes,omitempty"`
-	// Short is set while the node has no memory for the new series of any job.
-	Short bool `json:"short,omitempty"`
-	// Bytes is the maximum size of all series, as computed by fsm.NominalBytes. It is 0 if memory
-	// does not limit the series.
-	Bytes int64 `json:"bytes,omitempty"`
-	// MaxSeries is the value of --storage.max-series, if that is a number and Bytes is set.
-	MaxSeries int64 `json:"max_series,omitempty"`
-	// Returning is set until the node has caught up after a start or a long absence. Until then it
-	// does not know all series, so the other nodes judge whether they fit.
-	Returning bool `json:"returning,omitempty"`
-	// Outgrown is set from a return to too many series until the series are within the capacity.
-	Outgrown bool `json:"outgrown,omitempty"`
-}
-
 // localCapacity derives the capacity of this node from its memory policy.
 type localCapacity struct {
 	fsm       *fsm.FSM
 	maxSeries int64 // The value of --storage.max-series.
-	current   atomic.Pointer[NodeCapacity]
+	current   atomic.Pointer[protocol.NodeCapacity]
 }
 
-func (c *localCapacity) get() NodeCapacity {
+func (c *localCapacity) get() protocol.NodeCapacity {
 	if current := c.current.Load(); current != nil {
 		return *current
 	}
-	return NodeCapacity{}
+	return protocol.NodeCapacity{}
 }
 
 // allowance returns the memory for series. A node with peers keeps the overdraft for the targets
@@ -72,7 +53,7 @@ func (c *localCapacity) update(single bool) {
 	c.fsm.Memory().Refresh()
 	maxSeries, allowance := max(c.maxSeries, 0), c.allowance(single)
 	if c.maxSeries == 0 || allowance == memory.Unlimited {
-		c.current.Store(&NodeCapacity{Series: maxSeries})
+		c.current.Store(&protocol.NodeCapacity{Series: maxSeries})
 		return
 	}
 	old, series, labelBytes := c.get(), c.fsm.SeriesCount(), c.fsm.LabelBytes()
@@ -83,7 +64,7 @@ func (c *localCapacity) update(single bool) {
 	bytes := steady(old.Bytes, max(int64(float64(fits)/(1+fsm.SeriesReserve)), min(old.Bytes, used, fits)))
 
 	perSeries := fsm.NominalBytes(1, (labelBytes+priorSeries*typicalLabelBytes)/(series+priorSeries))
-	next := NodeCapacity{
+	next := protocol.NodeCapacity{
 		Series:     steady(old.Series, bytes/perSeries),
 		LabelBytes: steady(old.LabelBytes, bytes-fsm.NominalBytes(series, 0)),
 		Short:      float64(used) >= float64(bytes)*(1+fsm.SeriesReserve),

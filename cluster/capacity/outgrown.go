@@ -6,6 +6,7 @@ package capacity
 import (
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -17,25 +18,25 @@ import (
 // tableSize is the size of all series.
 type tableSize struct{ series, labelBytes int64 }
 
-// level returns size as a fraction of the capacity.
-func (c NodeCapacity) level(size tableSize) float64 {
+// fillLevel returns size as a fraction of the capacity c.
+func fillLevel(c protocol.NodeCapacity, size tableSize) float64 {
 	var l fsm.SeriesLimit
-	c.lower(&l, "")
+	lowerLimit(&l, c, "")
 	fraction := func(used, limit int64) float64 { return float64(used) / orInf(limit) }
 	bytes := fsm.NominalBytes(size.series, size.labelBytes)
 	return max(fraction(size.series, l.Series), fraction(bytes, l.Bytes))
 }
 
-func (c NodeCapacity) isOutgrown(size tableSize) bool {
-	blocksAllJobs := c.Short || c.level(size) >= 1+fsm.SeriesReserve
+func isOutgrown(c protocol.NodeCapacity, size tableSize) bool {
+	blocksAllJobs := c.Short || fillLevel(c, size) >= 1+fsm.SeriesReserve
 	return c.Outgrown || c.Returning && blocksAllJobs
 }
 
-// next returns the value that this node publishes after c, given its measured capacity.
-func (c NodeCapacity) next(measured NodeCapacity, size tableSize, isBehind bool) NodeCapacity {
+// nextCapacity returns the value that this node publishes after c, given its measured capacity.
+func nextCapacity(c, measured protocol.NodeCapacity, size tableSize, isBehind bool) protocol.NodeCapacity {
 	next := measured
 	next.Returning, next.Outgrown = c.Returning, c.Outgrown
-	next.Outgrown = next.isOutgrown(size) && next.level(size) >= 1
+	next.Outgrown = isOutgrown(next, size) && fillLevel(next, size) >= 1
 	next.Returning = isBehind
 	return next
 }
@@ -44,7 +45,7 @@ func (c NodeCapacity) next(measured NodeCapacity, size tableSize, isBehind bool)
 // others are no majority of all members, because the cluster cannot afford to lose them then.
 func ignoredMembers(up map[string]memberCapacity, members int, size tableSize) (ids []string) {
 	for id, m := range up {
-		if m.isOutgrown(size) {
+		if isOutgrown(m.NodeCapacity, size) {
 			ids = append(ids, id)
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
 
 const (
@@ -136,7 +134,7 @@ type Member struct {
 	Alive bool   `json:"alive"`
 }
 
-// NodeStatus is the value of StatusField.
+// NodeStatus is the value of protocol.PushedConfigField.
 type NodeStatus struct {
 	// Version is the version that the node runs, or 0.
 	Version uint64 `json:"version"`
@@ -145,6 +143,3 @@ type NodeStatus struct {
 	// Error says why the node does not run the current version.
 	Error string `json:"error,omitempty"`
 }
-
-// StatusField is reported by the nodes that run with --config.source=cluster.
-var StatusField = attribute.NewField[NodeStatus]("pushed_config")

@@ -16,12 +16,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/internal/textfile"
 )
-
-// NodeFilesField is the status field in which a node that has ArgsFile publishes its NodeFilesStatus.
-var NodeFilesField = attribute.NewField[NodeFilesStatus]("files")
 
 // NodeFilesStatus describes the files of a node.
 type NodeFilesStatus struct {
@@ -58,7 +54,7 @@ func readFlags(dir string) ([]string, error) {
 	return RunningFlags(strings.Split(string(text), "\n")), err
 }
 
-// Status returns the value of NodeFilesField.
+// Status returns the value of protocol.NodeFilesField.
 func (r *NodeFilesReporter) Status() NodeFilesStatus {
 	flags, err := readFlags(r.dir)
 	s := NodeFilesStatus{RestartPending: err == nil && !slices.Equal(flags, r.startedFlags)}

@@ -26,8 +26,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -51,9 +51,6 @@ const (
 	callCompute = "digest"
 	callOutcome = "digest-outcome"
 )
-
-// statusField is the status field with the result of the latest comparison.
-var statusField = attribute.NewField[*Status]("digest")
 
 // The possible results of a comparison.
 const (
@@ -148,7 +145,7 @@ func New(o Options) *Comparer {
 	}, c.backlogSeconds)
 	transport.HandleLongPoll(o.Cluster.RPC, callCompute, c.compute)
 	transport.HandleJSON(o.Cluster.RPC, callOutcome, c.handleOutcome)
-	statusField.Publish(o.Cluster.Reporter, c.outcomes.status)
+	protocol.DigestField.PublishUnlessNil(o.Cluster.Reporter, c.outcomes.status)
 	o.Cluster.Life.Go(c.checkCatchUps)
 	if c.Interval > 0 {
 		o.Cluster.Leadership.AddTask(raftnode.LeaderTask{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})

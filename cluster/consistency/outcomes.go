@@ -7,8 +7,8 @@ import (
 	"context"
 	"math"
 	"sync"
-	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -60,21 +60,12 @@ func (f *findings) expire(cutoff int64) {
 
 func (f *findings) any() bool { return f.Tables || len(f.Ranges) > 0 }
 
-// Status is the result of the latest comparison that a node has received since it started.
-type Status struct {
-	Index  uint64    `json:"index"`
-	Time   time.Time `json:"time"`
-	Result string    `json:"result"`
-	// This node's data differs from the majority's or is unreadable.
-	Differing bool `json:"differing"`
-}
-
 // outcomes holds the comparison results that this node has received. Safe for concurrent use.
 type outcomes struct {
 	fsm *fsm.FSM
 
 	mu    sync.Mutex // Protects the fields below.
-	last  *Status
+	last  *protocol.DigestStatus
 	found findings // Newer than the replicated findings until a leader has stored them.
 }
 
@@ -88,7 +79,7 @@ func (o *outcomes) add(r *Report, self string) (differing bool) {
 	if o.last != nil && r.Index <= o.last.Index {
 		return false
 	}
-	s := &Status{Index: r.Index, Time: r.Time, Result: r.Result}
+	s := &protocol.DigestStatus{Index: r.Index, Time: r.Time, Result: r.Result}
 	for _, d := range r.Nodes {
 		if d.ID == self {
 			s.Differing = d.Differs || d.failed()
@@ -98,7 +89,7 @@ func (o *outcomes) add(r *Report, self string) (differing bool) {
 	return s.Differing
 }
 
-func (o *outcomes) status() *Status {
+func (o *outcomes) status() *protocol.DigestStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.last

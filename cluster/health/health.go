@@ -14,8 +14,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
 
 // Reason identifies a kind of degradation. The values appear in the HTTP API and in metric labels,
@@ -125,10 +123,6 @@ type Condition struct {
 func (c Condition) Warning(node string) string {
 	return fmt.Sprintf("node %s is degraded (%s): %s", node, c.Reason, strings.ReplaceAll(c.Detail, "\n", " "))
 }
-
-// DegradedField lists the conditions of a node in the order of Reasons. It is not reported by a
-// healthy node.
-var DegradedField = attribute.NewField[[]Condition]("degraded")
 
 // PeerUnreachableMessage is the warning that package gossip logs if it cannot join a peer. Package
 // cluster lowers its level while a member restarts gracefully.

@@ -11,11 +11,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/cluster/replication"
@@ -24,12 +24,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
-)
-
-// Status fields that describe the node's snapshots.
-var (
-	catchUpField      = attribute.NewField[*snapshotstore.Progress]("catch_up")
-	snapshotTimeField = attribute.NewField[time.Time]("snapshot_time")
 )
 
 // Config is what New needs.
@@ -139,11 +133,11 @@ func (m *Manager) publishAttributes(c Config) {
 		fsm: c.FSM, disk: c.Disk, reclaimer: m.reclaimer, raft: c.Raft, peers: c.Network.Peers(), log: c.Log,
 		dir: c.Dir, minFree: c.MinFree, segment: c.LogSegmentBytes,
 	}
-	minFreeAttr.Publish(c.Reporter, func() int64 { return c.MinFree })
-	disk.RequestAttr.PublishOptional(c.Reporter, space.request)
-	repairAttr.PublishOptional(c.Reporter, func() (bool, bool) { return true, m.repairer.announced.Load() })
-	catchUpField.Publish(c.Reporter, m.fetcher.Progress)
-	snapshotTimeField.Publish(c.Reporter, c.Snapshots.NewestTime)
+	protocol.MinFreeAttr.Publish(c.Reporter, func() int64 { return c.MinFree })
+	protocol.SpaceRequestAttr.PublishOptional(c.Reporter, space.request)
+	protocol.RepairingAttr.PublishOptional(c.Reporter, func() (bool, bool) { return true, m.repairer.announced.Load() })
+	protocol.CatchUpField.PublishUnlessNil(c.Reporter, m.fetcher.Progress)
+	protocol.SnapshotTimeField.Publish(c.Reporter, c.Snapshots.NewestTime)
 	c.Reporter.Extend(func(r *peers.Report) {
 		// The level may have returned to OK since it was read.
 		r.Reclaiming = r.Disk != "" && (m.reclaimer.reclaiming() || c.Disk.Level() == disk.OK)
@@ -188,7 +182,7 @@ func (m *Manager) Snapshot(ctx context.Context) error {
 }
 
 // CatchUp returns the progress of a catch-up from a snapshot, or nil if none is running.
-func (m *Manager) CatchUp() *snapshotstore.Progress { return m.fetcher.Progress() }
+func (m *Manager) CatchUp() *protocol.CatchUpProgress { return m.fetcher.Progress() }
 
 // Usage returns the collector of the disk usage.
 func (m *Manager) Usage() prometheus.Collector { return m.reclaimer.usage }

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -27,9 +27,6 @@ const (
 	// rebuildDelay gives the reclaimer and the caches time to free enough space for a catch-up.
 	rebuildDelay = 2 * reclaimPause
 )
-
-// repairAttr is present while a node is about to restart for a repair.
-var repairAttr = attribute.NewKey[bool]("repairs")
 
 // repairer restarts the node when one of its blocks is corrupt or its state is wrong. The next
 // start moves the bad data aside and fetches it from the other nodes. It also restarts a node whose
@@ -47,7 +44,7 @@ type repairer struct {
 	status *raftnode.Reporter
 	logger *slog.Logger
 
-	announced atomic.Bool // Whether repairAttr is published.
+	announced atomic.Bool // Whether protocol.RepairingAttr is published.
 
 	shortages <-chan snapshotstore.Shortage
 	// No snapshot has fit since stuckSince, with the applied index at stuckAt. Used only by run.
@@ -179,7 +176,7 @@ func (r *repairer) takeTurn(
 // a requested restart, or "" if there is none. A repair counts even if its value is undecodable.
 func firstRepairingPeer(members []peers.Status, self string) (first string) {
 	for _, m := range members {
-		announced := repairAttr.Get(m).Reported() || RestartField.Get(m).Value.Announced
+		announced := protocol.RepairingAttr.Get(m).Reported() || protocol.RestartField.Get(m).Value.Announced
 		if m.ID != self && announced && (first == "" || m.ID < first) {
 			first = m.ID
 		}

@@ -15,30 +15,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // MaxRestartLag is the number of log entries that a node may lack and still count as caught up.
 const MaxRestartLag = 256
-
-// RestartField is the status field in which a node publishes its RestartState.
-var RestartField = attribute.NewField[RestartState]("restart")
-
-// RestartState describes the process of a node.
-type RestartState struct {
-	// Run differs between the processes of a node.
-	Run string `json:"run"`
-	// Starting is set until the node has started all its components.
-	Starting bool `json:"starting,omitempty"`
-	// NotReady is the reason that the node is not ready, if any.
-	NotReady string `json:"not_ready,omitempty"`
-	// Announced is set while the node checks whether it may restart, and from then on if it may.
-	Announced bool `json:"announced,omitempty"`
-	// Stopping is set once it is certain that the process ends.
-	Stopping bool `json:"stopping,omitempty"`
-	// InPlace is a copy of RestartProcess.InPlace.
-	InPlace bool `json:"in_place,omitempty"`
-}
 
 // RestartMember is the part of a node's entry in /api/v1/cluster that a restart depends on.
 type RestartMember struct {
@@ -47,15 +28,15 @@ type RestartMember struct {
 	Version string `json:"version"`
 	Voter   bool   `json:"voter"`
 	// Restarting is set from a graceful shutdown until shortly after the node has returned.
-	Restarting bool          `json:"restarting"`
-	Repairing  bool          `json:"repairs"`
-	Applied    uint64        `json:"applied_index"`
-	Lag        uint64        `json:"lag"`
-	Recovering string        `json:"recovering"`
-	Disk       string        `json:"disk"`
-	Err        string        `json:"err"`
-	Waiting    int64         `json:"waiting_targets"`
-	State      *RestartState `json:"restart"`
+	Restarting bool                   `json:"restarting"`
+	Repairing  bool                   `json:"repairs"`
+	Applied    uint64                 `json:"applied_index"`
+	Lag        uint64                 `json:"lag"`
+	Recovering string                 `json:"recovering"`
+	Disk       string                 `json:"disk"`
+	Err        string                 `json:"err"`
+	Waiting    int64                  `json:"waiting_targets"`
+	State      *protocol.RestartState `json:"restart"`
 }
 
 // Reachable reports whether the member has responded to the poll.
@@ -75,7 +56,7 @@ func (m RestartMember) NotReady() string {
 // A node need not be ready if its disk is low, or if the disks of a majority are. It may be unable
 // to catch up then, and a restart with new flags is a way out.
 func Unavailable(m RestartMember, members []RestartMember) string {
-	state := cmp.Or(m.State, &RestartState{})
+	state := cmp.Or(m.State, &protocol.RestartState{})
 	switch {
 	case !m.Reachable():
 		return "is unreachable"

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // RestartPeerPath is the path at which other nodes reach a RestartGate, with the parameter run.
@@ -46,7 +48,7 @@ type RestartGate struct {
 }
 
 // NewRestartGate returns the gate of a node that is starting. The caller must publish the result of
-// State as RestartField.
+// State as protocol.RestartField.
 func NewRestartGate(node RestartNode, process RestartProcess, logger *slog.Logger) *RestartGate {
 	return &RestartGate{node: node, process: process, logger: logger, run: rand.Text()}
 }
@@ -54,9 +56,9 @@ func NewRestartGate(node RestartNode, process RestartProcess, logger *slog.Logge
 // Started records that the node has started all its components.
 func (g *RestartGate) Started() { g.started.Store(true) }
 
-// State returns the value of RestartField.
-func (g *RestartGate) State() RestartState {
-	return RestartState{
+// State returns the value of protocol.RestartField.
+func (g *RestartGate) State() protocol.RestartState {
+	return protocol.RestartState{
 		Run:       g.run,
 		Starting:  !g.started.Load(),
 		NotReady:  g.node.NotReady(),

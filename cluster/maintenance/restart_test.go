@@ -15,16 +15,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 func TestCheck(t *testing.T) {
 	var (
-		healthy   = RestartMember{Voter: true, State: &RestartState{}}
+		healthy   = RestartMember{Voter: true, State: &protocol.RestartState{}}
 		down      = RestartMember{Voter: true, Role: "unreachable"}
-		unready   = RestartMember{Voter: true, State: &RestartState{NotReady: "catching up"}}
-		lowDisk   = RestartMember{Voter: true, Disk: "critical", State: &RestartState{NotReady: "disk full"}}
-		announced = RestartMember{Voter: true, State: &RestartState{Announced: true}}
-		nonvoter  = RestartMember{State: &RestartState{}}
+		unready   = RestartMember{Voter: true, State: &protocol.RestartState{NotReady: "catching up"}}
+		lowDisk   = RestartMember{Voter: true, Disk: "critical", State: &protocol.RestartState{NotReady: "disk full"}}
+		announced = RestartMember{Voter: true, State: &protocol.RestartState{Announced: true}}
+		nonvoter  = RestartMember{State: &protocol.RestartState{}}
 	)
 	// The first member asks.
 	for name, c := range map[string]struct {
@@ -44,15 +46,15 @@ func TestCheck(t *testing.T) {
 		"other is unready":        {[]RestartMember{healthy, healthy, unready}, "n3 is not ready: catching up"},
 		"other cannot vote":       {[]RestartMember{healthy, healthy, {Voter: true, Recovering: "wiped", Disk: "low"}}, "cannot vote yet"},
 		"other has failed":        {[]RestartMember{healthy, healthy, {Voter: true, Err: "I/O error", Disk: "low"}}, "has failed"},
-		"other is stopping":       {[]RestartMember{healthy, healthy, {Voter: true, State: &RestartState{Stopping: true}}}, "shutting down"},
+		"other is stopping":       {[]RestartMember{healthy, healthy, {Voter: true, State: &protocol.RestartState{Stopping: true}}}, "shutting down"},
 		"other has announced":     {[]RestartMember{healthy, healthy, healthy, healthy, announced}, "node n5 is restarting"},
-		"other repairs":           {[]RestartMember{healthy, healthy, {Voter: true, Repairing: true, State: &RestartState{}}}, "node n3 is restarting"},
-		"other is back":           {[]RestartMember{healthy, healthy, {Voter: true, Restarting: true, State: &RestartState{}}}, ""},
+		"other repairs":           {[]RestartMember{healthy, healthy, {Voter: true, Repairing: true, State: &protocol.RestartState{}}}, "node n3 is restarting"},
+		"other is back":           {[]RestartMember{healthy, healthy, {Voter: true, Restarting: true, State: &protocol.RestartState{}}}, ""},
 		"one low disk":            {[]RestartMember{healthy, healthy, lowDisk}, ""},
 		"all disks low":           {[]RestartMember{lowDisk, lowDisk, lowDisk}, ""},
 		"unready for low disks":   {[]RestartMember{lowDisk, lowDisk, unready}, ""},
 		"low disk and one down":   {[]RestartMember{lowDisk, lowDisk, down}, "n3 is unreachable"},
-		"low disk while starting": {[]RestartMember{healthy, healthy, {Voter: true, Disk: "low", State: &RestartState{Starting: true}}}, "n3 is starting"},
+		"low disk while starting": {[]RestartMember{healthy, healthy, {Voter: true, Disk: "low", State: &protocol.RestartState{Starting: true}}}, "n3 is starting"},
 		"other has no state":      {[]RestartMember{healthy, healthy, {Voter: true}}, "has not reported its state"},
 	} {
 		for i := range c.members {

@@ -7,19 +7,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
 const spaceRequestInterval = 2 * time.Second
 
-// minFreeAttr is the node attribute with cluster.Config.MinFree.
-var minFreeAttr = attribute.NewKey[int64]("min_free_bytes")
-
-// spaceRequester computes disk.RequestAttr. Safe for concurrent use.
+// spaceRequester computes protocol.SpaceRequestAttr. Safe for concurrent use.
 type spaceRequester struct {
 	fsm              *fsm.FSM
 	disk             *disk.Monitor
@@ -32,12 +29,12 @@ type spaceRequester struct {
 
 	mu               sync.Mutex // Protects the fields below.
 	measured         time.Time
-	previous, latest *disk.Request // Nil if there was enough space.
+	previous, latest *protocol.SpaceRequest // Nil if there was enough space.
 }
 
 // request returns the more modest of the last two measurements, because files that are being deleted
 // count as neither blocks nor free space.
-func (r *spaceRequester) request() (disk.Request, bool) {
+func (r *spaceRequester) request() (protocol.SpaceRequest, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.measured) >= spaceRequestInterval {
@@ -45,14 +42,14 @@ func (r *spaceRequester) request() (disk.Request, bool) {
 	}
 	switch {
 	case r.previous == nil, r.latest == nil:
-		return disk.Request{}, false
+		return protocol.SpaceRequest{}, false
 	case r.previous.MaxBytes > r.latest.MaxBytes:
 		return *r.previous, true
 	}
 	return *r.latest, true
 }
 
-func (r *spaceRequester) measure() *disk.Request {
+func (r *spaceRequester) measure() *protocol.SpaceRequest {
 	if r.minFree <= 0 || r.disk.Free() >= disk.WantedFree(r.minFree, r.segment) {
 		return nil
 	}
@@ -66,7 +63,7 @@ func (r *spaceRequester) measure() *disk.Request {
 		return nil
 	}
 	// In this order, a block that is dropped meanwhile counts twice rather than not at all.
-	var request disk.Request
+	var request protocol.SpaceRequest
 	index, finished := r.fsm.FinishedPurge()
 	if finished {
 		request.Purged = index
@@ -92,7 +89,7 @@ func (r *spaceRequester) agreedMinFree() int64 {
 	ids := r.raft.OtherVoters()
 	for _, id := range ids {
 		report, responds := r.peers.Within(id, raftnode.RestartGrace)
-		minFree, reported := minFreeAttr.Get(report).LastKnown()
+		minFree, reported := protocol.MinFreeAttr.Get(report).LastKnown()
 		if responds && reported {
 			others = append(others, minFree)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -31,10 +32,7 @@ const (
 	maxAddresses = 1024
 )
 
-var (
-	addressesAttr      = attribute.NewKey[[]netip.Addr]("addresses")
-	sharedAddressesKey = kv.BindJSON[[]netip.Addr](kv.SharedAddresses)
-)
+var sharedAddressesKey = kv.BindJSON[[]netip.Addr](kv.SharedAddresses)
 
 // SharedAddresses returns the sorted IP addresses that several of the machines have on an interface,
 // such as that of Docker's bridge. It does not change while a node is down.
@@ -72,7 +70,7 @@ func (m *Manager) ownAddresses() (addresses []netip.Addr, known bool) {
 
 func (m *Manager) hasRemotePeer() bool {
 	for _, r := range m.peers.Fresh(m.raft.OtherMembers()) {
-		if loopbackAttr.Get(r).Or(m.loopback) != m.loopback {
+		if protocol.LoopbackAttr.Get(r).Or(m.loopback) != m.loopback {
 			return true
 		}
 	}
@@ -109,11 +107,11 @@ func (m *Manager) recordSharedAddresses(ctx context.Context) error {
 	others := m.raft.OtherMembers()
 	reports := m.peers.Fresh(others)
 	for _, id := range others {
-		addresses := attribute.Lookup(addressesAttr, reports, id)
+		addresses := attribute.Lookup(protocol.AddressesAttr, reports, id)
 		if addresses.State != attribute.Present {
 			return nil
 		}
-		byLoopback[loopbackAttr.Get(reports[id]).Or("")] = addresses.Value
+		byLoopback[protocol.LoopbackAttr.Get(reports[id]).Or("")] = addresses.Value
 	}
 	shared := repeatedAddresses(byLoopback)
 	if slices.Equal(shared, m.SharedAddresses()) {

@@ -23,9 +23,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -61,8 +61,8 @@ type bootstrapper struct {
 	hasPeers             bool      // Whether the node is configured to look for other nodes.
 	started              time.Time // When the node was opened.
 	httpAddress, version string
-	catchUp              func() *snapshotstore.Progress // See snapshotstore.Fetcher.Progress.
-	lost                 func() error                   // See Config.LostData.
+	catchUp              func() *protocol.CatchUpProgress // See snapshotstore.Fetcher.Progress.
+	lost                 func() error                     // See Config.LostData.
 
 	joinErrors  gossip.JoinProblems
 	foreigners  gossip.JoinProblems    // The subset of joinErrors about peers of other clusters.
@@ -254,7 +254,7 @@ func (b *bootstrapper) nextStep() string {
 	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, max(applied, b.raft.CommitIndex()))
 }
 
-func describeCatchUp(p *snapshotstore.Progress) string {
+func describeCatchUp(p *protocol.CatchUpProgress) string {
 	text := fmt.Sprintf("fetching a snapshot from node %s", p.Source)
 	if p.FetchBytes > 0 {
 		text += fmt.Sprintf(", %s of %s done", humanize.IBytes(uint64(p.FetchedBytes)), humanize.IBytes(uint64(p.FetchBytes)))

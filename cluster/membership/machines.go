@@ -11,9 +11,9 @@ import (
 	"os"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
@@ -23,9 +23,6 @@ import (
 // A loopback ID changes with every reboot, so it cannot name a machine. Different IDs only prove
 // that two nodes are on different machines if both nodes run at the same time. The leader records
 // that proof as a tag for each node, which stays valid while the node is down.
-
-// loopbackAttr is the node's LoopbackID.
-var loopbackAttr = attribute.NewKey[string]("loopback")
 
 // LoopbackID identifies the loopback interface of this process, which is what localhost refers to:
 // one network namespace of one running kernel. It returns "" if that is unknown.
@@ -49,7 +46,7 @@ func (m *Manager) tagMachines(ctx context.Context) error {
 	desired := func(reports map[string]peers.Report) map[string]string {
 		loopbacks := map[string]string{m.id: m.loopback}
 		for id, r := range reports {
-			loopbacks[id] = loopbackAttr.Get(r).Or("")
+			loopbacks[id] = protocol.LoopbackAttr.Get(r).Or("")
 		}
 		return retag(have, hosts, loopbacks)
 	}

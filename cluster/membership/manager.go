@@ -20,11 +20,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/cluster/replication"
 	"github.com/deucaliondb/deucalion/cluster/settings"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/logging"
@@ -63,7 +63,7 @@ type Config struct {
 	Recovery   *rejoin.State
 	Conditions *health.Tracker
 	// CatchUp returns the progress of a catch-up from a snapshot, or nil if none is running.
-	CatchUp func() *snapshotstore.Progress
+	CatchUp func() *protocol.CatchUpProgress
 	// LostData returns an error while this node lacks data that only other nodes can replace.
 	LostData func() error
 
@@ -97,7 +97,7 @@ type Manager struct {
 	rejoin       rejoin.Node
 
 	interfaceIPs func() []net.IP
-	addresses    atomic.Pointer[[]netip.Addr] // The value of addressesAttr. May be nil.
+	addresses    atomic.Pointer[[]netip.Addr] // The value of protocol.AddressesAttr. May be nil.
 
 	changeMu     sync.Mutex     // Held during a membership change. Protects passedChecks.
 	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
@@ -128,8 +128,8 @@ func New(c Config) *Manager {
 		Foreign: m.bootstrapper.handleForeignNode, Obstacle: m.bootstrapper.joinErrors.Record, Registerer: c.Registerer,
 	}
 	c.Conditions.AddHealthCheck(health.OtherCluster, m.bootstrapper.checkOtherClusters)
-	loopbackAttr.PublishOptional(c.Reporter, func() (string, bool) { return c.Loopback, c.Loopback != "" })
-	addressesAttr.PublishOptional(c.Reporter, m.ownAddresses)
+	protocol.LoopbackAttr.PublishOptional(c.Reporter, func() (string, bool) { return c.Loopback, c.Loopback != "" })
+	protocol.AddressesAttr.PublishOptional(c.Reporter, m.ownAddresses)
 
 	transport.HandleJSON(calls, gossip.CallIdentity, m.clones.handleIdentity)
 	transport.HandleJSON(calls, callReserve, m.bootstrapper.handleReserve)

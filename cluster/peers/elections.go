@@ -7,23 +7,18 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // maxElections limits the length of the election history.
 const maxElections = 64
 
-// Election is a leader change as observed by one node.
-type Election struct {
-	Time   time.Time `json:"time"`
-	Term   uint64    `json:"term"`
-	Leader string    `json:"leader"` // A node ID, or "" if the node lost contact with the leader.
-}
-
 // Elections is the history of the latest leader changes that this node has seen since it started.
 // Safe for concurrent use.
 type Elections struct {
 	mu   sync.Mutex // Protects seen.
-	seen []Election
+	seen []protocol.Election
 }
 
 // Record records an election unless it repeats the previous one. Times never decrease.
@@ -41,12 +36,12 @@ func (e *Elections) Record(at time.Time, term uint64, leader string) {
 	} else if leader == "" {
 		return // The node has not seen a leader yet.
 	}
-	e.seen = append(e.seen, Election{Time: at.UTC(), Term: term, Leader: leader})
+	e.seen = append(e.seen, protocol.Election{Time: at.UTC(), Term: term, Leader: leader})
 	e.seen = e.seen[max(0, len(e.seen)-maxElections):]
 }
 
 // List returns a copy of the history, oldest first.
-func (e *Elections) List() []Election {
+func (e *Elections) List() []protocol.Election {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.seen)

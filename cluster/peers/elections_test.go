@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 func TestElections(t *testing.T) {
@@ -20,12 +22,12 @@ func TestElections(t *testing.T) {
 	e.Record(at.Add(-time.Second), 2, "") // The last contact preceded the observation.
 	e.Record(at, 3, "")                   // A failed election.
 	e.Record(at, 4, "a")
-	require.Equal(t, []Election{{at, 2, "a"}, {at, 2, ""}, {at, 4, "a"}}, e.List())
+	require.Equal(t, []protocol.Election{{Time: at, Term: 2, Leader: "a"}, {Time: at, Term: 2, Leader: ""}, {Time: at, Term: 4, Leader: "a"}}, e.List())
 
 	for term := range uint64(1000) {
 		e.Record(at, 10+term, "b")
 	}
 	all := e.List()
 	require.Len(t, all, maxElections)
-	require.Equal(t, Election{at, 1009, "b"}, all[maxElections-1])
+	require.Equal(t, protocol.Election{Time: at, Term: 1009, Leader: "b"}, all[maxElections-1])
 }

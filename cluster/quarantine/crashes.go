@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
@@ -161,7 +162,7 @@ func (q *Quarantine) expireSuccessesLocked(now time.Duration) {
 }
 
 // workNames returns the names of the first ten work items, for logging.
-func workNames(works []InflightWork) []string {
+func workNames(works []protocol.InflightWork) []string {
 	var out []string
 	for _, w := range works[:min(len(works), 10)] {
 		out = append(out, w.Kind+" "+w.Name)
@@ -193,7 +194,7 @@ func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 // Crash describes the crash of a node.
 type Crash struct {
 	Node string `json:"node"`
-	InflightCrash
+	protocol.InflightCrash
 	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
 	// lists only the work that the node had announced, and may be incomplete.
 	Guessed bool `json:"guessed,omitempty"`
@@ -238,7 +239,7 @@ func (e *Crash) merge(other *Crash) (changed bool) {
 }
 
 // work returns the work with the given ID, or nil if it was not running at the time of the crash.
-func (e *Crash) work(id uint64) *InflightWork {
+func (e *Crash) work(id uint64) *protocol.InflightWork {
 	for i := range e.Doing {
 		if e.Doing[i].ID == id {
 			return &e.Doing[i]

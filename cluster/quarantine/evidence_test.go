@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // restart starts the nodes again after a pause, and waits until they have exchanged their crashes.
@@ -121,7 +123,7 @@ func TestLift(t *testing.T) {
 		one := w.up["c"].List()[0]
 		lifted, err := w.up["c"].Lift(t.Context(), one.ID)
 		require.NoError(t, err)
-		require.Equal(t, []QuarantinedWork{one}, lifted)
+		require.Equal(t, []protocol.QuarantinedWork{one}, lifted)
 		w.requireQuarantined(1, all...)
 		cutPower()
 		w.restart(all...)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -44,7 +45,7 @@ func (q *Quarantine) loadCrashes() {
 		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "in_flight", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
 		e := Crash{Node: q.id, InflightCrash: *last}
-		slices.SortStableFunc(e.Doing, func(a, b InflightWork) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
+		slices.SortStableFunc(e.Doing, func(a, b protocol.InflightWork) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)
 	}

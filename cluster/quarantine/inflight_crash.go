@@ -9,34 +9,14 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
-
-// InflightCrash describes a process that crashed or was killed.
-type InflightCrash struct {
-	Run string `json:"run"` // random InflightID of the process; see InflightFile.Run
-	// At is the time of the last heartbeat.
-	At time.Time `json:"at"`
-	// UsedBytes and LimitBytes are the memory use and the memory limit at the last heartbeat.
-	UsedBytes  int64          `json:"used_bytes,omitempty"`
-	LimitBytes int64          `json:"limit_bytes,omitempty"`
-	Doing      []InflightWork `json:"doing"`
-}
-
-// InflightWork describes an operation that was in flight.
-type InflightWork struct {
-	ID   uint64 `json:"id,string"`
-	Kind string `json:"kind"`
-	// Name identifies the operation, for example by query text or target URL. It may be truncated.
-	Name  string    `json:"name"`
-	Since time.Time `json:"since"`
-	// First is true if the same operation had never completed before.
-	First bool `json:"first,omitempty"`
-}
 
 // read parses the file left by the previous process. It returns nil if there is no file or the
 // process exited cleanly. It also returns nil for a malformed file, which a power failure can
 // cause.
-func read(name string) (*InflightCrash, error) {
+func read(name string) (*protocol.InflightCrash, error) {
 	b, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -47,12 +27,12 @@ func read(name string) (*InflightCrash, error) {
 	if len(b) != headerSize+slots*slotSize || !strings.HasPrefix(string(b[:headerSize]), magic) || b[atClosed] != 0 {
 		return nil, nil
 	}
-	end := &InflightCrash{
+	end := &protocol.InflightCrash{
 		Run:        string(b[atRun:atBegan]),
 		At:         time.UnixMilli(get(b, atBeat)).UTC(),
 		UsedBytes:  get(b, atUsed),
 		LimitBytes: get(b, atLimit),
-		Doing:      []InflightWork{},
+		Doing:      []protocol.InflightWork{},
 	}
 	for s := b[headerSize:]; len(s) > 0; s = s[slotSize:] {
 		n := int(binary.LittleEndian.Uint16(s[atLength:]))
@@ -61,7 +41,7 @@ func read(name string) (*InflightCrash, error) {
 		}
 		kind, name, ok := strings.Cut(string(s[atText:atText+n]), "\x00")
 		if ok {
-			end.Doing = append(end.Doing, InflightWork{
+			end.Doing = append(end.Doing, protocol.InflightWork{
 				ID:    uint64(get(s, atID)),
 				Kind:  kind,
 				Name:  strings.ToValidUTF8(name, "�"),

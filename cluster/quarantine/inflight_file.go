@@ -19,6 +19,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/edsrzf/mmap-go"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
@@ -68,7 +69,7 @@ type InflightFile struct {
 //
 // A node must run on a full disk, so failures are only passed to onError. Nothing is recorded after
 // a failed write, until Beat succeeds in creating the file again.
-func OpenInflight(name string, onError func(error)) (*InflightFile, *InflightCrash) {
+func OpenInflight(name string, onError func(error)) (*InflightFile, *protocol.InflightCrash) {
 	last, err := read(name)
 	if err != nil {
 		onError(err)

@@ -13,12 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
 // open simulates the start of a process. Unless the test closes the file, the next call of open
 // sees a crash.
-func open(t *testing.T, name string) (*InflightFile, *InflightCrash) {
+func open(t *testing.T, name string) (*InflightFile, *protocol.InflightCrash) {
 	t.Helper()
 	f, last := OpenInflight(name, func(err error) { t.Error(err) })
 	t.Cleanup(func() { _ = f.Close() })

@@ -9,20 +9,22 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 func TestJudge(t *testing.T) {
 	start := time.Now()
 	minute := func(n float64) time.Time { return start.Add(time.Duration(n * float64(time.Minute))) }
 	const bad = 7
-	at := func(n float64, node string, works ...InflightWork) Crash {
-		return Crash{Node: node, InflightCrash: InflightCrash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
+	at := func(n float64, node string, works ...protocol.InflightWork) Crash {
+		return Crash{Node: node, InflightCrash: protocol.InflightCrash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
 	}
 	guessed := func(e Crash) Crash { e.Guessed = true; return e }
 	cleared := func(e Crash) Crash { e.Cleared = []uint64{bad}; return e }
 	unseen := func(e Crash) Crash { e.Witnessed = false; return e }
-	write := InflightWork{ID: bad, First: true, Kind: string(Write)}
-	first, known, other := InflightWork{ID: bad, First: true}, InflightWork{ID: bad}, InflightWork{ID: 8, First: true}
+	write := protocol.InflightWork{ID: bad, First: true, Kind: string(Write)}
+	first, known, other := protocol.InflightWork{ID: bad, First: true}, protocol.InflightWork{ID: bad}, protocol.InflightWork{ID: 8, First: true}
 	for name, c := range map[string]struct {
 		crashes []Crash
 		nodes   []string

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -32,33 +33,22 @@ var (
 	ErrPartlyLifted   = errors.New("not every node has confirmed the lift")
 )
 
-// QuarantinedWork describes quarantined work.
-type QuarantinedWork struct {
-	ID    string    `json:"id,omitempty"` // Identifies the work for Lift.
-	Kind  string    `json:"kind"`
-	Name  string    `json:"name"`
-	Nodes []string  `json:"nodes"` // Nodes that crashed while running it.
-	Until time.Time `json:"until"` // When one node may try it again.
-	// OnlyOn lists the nodes that reject the work. It is empty if all nodes do.
-	OnlyOn []string `json:"only_on,omitempty"`
-}
-
 func formatID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 // List returns the work that is currently quarantined on any node, or nil if there is none.
-func (q *Quarantine) List() []QuarantinedWork { return sortedWork(q.quarantined()) }
+func (q *Quarantine) List() []protocol.QuarantinedWork { return sortedWork(q.quarantined()) }
 
-func sortedWork(byID map[uint64]QuarantinedWork) []QuarantinedWork {
-	return slices.SortedFunc(maps.Values(byID), func(a, b QuarantinedWork) int {
+func sortedWork(byID map[uint64]protocol.QuarantinedWork) []protocol.QuarantinedWork {
+	return slices.SortedFunc(maps.Values(byID), func(a, b protocol.QuarantinedWork) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 }
 
-func (q *Quarantine) quarantined() map[uint64]QuarantinedWork {
+func (q *Quarantine) quarantined() map[uint64]protocol.QuarantinedWork {
 	q.mu.Lock()
 	crashes := q.crashesLocked()
 	q.mu.Unlock()
-	out, seen, now := map[uint64]QuarantinedWork{}, map[uint64]bool{}, time.Now()
+	out, seen, now := map[uint64]protocol.QuarantinedWork{}, map[uint64]bool{}, time.Now()
 	for _, e := range crashes {
 		for _, w := range e.Doing {
 			if seen[w.ID] || !Kind(w.Kind).isValid() {
@@ -66,7 +56,7 @@ func (q *Quarantine) quarantined() map[uint64]QuarantinedWork {
 			}
 			seen[w.ID] = true
 			v := judge(slices.Clone(crashes), w.ID)
-			x := QuarantinedWork{ID: formatID(w.ID), Kind: w.Kind, Name: w.Name, Nodes: v.nodes, Until: v.until.UTC()}
+			x := protocol.QuarantinedWork{ID: formatID(w.ID), Kind: w.Kind, Name: w.Name, Nodes: v.nodes, Until: v.until.UTC()}
 			for _, node := range slices.Sorted(maps.Keys(v.localUntil)) {
 				if until := v.localUntil[node]; !now.Before(v.until) && now.Before(until) {
 					x.OnlyOn, x.Until = append(x.OnlyOn, node), later(x.Until, until.UTC())
@@ -91,9 +81,9 @@ type liftRequest struct {
 // Lift durably ends the quarantine of the work with the given ID on all nodes, or of all work if id
 // is empty, and returns that work. The crashes so far no longer count against it. If the error is
 // ErrPartlyLifted, the other nodes lift it as soon as they reach one that has.
-func (q *Quarantine) Lift(ctx context.Context, id string) ([]QuarantinedWork, error) {
+func (q *Quarantine) Lift(ctx context.Context, id string) ([]protocol.QuarantinedWork, error) {
 	lifted := q.quarantined()
-	maps.DeleteFunc(lifted, func(_ uint64, w QuarantinedWork) bool { return id != "" && w.ID != id })
+	maps.DeleteFunc(lifted, func(_ uint64, w protocol.QuarantinedWork) bool { return id != "" && w.ID != id })
 	switch {
 	case len(lifted) == 0 && id != "":
 		return nil, fmt.Errorf("%w: %q", ErrNotQuarantined, id)

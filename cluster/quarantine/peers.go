@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -52,7 +53,7 @@ type peer struct {
 	synced        bool          // The latest exchange succeeded.
 	slow          bool          // The peer missed announceTimeout and is not waited for.
 	crashedAt     time.Time     // The latest result of Liveness.CrashedAt.
-	doing         []InflightWork
+	doing         []protocol.InflightWork
 	seq           uint64 // Sequence number of the message that reported doing.
 	digest        uint64 // Hash of the crashes that the peer knows of.
 	marks         uint64 // The peer's last message.Marks.
@@ -66,8 +67,8 @@ type message struct {
 	Node string `json:"node"`
 	Run  string `json:"run"`
 	// Sequence number within a run, because messages can be reordered.
-	Turn  uint64         `json:"turn"`
-	Doing []InflightWork `json:"doing,omitempty"`
+	Turn  uint64                  `json:"turn"`
+	Doing []protocol.InflightWork `json:"doing,omitempty"`
 	// Sum is the hash of the crashes that the sender knows of. A response includes the crashes in
 	// Ends if the hashes differ.
 	Sum  uint64  `json:"sum,string"`
@@ -374,7 +375,7 @@ func (q *Quarantine) checkCrashLocked(id string, p *peer) {
 		q.withdrawLocked(p.run)
 	} else if p.hasCrashed() {
 		q.addLocked(Crash{
-			Node: id, InflightCrash: InflightCrash{Run: p.run, At: at.UTC(), Doing: p.doing},
+			Node: id, InflightCrash: protocol.InflightCrash{Run: p.run, At: at.UTC(), Doing: p.doing},
 			Guessed: true, Witnessed: true, exact: true,
 		})
 		p.doing = nil

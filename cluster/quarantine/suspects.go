@@ -32,6 +32,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/failpoint"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -69,12 +70,6 @@ const (
 // ErrQuarantined is returned for quarantined work, which may have crashed nodes.
 var ErrQuarantined = errors.New("request quarantined")
 
-// Status fields with this node's last crash and the currently quarantined work.
-var (
-	lastCrashField   = attribute.NewField[*InflightCrash]("last_end")
-	quarantinedField = attribute.NewField[[]QuarantinedWork]("held_back")
-)
-
 // Roster is implemented by *cluster.Roster.
 type Roster interface {
 	ID() string
@@ -94,7 +89,7 @@ type Options struct {
 	// File records this node's running work and may be nil. Last is the content that the previous
 	// run left in the file, or nil if that run shut down cleanly.
 	File       *InflightFile
-	Last       *InflightCrash
+	Last       *protocol.InflightCrash
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	Memory     *memory.Policy // Optional.
@@ -139,7 +134,7 @@ type success struct {
 
 // trial is new work: work that has not succeeded on this node since the last crash of any node.
 type trial struct {
-	InflightWork
+	protocol.InflightWork
 	callers int
 	ready   chan struct{} // Closed when this node may start the work.
 	started bool          // False while this node still yields to its peers.
@@ -163,8 +158,8 @@ func New(o Options) *Quarantine {
 	s.loadCrashes()
 	o.RPC.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
 	o.RPC.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
-	lastCrashField.Publish(o.Reporter, func() *InflightCrash { return o.Last })
-	quarantinedField.Publish(o.Reporter, s.List)
+	protocol.LastCrashField.PublishUnlessNil(o.Reporter, func() *protocol.InflightCrash { return o.Last })
+	protocol.QuarantinedField.Publish(o.Reporter, s.List)
 	return s
 }
 
@@ -183,7 +178,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	q.mu.Unlock()
 	isTrial := !known && !skipAnnounce
 	if isTrial {
-		work := InflightWork{ID: id, Kind: string(kind), Name: Truncate(name, maxNameLength), First: true}
+		work := protocol.InflightWork{ID: id, Kind: string(kind), Name: Truncate(name, maxNameLength), First: true}
 		if err := q.beginTrial(ctx, work); err != nil {
 			return nil, err
 		}
@@ -212,7 +207,7 @@ func (q *Quarantine) Check(kind Kind, name string) error {
 	if known {
 		return nil
 	}
-	return q.checkQuarantine(InflightWork{ID: id, Kind: string(kind)}, true)
+	return q.checkQuarantine(protocol.InflightWork{ID: id, Kind: string(kind)}, true)
 }
 
 // isKnownLocked reports whether the work has succeeded on this node since the last crash of any node.
@@ -222,7 +217,7 @@ func (q *Quarantine) isKnownLocked(id uint64) bool {
 }
 
 // beginTrial blocks until the work has been announced and this node may try it.
-func (q *Quarantine) beginTrial(ctx context.Context, w InflightWork) error {
+func (q *Quarantine) beginTrial(ctx context.Context, w protocol.InflightWork) error {
 	if err := q.checkQuarantine(w, true); err != nil {
 		return err
 	}
@@ -306,7 +301,7 @@ func (q *Quarantine) scheduleAnnounce() {
 
 // checkQuarantine returns an error unless the work may be tried now. alone indicates that no other
 // node is trying it.
-func (q *Quarantine) checkQuarantine(w InflightWork, alone bool) error {
+func (q *Quarantine) checkQuarantine(w protocol.InflightWork, alone bool) error {
 	q.mu.Lock()
 	v := judge(q.crashesLocked(), w.ID)
 	q.mu.Unlock()

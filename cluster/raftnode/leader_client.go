@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -67,7 +68,7 @@ func (c *LeaderClient) Start() { c.life.Go(c.watch.run) }
 func (c *LeaderClient) Context() context.Context { return c.watch.leaderContext() }
 
 // Elections returns the recent elections.
-func (c *LeaderClient) Elections() []peers.Election { return c.watch.elections.List() }
+func (c *LeaderClient) Elections() []protocol.Election { return c.watch.elections.List() }
 
 // Call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
 // the response, because the former leader may be frozen for longer than the caller can wait.

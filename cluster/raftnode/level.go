@@ -8,19 +8,15 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
-var (
-	// UndoWindowAttr is a node's cluster.Config.UpgradeUndoWindow.
-	UndoWindowAttr = attribute.NewKey[time.Duration]("upgrade_undo_window_ns")
-	// HoldRecord is the replicated state of a held upgrade.
-	HoldRecord = kv.BindJSON[Hold](kv.UpgradeHold)
-)
+// HoldRecord is the replicated state of a held upgrade.
+var HoldRecord = kv.BindJSON[Hold](kv.UpgradeHold)
 
 // HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
 // format level.
@@ -66,7 +62,7 @@ func (l *Levels) Members() HoldMembers {
 			all.Complete = false
 			continue
 		}
-		window, _ := UndoWindowAttr.Get(r).LastKnown()
+		window, _ := protocol.UpgradeUndoWindowAttr.Get(r).LastKnown()
 		all.Level = min(cmp.Or(all.Level, r.Level), r.Level)
 		all.Window = max(all.Window, window)
 	}

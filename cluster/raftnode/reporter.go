@@ -9,19 +9,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/fsm"
-)
-
-// Status fields that describe the node's Raft state and storage.
-var (
-	electionsField   = attribute.NewField[[]peers.Election]("elections")
-	blocksBytesField = attribute.NewField[int64]("blocks_bytes")
 )
 
 // ReporterConfig is what NewReporter needs.
@@ -71,9 +65,9 @@ func NewReporter(c ReporterConfig) *Reporter {
 	s.peers.Configure(peers.Options{
 		ID: c.ID, Run: s.process.Run, Timeout: c.Timeouts.Election(), Report: s.Report, Dial: c.Network.testDial, Received: c.Received,
 	})
-	health.DegradedField.Publish(s, c.Conditions.Conditions)
-	electionsField.Publish(s, c.Leader.Elections)
-	blocksBytesField.Publish(s, func() int64 { return c.FSM.Storage().BlocksSize() })
+	protocol.DegradedField.Publish(s, c.Conditions.Conditions)
+	protocol.ElectionsField.Publish(s, c.Leader.Elections)
+	protocol.BlocksBytesField.Publish(s, func() int64 { return c.FSM.Storage().BlocksSize() })
 	return s
 }
 

@@ -29,23 +29,12 @@ import (
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
-
-var reportAttr = attribute.NewKey[Report]("requirements")
-
-// Report is what a node publishes. Its lists hold the IDs of features.
-type Report struct {
-	On       []string `json:"on,omitempty"`
-	Off      []string `json:"off,omitempty"`
-	Required []string `json:"required,omitempty"`
-	// Uninformed is set from a start without data until the node has caught up.
-	Uninformed bool `json:"uninformed,omitempty"`
-}
 
 // Config is what Register needs.
 type Config struct {
@@ -96,7 +85,7 @@ func Register(c Config) (*Guard, error) {
 		// The node must start, because it repairs a corrupt log with the help of its peers.
 		c.Logger.Warn("Cannot read the required features from the Raft log; this node refuses local reads until it hears from a peer", "err", err)
 	}
-	reportAttr.Publish(c.Node.Reporter, g.report)
+	protocol.RequirementsAttr.Publish(c.Node.Reporter, g.report)
 	c.Node.Health.AddHealthCheck(health.MissingFeature, g.checkHealth)
 	c.Node.Leadership.AddReviewTask("requirements", g.record)
 	return g, nil
@@ -126,14 +115,14 @@ func (g *Guard) checkHealth() health.Result {
 	return health.Degradedf("%s", lacking.explain())
 }
 
-func (g *Guard) report() Report {
+func (g *Guard) report() protocol.Requirements {
 	offer := g.offer()
 	required := recordedIn(g.state)
 	caughtUp := g.caughtUp.Load()
 	if !caughtUp {
 		required |= g.stored.required
 	}
-	return Report{On: offer.On.ids(), Off: offer.Off.ids(), Required: required.ids(), Uninformed: !caughtUp && g.stored.index == 0}
+	return protocol.Requirements{On: offer.On.ids(), Off: offer.Off.ids(), Required: required.ids(), Uninformed: !caughtUp && g.stored.index == 0}
 }
 
 func (g *Guard) currentView() *view {
@@ -180,7 +169,7 @@ func (g *Guard) observe(previous *view) *view {
 	v.ofMajority = decide(0, g.votes(members))
 	for _, m := range members {
 		// A node of the previous release has no report. It counts, because it has nothing to tell.
-		r, _ := reportAttr.Get(m).LastKnown()
+		r, _ := protocol.RequirementsAttr.Get(m).LastKnown()
 		if m.ID != g.node.ID() && len(m.Told) > 0 && !r.Uninformed {
 			v.reported |= parseIDs(r.Required)
 			v.heard = true
@@ -203,7 +192,7 @@ func (g *Guard) votes(members []cluster.Member) tally.Tally[Offer] {
 		case m.ID == g.node.ID():
 			t.Votes = append(t.Votes, g.offer())
 		default:
-			r, _ := reportAttr.Get(m).LastKnown()
+			r, _ := protocol.RequirementsAttr.Get(m).LastKnown()
 			t.Votes = append(t.Votes, Offer{On: parseIDs(r.On), Off: parseIDs(r.Off)})
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
@@ -21,13 +21,13 @@ func lowOnSpace(v settings.RetentionVote) settings.RetentionVote {
 
 // asking makes a voter, whose blocks each span a day, ask for a cutoff to free its disk.
 func (c *fakeCluster) asking(v settings.RetentionVote, cutoff time.Duration) settings.RetentionVote {
-	r := disk.Request{Cutoff: c.ago(cutoff)}
+	r := protocol.SpaceRequest{Cutoff: c.ago(cutoff)}
 	for d := 10 * day; d >= 0; d -= day {
 		r.BlockEnds = append(r.BlockEnds, c.ago(d))
 	}
 	text, err := json.Marshal(r)
 	require.NoError(c, err)
-	v.Report.Told = map[string]json.RawMessage{disk.RequestAttr.Name(): text}
+	v.Report.Told = map[string]json.RawMessage{protocol.SpaceRequestAttr.Name(): text}
 	return v
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -172,7 +173,7 @@ func withBucket(v settings.RetentionVote) settings.RetentionVote {
 
 // exceeding makes a voter ask for a cutoff because of its size limit.
 func exceeding(v settings.RetentionVote, cutoff int64) settings.RetentionVote {
-	v.Report.Told = map[string]json.RawMessage{sizeCutoffAttr.Name(): fmt.Append(nil, cutoff)}
+	v.Report.Told = map[string]json.RawMessage{protocol.SizeCutoffAttr.Name(): fmt.Append(nil, cutoff)}
 	return v
 }
 

@@ -10,23 +10,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
-
-// purgedAttr is published by a node that has rewritten its blocks for the latest purge.
-var purgedAttr = attribute.NewKey[purged]("purged")
-
-type purged struct {
-	Index uint64 `json:"index"`
-	// SizeCutoff is like sizeCutoffAttr, but is known to have been measured after the purge.
-	SizeCutoff int64 `json:"size_cutoff"`
-}
 
 // purgeFirst removes expired samples while the nodes are short of space. It returns the cutoff that
 // the size limit may apply, which is storage.NoTime as long as expired samples are left.
@@ -119,7 +110,9 @@ func (v votes) afterPurge(index uint64) (cutoff int64, finished bool) {
 	if index == 0 {
 		return v.sizeCutoff(), true
 	}
-	of := func(vote settings.RetentionVote) purged { return purgedAttr.Get(vote.Report).Or(purged{}) }
+	of := func(vote settings.RetentionVote) protocol.Purged {
+		return protocol.PurgedAttr.Get(vote.Report).Or(protocol.Purged{})
+	}
 	cutoff = v.atLeast(func(vote settings.RetentionVote) int64 {
 		p := of(vote)
 		if p.Index == index {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -106,8 +107,8 @@ func Register(
 		}
 		return cutoff, true
 	}
-	sizeCutoffAttr.PublishOptional(n.Reporter, sizeCutoff)
-	purgedAttr.PublishOptional(n.Reporter, func() (p purged, finished bool) {
+	protocol.SizeCutoffAttr.PublishOptional(n.Reporter, sizeCutoff)
+	protocol.PurgedAttr.PublishOptional(n.Reporter, func() (p protocol.Purged, finished bool) {
 		p.Index, finished = f.FinishedPurge()
 		if finished {
 			p.SizeCutoff, _ = sizeCutoff()

@@ -16,20 +16,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // request lets the first voter ask for space, and runs the leader for ten minutes. By default, the
 // blocks of that voter end at its cutoff, and where the leader's do.
-func (c *fakeCluster) request(r disk.Request) {
+func (c *fakeCluster) request(r protocol.SpaceRequest) {
 	if r.BlockEnds == nil {
 		r.BlockEnds = append(disk.EndsOf(c.f.Storage().BlockMetas(), c.f.Cutoff()), r.Cutoff)
 		slices.Sort(r.BlockEnds)
 	}
 	text, err := json.Marshal(r)
 	require.NoError(c, err)
-	c.votes[0].Report.Told = map[string]json.RawMessage{disk.RequestAttr.Name(): text}
+	c.votes[0].Report.Told = map[string]json.RawMessage{protocol.SpaceRequestAttr.Name(): text}
 	c.run(10 * time.Minute)
 }
 
@@ -50,7 +51,7 @@ func TestOneVoterGetsTheSpaceThatItNeeds(t *testing.T) {
 				c.run(0)
 			}
 			// The voter never applies the purge.
-			c.request(disk.Request{MaxBytes: math.MaxInt64, Cutoff: c.ago(x.needed)})
+			c.request(protocol.SpaceRequest{MaxBytes: math.MaxInt64, Cutoff: c.ago(x.needed)})
 			c.configure(long)
 			c.requireOldest(x.left, name)
 		})
@@ -62,7 +63,7 @@ func TestLowFollowerGetsSpaceToCatchUp(t *testing.T) {
 		c.withHistory(voter(20*day, 0))
 		c.configure(voter(day, 0))
 		fits := c.f.Storage().BlocksSize() / 2
-		c.request(disk.Request{MaxBytes: fits, Cutoff: c.ago(11 * day)})
+		c.request(protocol.SpaceRequest{MaxBytes: fits, Cutoff: c.ago(11 * day)})
 		require.LessOrEqual(t, c.f.Storage().BlocksSize(), fits)
 		require.Less(t, c.f.Cutoff(), c.ago(2*day))
 	})
@@ -72,7 +73,7 @@ func TestPurgeUnderAPolicyWaitsForTheRequester(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.withLongRule()
 		c.load(shortRule)
-		r := disk.Request{MaxBytes: math.MaxInt64, Cutoff: c.ago(11 * day)}
+		r := protocol.SpaceRequest{MaxBytes: math.MaxInt64, Cutoff: c.ago(11 * day)}
 		for i := range 3 {
 			c.request(r)
 			require.Equal(t, i+1, c.entries[entry.KindPurge])
@@ -117,7 +118,7 @@ func (c *fakeCluster) withLargeBlocks(v settings.RetentionVote) (starts []time.D
 func TestShortageKeepsAPartlyHiddenBlock(t *testing.T) {
 	const otherSeries = "rules: [{match: n, retention: 1h}]"
 	for name, shortage := range map[string]func(*fakeCluster){
-		"one voter": func(c *fakeCluster) { c.request(disk.Request{Cutoff: c.ago(0)}) },
+		"one voter": func(c *fakeCluster) { c.request(protocol.SpaceRequest{Cutoff: c.ago(0)}) },
 		"a low majority": func(c *fakeCluster) {
 			for i := range c.votes {
 				c.votes[i].Report.Disk = "low"
@@ -162,7 +163,7 @@ func TestPurgeFollowsTheBlocksOfTheRequester(t *testing.T) {
 			long := voter(20*day, 0)
 			c.withHistory(long)
 			c.configure(voter(5*day, 0))
-			r := disk.Request{Cutoff: c.ago(day)}
+			r := protocol.SpaceRequest{Cutoff: c.ago(day)}
 			for _, age := range ends {
 				r.BlockEnds = append(r.BlockEnds, c.ago(age))
 			}

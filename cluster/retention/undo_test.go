@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -93,7 +94,7 @@ func (c *fakeCluster) finishPurge(cutoff int64) {
 	c.compact()
 	index, _ := c.f.FinishedPurge()
 	v := exceeding(c.votes[0], cutoff)
-	v.Report.Told[purgedAttr.Name()] = fmt.Appendf(nil, `{"index":%d,"size_cutoff":%d}`, index, cutoff)
+	v.Report.Told[protocol.PurgedAttr.Name()] = fmt.Appendf(nil, `{"index":%d,"size_cutoff":%d}`, index, cutoff)
 	c.votes = three(v)
 	c.run(0)
 }

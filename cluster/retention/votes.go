@@ -13,16 +13,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage"
 )
-
-// sizeCutoffAttr is the node attribute with the lowest cutoff that brings a node's blocks within
-// its size limit. A node that is within its limit does not publish it.
-var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
 
 const watchInterval = time.Second
 
@@ -31,13 +28,13 @@ type votes []settings.RetentionVote
 
 // settings returns the tally of the voters' settings. The other methods count their measurements.
 func (v votes) settings() settings.RetentionTally {
-	var values []settings.Values
+	var values []protocol.Settings
 	for _, vote := range v {
 		if !vote.Known {
 			continue
 		}
 		r := vote.Retention
-		values = append(values, settings.Values{
+		values = append(values, protocol.Settings{
 			RetentionTime: r.Time, RetentionSize: r.Size, RetentionPolicy: r.Policy, UndoWindow: r.UndoWindow,
 			Bucket: vote.Bucket, BucketRetention: vote.BucketRetention,
 		})
@@ -67,7 +64,7 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		}
 		for _, v := range cached {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Retention.UndoWindow,
-				v.Bucket, v.BucketRetention, v.Report.Disk, v.Report.Reclaiming, purgedAttr.Get(v.Report).Or(purged{}).Index)
+				v.Bucket, v.BucketRetention, v.Report.Disk, v.Report.Reclaiming, protocol.PurgedAttr.Get(v.Report).Or(protocol.Purged{}).Index)
 		}
 		if now != last {
 			last = now
@@ -91,7 +88,7 @@ func (v votes) atLeast(value func(settings.RetentionVote) int64) int64 {
 func (v votes) sizeCutoff() int64 {
 	return v.atLeast(func(vote settings.RetentionVote) int64 {
 		// A voter without a usable value does not support any cutoff.
-		return sizeCutoffAttr.Get(vote.Report).Or(storage.NoTime)
+		return protocol.SizeCutoffAttr.Get(vote.Report).Or(storage.NoTime)
 	})
 }
 
@@ -100,10 +97,10 @@ func (v votes) sizeCutoff() int64 {
 // also just before and after one. So it only supports the whole limit if it staysLow.
 func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
 	return v.atLeast(func(vote settings.RetentionVote) int64 {
-		request := disk.RequestAttr.Get(vote.Report)
+		request := protocol.SpaceRequestAttr.Get(vote.Report)
 		switch {
 		case request.State == attribute.Present:
-			return request.Value.BlockEnds.Toward(request.Value.Cutoff, limit)
+			return disk.Ends(request.Value.BlockEnds).Toward(request.Value.Cutoff, limit)
 		case staysLow && vote.Report.Disk != "" && !vote.Report.Reclaiming:
 			return limit
 		}
@@ -113,7 +110,7 @@ func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
 
 // requester is a voter that asks for space.
 type requester struct {
-	disk.Request
+	protocol.SpaceRequest
 	low      bool // The voter is below the --storage.min-free of a majority.
 	critical bool // The voter may have stopped replicating.
 	applied  uint64
@@ -121,10 +118,10 @@ type requester struct {
 
 func (v votes) requesters() (all []requester) {
 	for _, vote := range v {
-		request := disk.RequestAttr.Get(vote.Report)
+		request := protocol.SpaceRequestAttr.Get(vote.Report)
 		if request.State == attribute.Present {
 			all = append(all, requester{
-				Request: request.Value, low: vote.Report.Disk != "" && !request.Value.AboveMinFree,
+				SpaceRequest: request.Value, low: vote.Report.Disk != "" && !request.Value.AboveMinFree,
 				critical: vote.Report.Disk == disk.Critical.String(), applied: vote.Report.AppliedIndex,
 			})
 		}

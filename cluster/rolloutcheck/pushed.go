@@ -6,8 +6,8 @@ package rolloutcheck
 import (
 	"fmt"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
@@ -15,7 +15,7 @@ import (
 // version, or 0. A node that follows pushes agrees only if it runs that version.
 func WithPushed(s rollout.Status, members []peers.Status, current uint64) rollout.Status {
 	for i, m := range members {
-		own, follows := config.StatusField.Get(m).LastKnown()
+		own, follows := protocol.PushedConfigField.Get(m).LastKnown()
 		n := &s.Nodes[i]
 		if !follows || n.State == rollout.Unreachable {
 			continue

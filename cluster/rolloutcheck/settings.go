@@ -7,31 +7,27 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/settings"
 )
 
-// retentionLimits is the part of settings.Values that a Status compares.
+// retentionLimits is the part of protocol.Settings that a Status compares.
 type retentionLimits struct {
-	Time       time.Duration `json:"retention_time_ns"`
-	Size       int64         `json:"retention_size_bytes"`
-	Percentage float64       `json:"retention_percentage"`
+	time       time.Duration
+	size       int64
+	percentage float64
 }
-
-var (
-	differencesField = attribute.NewField[[]settings.Difference]("settings_differences")
-	retentionAttr    = attribute.NewKey[retentionLimits]("settings")
-)
 
 // differingSettings returns the cluster-wide settings in which m differs. It skips a value that all
 // members have, because no rollout could change the outcome. An example is an exemplar limit that
 // exceeds the memory of the smallest node.
 func (c comparison) differingSettings(m peers.Status) (out []rollout.Difference) {
-	for _, s := range differencesField.Get(m).Or(nil) {
-		same := func(o settings.Difference) bool { return o.Setting == s.Setting && o.Value == s.Value }
-		lacks := func(other peers.Status) bool { return !slices.ContainsFunc(differencesField.Get(other).Or(nil), same) }
+	for _, s := range protocol.SettingsDifferencesField.Get(m).Or(nil) {
+		same := func(o protocol.SettingDifference) bool { return o.Setting == s.Setting && o.Value == s.Value }
+		lacks := func(other peers.Status) bool {
+			return !slices.ContainsFunc(protocol.SettingsDifferencesField.Get(other).Or(nil), same)
+		}
 		if slices.ContainsFunc(c.members, lacks) {
 			out = append(out, rollout.Difference{Name: s.Setting, InheritedFrom: s.InheritedFrom})
 		}
@@ -51,9 +47,10 @@ func (c comparison) retentionUnsettled(m peers.Status) bool {
 }
 
 func retentionOf(m peers.Status) (retentionLimits, bool) {
-	limits, ok := retentionAttr.Get(m).LastKnown()
-	if limits.Percentage > 0 {
-		limits.Size = 0 // It depends on the size of the disk.
+	own, ok := protocol.SettingsAttr.Get(m).LastKnown()
+	limits := retentionLimits{own.RetentionTime, own.RetentionSize, own.RetentionPercentage}
+	if limits.percentage > 0 {
+		limits.size = 0 // It depends on the size of the disk.
 	}
 	return limits, ok
 }

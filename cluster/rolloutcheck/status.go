@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 )
@@ -22,14 +22,6 @@ import (
 // static targets.
 const maxItems = 10
 
-var (
-	summaryAttr       = attribute.NewKey[rollout.Summary]("configuration")
-	inEffectField     = attribute.NewField[string]("configuration_in_effect")
-	reloadErrorField  = attribute.NewField[string]("reload_error")
-	reloadFailedField = attribute.NewField[bool]("reload_failed")
-	machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
-)
-
 // Status returns the status of a cluster. members must have been polled for this call, as by
 // raftnode.Reporter.PollMembers. The view may be older: a member agrees only if the view has the very report
 // that the member has just announced, so a reload that returned before the poll is never missed.
@@ -37,7 +29,7 @@ func Status(view *rollout.View, members []peers.Status) rollout.Status {
 	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
 	c.machineLocal = map[string]map[rollout.Section][]string{}
 	for _, m := range members {
-		c.machineLocal[m.ID] = machineLocalField.Get(m).Or(nil)
+		c.machineLocal[m.ID] = protocol.MachineLocalField.Get(m).Or(nil)
 	}
 	s := rollout.Status{InEffect: c.inEffect, Agreed: len(members) > 0, Nodes: []rollout.Node{}}
 	if len(view.Voters) == 1 && len(members) == 1 {
@@ -68,9 +60,9 @@ func (c comparison) node(m peers.Status) rollout.Node {
 	n.Differences, n.Own, pending = c.compareItems(m)
 	n.Differences = append(n.Differences, c.differingSettings(m)...)
 	switch {
-	case reloadFailedField.Get(m).Or(false):
+	case protocol.ReloadFailedField.Get(m).Or(false):
 		n.State, n.Detail = rollout.ReloadFailed, "failed its last reload and keeps its previous configuration"
-		reason := reloadErrorField.Get(m).Or("")
+		reason := protocol.ReloadErrorField.Get(m).Or("")
 		if reason != "" {
 			n.Detail += ": " + reason
 		}
@@ -105,7 +97,7 @@ func explainInheritance(differences []rollout.Difference) string {
 
 // isCurrent reports whether the view has the report that m announced when it was polled.
 func (c comparison) isCurrent(m peers.Status) bool {
-	summary, ok := summaryAttr.Get(m).LastKnown()
+	summary, ok := protocol.ConfigAttr.Get(m).LastKnown()
 	return ok && summary.Loaded == c.view.Members[m.ID].Loaded.Digest()
 }
 
@@ -141,7 +133,7 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Dif
 			return local
 		})
 	}
-	if applied, ok := inEffectField.Get(m).LastKnown(); !ok {
+	if applied, ok := protocol.ConfigInEffectField.Get(m).LastKnown(); !ok {
 		pending = "has no quorum or has not caught up with the leader"
 	} else if applied != c.inEffect && c.viewLags() {
 		pending = "cannot be compared until node " + c.view.Self + " has caught up; ask another node"
@@ -159,7 +151,7 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Dif
 // after a restart.
 func (c comparison) viewLags() bool {
 	return slices.ContainsFunc(c.members, func(m peers.Status) bool {
-		_, known := inEffectField.Get(m).LastKnown()
+		_, known := protocol.ConfigInEffectField.Get(m).LastKnown()
 		return m.ID == c.view.Self && !known
 	})
 }

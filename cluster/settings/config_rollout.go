@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -26,9 +27,6 @@ import (
 
 // callConfig returns a node's rollout.Report.
 const callConfig = "configuration"
-
-// configAttr identifies the report that callConfig returns.
-var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
 // Agreement returns the registry through which the features of this node agree on their
 // configuration with the other nodes.
@@ -108,7 +106,7 @@ func (a *configRollout) followPeers(ctx context.Context) {
 func (a *configRollout) fetch(ctx context.Context) (changed bool) {
 	var wg sync.WaitGroup
 	for id, r := range a.peers.Fresh(a.raft.OtherMembers()) {
-		summary := configAttr.Get(r)
+		summary := protocol.ConfigAttr.Get(r)
 		a.mu.Lock()
 		_, known := a.reportLocked(id, summary.Value)
 		a.mu.Unlock()
@@ -166,7 +164,7 @@ func (a *configRollout) update() (rollout.Config, <-chan struct{}) {
 			continue
 		}
 		var m rollout.Member
-		if summary, ok := configAttr.Get(r).LastKnown(); ok {
+		if summary, ok := protocol.ConfigAttr.Get(r).LastKnown(); ok {
 			_, fresh := a.peers.Get(id)
 			m.Report, m.Current = a.reportLocked(id, summary)
 			m.Current = m.Current && fresh

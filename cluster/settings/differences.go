@@ -15,28 +15,26 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
-// differencesField lists the settings in which a node's configuration differs from the cluster's.
-var differencesField = attribute.NewField[[]Difference]("settings_differences")
-
 // Warnings implements cluster.SettingsWarnings.
 func Warnings(members []peers.Status) (warnings []string) {
-	warnings = describeDifferences(members, func(Difference) bool { return true })
+	warnings = describeDifferences(members, func(protocol.SettingDifference) bool { return true })
 	return append(warnings, describeUnequalFlags(members)...)
 }
 
 // RetentionWarnings implements cluster.RetentionWarnings.
 func RetentionWarnings(members []peers.Status) []string {
-	return describeDifferences(members, Difference.AffectsRetention)
+	return describeDifferences(members, affectsRetention)
 }
 
-func describeDifferences(members []peers.Status, selected func(Difference) bool) (warnings []string) {
+func describeDifferences(members []peers.Status, selected func(protocol.SettingDifference) bool) (warnings []string) {
 	for _, m := range members {
 		// A member that is unreachable or whose field is undecodable causes no warning.
-		for _, d := range differencesField.Get(m).Or(nil) {
+		for _, d := range protocol.SettingsDifferencesField.Get(m).Or(nil) {
 			if !selected(d) {
 				continue
 			}
@@ -61,15 +59,16 @@ func (s *poller) currentPoll() (p Poll, ok bool) {
 	return p, p.HasQuorum()
 }
 
-func (s *poller) ownDifferences(p Poll) []Difference {
+func (s *poller) ownDifferences(p Poll) []protocol.SettingDifference {
 	if !s.votes() {
 		return nil
 	}
 	return s.inheritance.get().Annotate(s.id, p.Differences(s.ownValues(), s.ownSettings().ExternalLabels, s.fsm.Settings()))
 }
 
-// currentDifferences returns the value of differencesField, or false if it cannot be known yet.
-func (s *poller) currentDifferences() ([]Difference, bool) {
+// currentDifferences returns the value of protocol.SettingsDifferencesField, or false if it cannot
+// be known yet.
+func (s *poller) currentDifferences() ([]protocol.SettingDifference, bool) {
 	p, ok := s.currentPoll()
 	if !ok {
 		return nil, false
@@ -100,7 +99,7 @@ func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metr
 		own := s.ownDifferences(p)
 		for _, name := range names() {
 			differs := 0.0
-			if slices.ContainsFunc(own, func(d Difference) bool { return d.Setting == name }) {
+			if slices.ContainsFunc(own, func(d protocol.SettingDifference) bool { return d.Setting == name }) {
 				differs = 1
 			}
 			metric.WithLabelValues(name).Set(differs)
@@ -112,7 +111,7 @@ func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metr
 		}
 		for id, r := range s.cachedReports() {
 			// There is nothing to compare if the settings are not reported or are undecodable.
-			v := settingsAttr.Get(r)
+			v := protocol.SettingsAttr.Get(r)
 			if v.State == attribute.Present {
 				differences := p.Differences(v.Value, reportedLabels(r), s.fsm.Settings())
 				log.Observe(id, s.inheritance.get().Annotate(id, differences))
@@ -121,12 +120,9 @@ func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metr
 	}
 }
 
-// inEffectField identifies the agreed configuration that the node has applied.
-var inEffectField = attribute.NewField[string]("configuration_in_effect")
-
-// configurationInEffect returns the value of inEffectField. It returns false whenever
-// differencesField cannot be known, which tells readers that a missing differencesField is no proof
-// of agreement.
+// configurationInEffect returns the value of protocol.ConfigInEffectField. It returns false whenever
+// protocol.SettingsDifferencesField cannot be known, which tells readers that a missing
+// protocol.SettingsDifferencesField is no proof of agreement.
 func (m *Manager) configurationInEffect() (string, bool) {
 	_, known := m.poller.currentPoll()
 	return m.Agreement().View().Agreed.Effective().Digest(), known

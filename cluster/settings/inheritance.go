@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -23,24 +24,13 @@ import (
 )
 
 var (
-	// directoryAttr distinguishes a wiped node from the earlier node with its ID.
-	directoryAttr = attribute.NewKey[string]("directory_id")
-	// ownerRecordAttr is published by package shipper. Token is "" until the node has looked for the
-	// cluster's owner record in its bucket.
-	ownerRecordAttr = attribute.NewKey[ownerRecordCheck]("bucket")
-
 	inheritanceRecords = kv.BindJSONMap[rollout.InheritedRecord](kv.InheritanceRecords)
 	flagsInEffect      = kv.BindJSON[rollout.InheritedValues](kv.FlagsInEffect)
 )
 
-type ownerRecordCheck struct {
-	Token string `json:"token"`
-	Found bool   `json:"found"`
-}
-
 // voterOf identifies the sender of a report.
 func voterOf(id string, r peers.Report) rollout.InheritingVoter {
-	directory, _ := directoryAttr.Get(r).LastKnown()
+	directory, _ := protocol.DirectoryAttr.Get(r).LastKnown()
 	return rollout.InheritingVoter{ID: id, Directory: directory}
 }
 
@@ -147,18 +137,18 @@ func (r *inheritanceRecorder) nextRecords(have Inheritance, reports map[string]p
 		})
 	}
 	update(rollout.Flags, have.Flags, guards(r.ephemeral), func(id string) rollout.InheritingVoter {
-		own := attribute.Lookup(settingsAttr, reports, id)
-		return polled(id, own.Value.Flags(), own.State == attribute.Present)
+		own := attribute.Lookup(protocol.SettingsAttr, reports, id)
+		return polled(id, flagsOf(own.Value), own.State == attribute.Present)
 	})
 	update(rollout.ExternalLabels, current.ExternalLabels.Map(), nil, func(id string) rollout.InheritingVoter {
-		own := attribute.Lookup(labelsAttr, reports, id)
+		own := attribute.Lookup(protocol.ExternalLabelsAttr, reports, id)
 		return polled(id, own.Value.Map(), own.State == attribute.Present)
 	})
 	if !current.Bucket { // All voters have a say in the choice of a future bucket.
 		have.Records = nil
 	}
 	update(rollout.BucketIdentity, rollout.InheritedValues{rollout.BucketFlag: "true"}, nil, func(id string) rollout.InheritingVoter {
-		check := attribute.Lookup(ownerRecordAttr, reports, id).Value
+		check := attribute.Lookup(protocol.BucketAttr, reports, id).Value
 		return polled(id, rollout.InheritedValues{rollout.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != "")
 	})
 	return next
@@ -184,8 +174,8 @@ func (m *Manager) HeldOnlyBy(id string, reports map[string]peers.Report) []strin
 		case id:
 			report, _ = r.peers.Get(id)
 		}
-		own, known := settingsAttr.Get(report).LastKnown()
-		return !known || own.Flags()[name] == state.Flags[name]
+		own, known := protocol.SettingsAttr.Get(report).LastKnown()
+		return !known || flagsOf(own)[name] == state.Flags[name]
 	}
 	for name := range state.Flags {
 		_, hasHeirs := state.Records[rollout.Flags].Settings[name]

@@ -7,8 +7,8 @@ import (
 	"encoding/json"
 	"maps"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -16,35 +16,24 @@ import (
 // limit measures its blocks against that limit too, so that the limit is enforced while the voters
 // that have it are down.
 
-// inheritedSizeAttr is published by a node whose size limit is replaced with an inherited one.
-var inheritedSizeAttr = attribute.NewKey[inheritedSize]("inherited_size")
-
 // The attributes in which package retention publishes the measurements for a node's own limit.
 const (
 	sizeCutoffName = "size_cutoff"
 	purgedName     = "purged"
 )
 
-// inheritedSize names the limit along with the measurement, because the node's state may be outdated.
-type inheritedSize struct {
-	Bytes      int64   `json:"bytes"`
-	Percentage float64 `json:"percentage"`
-	Cutoff     int64   `json:"size_cutoff"` // storage.NoTime if the blocks are within the limit.
-	Purged     uint64  `json:"purged"`      // The index of the latest purge if it has finished, or 0.
-}
-
-func sameSizeLimit(a, b Values) bool {
+func sameSizeLimit(a, b protocol.Settings) bool {
 	return a.RetentionPercentage == b.RetentionPercentage && (a.RetentionPercentage > 0 || a.RetentionSize == b.RetentionSize)
 }
 
-// measureInheritedSize returns the value of inheritedSizeAttr.
-func (s *poller) measureInheritedSize() (_ inheritedSize, inherits bool) {
+// measureInheritedSize returns the value of protocol.InheritedSizeAttr.
+func (s *poller) measureInheritedSize() (_ protocol.InheritedSize, inherits bool) {
 	own := s.ownValues()
 	vote := s.ownVote(s.inheritance.get(), own)
 	if sameSizeLimit(own, vote) || !s.votes() {
-		return inheritedSize{}, false
+		return protocol.InheritedSize{}, false
 	}
-	size := inheritedSize{Bytes: vote.RetentionSize, Percentage: vote.RetentionPercentage, Cutoff: storage.NoTime}
+	size := protocol.InheritedSize{Bytes: vote.RetentionSize, Percentage: vote.RetentionPercentage, Cutoff: storage.NoTime}
 	index, finished := s.fsm.FinishedPurge() // Read first, so that Cutoff reflects the purge.
 	if finished {
 		size.Purged = index
@@ -60,13 +49,13 @@ func (s *poller) measureInheritedSize() (_ inheritedSize, inherits bool) {
 }
 
 // measurementFor returns the measurement in r, if it was made for the size limit of vote.
-func measurementFor(vote Values, r peers.Report) (inheritedSize, bool) {
-	size, ok := inheritedSizeAttr.Get(r).LastKnown()
-	return size, ok && sameSizeLimit(vote, Values{RetentionSize: size.Bytes, RetentionPercentage: size.Percentage})
+func measurementFor(vote protocol.Settings, r peers.Report) (protocol.InheritedSize, bool) {
+	size, ok := protocol.InheritedSizeAttr.Get(r).LastKnown()
+	return size, ok && sameSizeLimit(vote, protocol.Settings{RetentionSize: size.Bytes, RetentionPercentage: size.Percentage})
 }
 
 // withInheritedSize returns r as if its sender were configured with the size limit of vote.
-func withInheritedSize(r peers.Report, vote Values) peers.Report {
+func withInheritedSize(r peers.Report, vote protocol.Settings) peers.Report {
 	r.Told = maps.Clone(r.Told)
 	delete(r.Told, sizeCutoffName)
 	delete(r.Told, purgedName)

@@ -9,20 +9,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
-
-// localFlagsField holds, by name, the flags that should be equal on all nodes although each node uses
-// its own value. Package server publishes it.
-var localFlagsField = attribute.NewField[map[string]string]("local_flags")
 
 // describeUnequalFlags returns a warning for each flag for which the members report several values.
 // A member that is unreachable reports none.
 func describeUnequalFlags(members []peers.Status) (warnings []string) {
 	byNode, distinct := map[string][]string{}, map[string]map[string]bool{}
 	for _, m := range members {
-		for flag, value := range localFlagsField.Get(m).Or(nil) {
+		for flag, value := range protocol.LocalFlagsField.Get(m).Or(nil) {
 			if distinct[flag] == nil {
 				distinct[flag] = map[string]bool{}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/replication"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
@@ -127,20 +128,20 @@ func New(c Config) *Manager {
 }
 
 func (m *Manager) publishAttributes(c Config) {
-	settingsAttr.PublishOptional(c.Reporter, func() (Values, bool) {
+	protocol.SettingsAttr.PublishOptional(c.Reporter, func() (protocol.Settings, bool) {
 		votes := m.poller.votes() // Read first, because an abstention can end at any time.
 		return m.poller.ownValues(), votes
 	})
-	directoryAttr.Publish(c.Reporter, func() string { return c.DirectoryID })
-	raftnode.UndoWindowAttr.Publish(c.Reporter, func() time.Duration { return c.UpgradeUndoWindow })
-	inheritedSizeAttr.PublishOptional(c.Reporter, m.poller.measureInheritedSize)
-	labelsAttr.PublishOptional(c.Reporter, m.poller.ownLabels)
-	configAttr.PublishOptional(c.Reporter, func() (rollout.Summary, bool) {
+	protocol.DirectoryAttr.Publish(c.Reporter, func() string { return c.DirectoryID })
+	protocol.UpgradeUndoWindowAttr.Publish(c.Reporter, func() time.Duration { return c.UpgradeUndoWindow })
+	protocol.InheritedSizeAttr.PublishOptional(c.Reporter, m.poller.measureInheritedSize)
+	protocol.ExternalLabelsAttr.PublishOptional(c.Reporter, m.poller.ownLabels)
+	protocol.ConfigAttr.PublishOptional(c.Reporter, func() (rollout.Summary, bool) {
 		_, summary := m.Agreement().Own()
 		return summary, summary.Loaded != ""
 	})
-	inEffectField.PublishOptional(c.Reporter, m.configurationInEffect)
-	differencesField.PublishOptional(c.Reporter, m.poller.currentDifferences)
+	protocol.ConfigInEffectField.PublishOptional(c.Reporter, m.configurationInEffect)
+	protocol.SettingsDifferencesField.PublishOptional(c.Reporter, m.poller.currentDifferences)
 }
 
 // Start adds the remaining leader tasks, which a reload thus runs after those of the features, and

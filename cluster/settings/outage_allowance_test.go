@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -65,8 +66,8 @@ func TestWithAllowance(t *testing.T) {
 func TestWidenedWindowIsNoVote(t *testing.T) {
 	configured := entry.Settings{ClusterID: "id", OutOfOrderWindow: time.Hour}
 	widened := withAllowance(configured, 3*time.Hour)
-	own := Values{OutOfOrderWindow: time.Hour}
-	split := Poll{Voters: 3, Values: []Values{own, {OutOfOrderWindow: 2 * time.Hour}}}
+	own := protocol.Settings{OutOfOrderWindow: time.Hour}
+	split := Poll{Voters: 3, Values: []protocol.Settings{own, {OutOfOrderWindow: 2 * time.Hour}}}
 	require.Equal(t, configured, split.Decide(widened, 0))
 	require.Equal(t, split.FlagsInEffect(nil, configured), split.FlagsInEffect(nil, widened))
 	require.Empty(t, split.Differences(own, configured.ExternalLabels, widened))

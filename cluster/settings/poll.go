@@ -13,16 +13,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-)
-
-// Node attributes with a node's own configuration.
-var (
-	settingsAttr = attribute.NewKey[Values]("settings")
-	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
 // SetAbstention makes this node cast no vote on the cluster-wide settings while abstains returns true,
@@ -63,8 +58,8 @@ func (s *poller) ownSettings() entry.Settings {
 }
 
 // ownValues returns the cluster-wide settings as this node is configured.
-func (s *poller) ownValues() Values {
-	v := Values{ExemplarCapacity: s.fsm.ExemplarCapacity()}.withSettings(s.ownSettings())
+func (s *poller) ownValues() protocol.Settings {
+	v := withSettings(protocol.Settings{ExemplarCapacity: s.fsm.ExemplarCapacity()}, s.ownSettings())
 	v.OutOfOrderWindow = v.OutOfOrderWindow.Truncate(time.Millisecond)
 	if s.retention != nil {
 		r := s.retention()
@@ -79,7 +74,8 @@ func (s *poller) ownValues() Values {
 	return v
 }
 
-// ownLabels returns the value of labelsAttr. A node that abstains reports the labels in effect.
+// ownLabels returns the value of protocol.ExternalLabelsAttr. A node that abstains reports the
+// labels in effect.
 func (s *poller) ownLabels() (_ labels.Labels, known bool) {
 	if s.votes() {
 		return s.ownSettings().ExternalLabels, true
@@ -123,7 +119,7 @@ func (s *poller) pollUnder(in Inheritance, fresh map[string]peers.Report) Poll {
 		if id == s.id {
 			continue
 		}
-		own := attribute.Lookup(settingsAttr, fresh, id)
+		own := attribute.Lookup(protocol.SettingsAttr, fresh, id)
 		switch own.State {
 		case attribute.Present:
 			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
@@ -134,7 +130,7 @@ func (s *poller) pollUnder(in Inheritance, fresh map[string]peers.Report) Poll {
 			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 		case attribute.Stale:
 			last, _ := s.peers.Within(id, raftnode.RestartGrace)
-			previous := settingsAttr.Get(last)
+			previous := protocol.SettingsAttr.Get(last)
 			if previous.State == attribute.Present {
 				p.Restarting = append(p.Restarting, s.voteOf(in, id, last, previous.Value))
 			}
@@ -148,7 +144,7 @@ func (s *poller) self() rollout.InheritingVoter {
 }
 
 // ownVote returns this node's vote, given its own values.
-func (s *poller) ownVote(in Inheritance, own Values) Values {
+func (s *poller) ownVote(in Inheritance, own protocol.Settings) protocol.Settings {
 	vote := in.Vote(s.self(), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		vote.RetentionSize = s.volume().Share(vote.RetentionPercentage)
@@ -157,7 +153,7 @@ func (s *poller) ownVote(in Inheritance, own Values) Values {
 }
 
 // voteOf returns the vote of the sender of r, given its own values.
-func (s *poller) voteOf(in Inheritance, id string, r peers.Report, own Values) Values {
+func (s *poller) voteOf(in Inheritance, id string, r peers.Report, own protocol.Settings) protocol.Settings {
 	vote := in.Vote(voterOf(id, r), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		size, measured := measurementFor(vote, r)
@@ -172,5 +168,5 @@ func (s *poller) voteOf(in Inheritance, id string, r peers.Report, own Values) V
 // reportedLabels returns a node's external labels. They count as empty if they are not reported or
 // are undecodable.
 func reportedLabels(r peers.Report) labels.Labels {
-	return labelsAttr.Get(r).Or(labels.EmptyLabels())
+	return protocol.ExternalLabelsAttr.Get(r).Or(labels.EmptyLabels())
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // Retention is the local retention that a node is configured with. 0 means no limit.
@@ -64,7 +65,7 @@ func (s *poller) retentionVotes(voters []string, reports map[string]peers.Report
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
 		// The vote stays unknown if the settings are not reported, stale or undecodable.
-		own := attribute.Lookup(settingsAttr, reports, id)
+		own := attribute.Lookup(protocol.SettingsAttr, reports, id)
 		if own.State == attribute.Present {
 			if id == s.id {
 				own.Value = s.ownValues() // A cached report may predate a reload.

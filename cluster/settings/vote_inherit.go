@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -17,7 +18,7 @@ import (
 // empty at first. They need a record of their own, because the state has no size limit, and holds
 // other values only after adjustments. The poll must have a quorum.
 func (p Poll) FlagsInEffect(last rollout.InheritedValues, current entry.Settings) rollout.InheritedValues {
-	next := p.inEffect(current).Flags()
+	next := flagsOf(p.inEffect(current))
 	maps.Copy(next, last)
 	for _, s := range table {
 		if s.limit != nil {
@@ -55,7 +56,7 @@ func (p Poll) limitInEffect(s setting, last string) string {
 			return s.encode(v)
 		}
 	}
-	return s.encode(Values{})
+	return s.encode(protocol.Settings{})
 }
 
 // guards returns the guards of the group rollout.Flags. No value outlasts its holders on ephemeral
@@ -81,7 +82,7 @@ type Inheritance struct {
 
 // Vote returns a voter's own values with the inherited ones in their place. An inherited
 // RetentionPercentage comes with a RetentionSize of 0.
-func (in Inheritance) Vote(voter rollout.InheritingVoter, own Values) Values {
+func (in Inheritance) Vote(voter rollout.InheritingVoter, own protocol.Settings) protocol.Settings {
 	inherited := rollout.InheritedValues{}
 	for _, s := range table {
 		value, inherits := in.Records[rollout.Flags].Inherited(voter, s.name, in.Flags[s.name])
@@ -105,7 +106,7 @@ func (in Inheritance) LabelVote(voter rollout.InheritingVoter, own, inEffect lab
 }
 
 // Annotate sets InheritedFrom in a node's differences, and returns them.
-func (in Inheritance) Annotate(node string, differences []Difference) []Difference {
+func (in Inheritance) Annotate(node string, differences []protocol.SettingDifference) []protocol.SettingDifference {
 	for i, d := range differences {
 		holders := in.Records[rollout.Flags].Holders(node, d.Setting)
 		if d.Setting == rollout.ExternalLabels {

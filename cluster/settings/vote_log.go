@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // stableObservations is the number of consecutive observations after which a difference is logged.
@@ -23,9 +25,9 @@ type DifferenceLog struct {
 }
 
 type logState struct {
-	seen   []Difference // Differences at the previous observation.
-	count  int          // Number of consecutive observations equal to seen.
-	logged []Difference
+	seen   []protocol.SettingDifference // Differences at the previous observation.
+	count  int                          // Number of consecutive observations equal to seen.
+	logged []protocol.SettingDifference
 }
 
 // NewDifferenceLog returns a DifferenceLog that writes to logger.
@@ -34,15 +36,16 @@ func NewDifferenceLog(logger *slog.Logger) *DifferenceLog {
 }
 
 // Observe records a node's current differences, and logs them once they are stable.
-func (l *DifferenceLog) Observe(node string, now []Difference) {
+func (l *DifferenceLog) Observe(node string, now []protocol.SettingDifference) {
 	state := l.nodes[node]
-	if !slices.EqualFunc(now, state.seen, Difference.equal) {
+	if !slices.EqualFunc(now, state.seen, sameDifference) {
 		state.seen, state.count = now, 0
 	}
 	if state.count++; state.count == stableObservations {
 		for _, d := range now {
+			isSame := func(logged protocol.SettingDifference) bool { return sameDifference(d, logged) }
 			switch {
-			case slices.ContainsFunc(state.logged, d.equal):
+			case slices.ContainsFunc(state.logged, isSame):
 			case len(d.InheritedFrom) > 0:
 				l.logger.Warn("A new node's setting differs from the cluster-wide value and has no effect while a voter that has that value remains. Configure all nodes alike before removing those voters",
 					"id", node, "setting", d.Setting, "value", d.Value, "in_effect", d.InEffect, "inherited_from", strings.Join(d.InheritedFrom, ","))
@@ -59,7 +62,7 @@ func (l *DifferenceLog) Observe(node string, now []Difference) {
 	l.nodes[node] = state
 }
 
-func (d Difference) equal(other Difference) bool { return reflect.DeepEqual(d, other) }
+func sameDifference(a, b protocol.SettingDifference) bool { return reflect.DeepEqual(a, b) }
 
 // ForgetOthers drops the state of all other nodes, so that their differences are logged again when
 // they are next observed.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -23,13 +24,13 @@ type Poll struct {
 	// Voters is the number of voters in the Raft configuration.
 	Voters int
 	// Values has the vote (Inheritance.Vote) of each voter with a fresh report.
-	Values []Values
+	Values []protocol.Settings
 	// Labels has the external labels of every voter with a fresh report, also if it abstains.
 	Labels []labels.Labels
 	// LabelVotes is Labels with the inherited values in place. Nil means that nothing is inherited.
 	LabelVotes []labels.Labels
 	// Restarting has the last values of the voters that stopped responding only recently.
-	Restarting []Values
+	Restarting []protocol.Settings
 	// RetentionPolicy is the hash of the retention policy in effect, or "" if there is none.
 	RetentionPolicy string
 	// Times are the retention times in effect.
@@ -39,8 +40,8 @@ type Poll struct {
 }
 
 // tally returns the given values as the votes of the poll's voters.
-func (p Poll) tally(values ...[]Values) tally.Tally[Values] {
-	return tally.Tally[Values]{Voters: p.Voters, Votes: slices.Concat(values...)}
+func (p Poll) tally(values ...[]protocol.Settings) tally.Tally[protocol.Settings] {
+	return tally.Tally[protocol.Settings]{Voters: p.Voters, Votes: slices.Concat(values...)}
 }
 
 // HasQuorum reports whether a majority has responded.
@@ -65,8 +66,8 @@ func isNew(s *entry.Settings) bool { return s.ClusterID == "" }
 
 // inEffect returns the values in effect. The state of the state machine takes precedence over the
 // recorded flags, because it holds the values after all adjustments.
-func (p Poll) inEffect(current entry.Settings) Values {
-	v := WithFlags(Values{}, p.Flags).withSettings(current)
+func (p Poll) inEffect(current entry.Settings) protocol.Settings {
+	v := withSettings(WithFlags(protocol.Settings{}, p.Flags), current)
 	v.RetentionPolicy, v.RetentionTime, v.UndoWindow = p.RetentionPolicy, p.Times.Local, cmp.Or(p.Times.UndoWindow, -1)
 	return v
 }
@@ -74,7 +75,7 @@ func (p Poll) inEffect(current entry.Settings) Values {
 // maxExemplars returns the configured size of the exemplar ring, lowered to the capacity of the
 // smallest voter, because every node holds every exemplar.
 func (p Poll) maxExemplars(current int64, isNew bool) int64 {
-	configured := elect(p, current, isNew, func(v Values) int64 { return v.MaxExemplars })
+	configured := elect(p, current, isNew, func(v protocol.Settings) int64 { return v.MaxExemplars })
 	capacity := p.exemplarCapacity()
 	if capacity == math.MaxInt64 {
 		return configured
@@ -88,9 +89,9 @@ func (p Poll) maxExemplars(current int64, isNew bool) int64 {
 }
 
 // explainExemplars says if memory has lowered the size of the exemplar ring.
-func (p Poll) explainExemplars(inEffect Values) string {
+func (p Poll) explainExemplars(inEffect protocol.Settings) string {
 	size := inEffect.MaxExemplars
-	configured := elect(p, size, false, func(v Values) int64 { return v.MaxExemplars })
+	configured := elect(p, size, false, func(v protocol.Settings) int64 { return v.MaxExemplars })
 	if size == p.maxExemplars(size, false) && size < configured {
 		return " (limited by the memory of the smallest node)"
 	}
@@ -109,17 +110,17 @@ func (p Poll) exemplarCapacity() int64 {
 // decideReplicaLabels compares the names as sets. It keeps a voter's order instead of sorting,
 // because the order determines the stored names of the HA replicas.
 func (p Poll) decideReplicaLabels(s *entry.Settings) {
-	set := func(v Values) string { return sortedNames(v.ReplicaLabels) }
+	set := func(v protocol.Settings) string { return sortedNames(v.ReplicaLabels) }
 	current := sortedNames(SplitNames(s.ReplicaLabels))
 	elected := elect(p, current, isNew(s), set)
 	if elected != current {
-		i := slices.IndexFunc(p.Values, func(v Values) bool { return set(v) == elected })
+		i := slices.IndexFunc(p.Values, func(v protocol.Settings) bool { return set(v) == elected })
 		s.ReplicaLabels = strings.Join(p.Values[i].ReplicaLabels, "\n")
 	}
 }
 
 func (p Poll) decideBucket(s *entry.Settings) {
-	has := func(v Values) bool { return v.Bucket }
+	has := func(v protocol.Settings) bool { return v.Bucket }
 	fallback := s.Bucket
 	if !s.CanServe() {
 		// New or old settings may not record the bucket. Assuming one is the safe side of a tie,
@@ -131,7 +132,7 @@ func (p Poll) decideBucket(s *entry.Settings) {
 
 // MajorityHasBucket reports whether a majority has a bucket. Restarting voters count.
 func (p Poll) MajorityHasBucket() bool {
-	return p.tally(p.Values, p.Restarting).Holds(func(v Values) bool { return v.Bucket })
+	return p.tally(p.Values, p.Restarting).Holds(func(v protocol.Settings) bool { return v.Bucket })
 }
 
 // decideBucketRetention shortens the retention on fresh reports only. A restarting voter still
@@ -150,7 +151,7 @@ func (p Poll) decideBucketRetention(s *entry.Settings) {
 
 // elect returns the value of a majority. Without one it returns current, or the first voter's
 // value if isNew is set.
-func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T {
+func elect[T comparable](p Poll, current T, isNew bool, field func(protocol.Settings) T) T {
 	winner, agreed := tally.MajorityBy(p.tally(p.Values), field)
 	switch {
 	case agreed:

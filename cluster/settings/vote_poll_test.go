@@ -10,15 +10,16 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 type ages = []time.Duration
 
 // valuesOf returns one voter per age, each with a bucket and with that local and bucket retention.
-func valuesOf(of ages) (values []Values) {
+func valuesOf(of ages) (values []protocol.Settings) {
 	for _, age := range of {
-		values = append(values, Values{RetentionTime: age, Bucket: true, BucketRetention: age})
+		values = append(values, protocol.Settings{RetentionTime: age, Bucket: true, BucketRetention: age})
 	}
 	return values
 }
@@ -68,36 +69,36 @@ func TestBucketRetention(t *testing.T) {
 		got := p.Decide(running(entry.Settings{Bucket: true, BucketRetention: test.current}), entry.Level)
 		require.Equal(t, test.want, got.BucketRetention, name)
 	}
-	p := Poll{Voters: 3, Values: append(valuesOf(ages{1, 5}), Values{BucketRetention: 1})}
+	p := Poll{Voters: 3, Values: append(valuesOf(ages{1, 5}), protocol.Settings{BucketRetention: 1})}
 	require.EqualValues(t, 5, p.Decide(running(entry.Settings{}), entry.Level).BucketRetention,
 		"a node without a bucket counts as unlimited")
 }
 
 func TestBucket(t *testing.T) {
-	with, without := Values{Bucket: true, BucketRetention: time.Hour}, Values{}
+	with, without := protocol.Settings{Bucket: true, BucketRetention: time.Hour}, protocol.Settings{}
 	on, off := running(entry.Settings{Bucket: true}), running(entry.Settings{})
 	upgrading := entry.Settings{ClusterID: "c", MinVersion: 8}
 	for name, test := range map[string]struct {
 		current entry.Settings
-		values  []Values
+		values  []protocol.Settings
 		want    bool
 	}{
-		"leader lacks it":        {on, []Values{without, with, with}, true},
-		"only the leader has it": {off, []Values{with, without, without}, false},
-		"tie stays on":           {on, []Values{without, with}, true},
-		"tie stays off":          {off, []Values{with, without}, false},
-		"turned on":              {off, []Values{without, with, with}, true},
-		"turned off":             {on, []Values{with, without, without}, false},
-		"tie during the upgrade": {upgrading, []Values{without, with}, true},
-		"upgrade without bucket": {upgrading, []Values{without, without, with}, false},
+		"leader lacks it":        {on, []protocol.Settings{without, with, with}, true},
+		"only the leader has it": {off, []protocol.Settings{with, without, without}, false},
+		"tie stays on":           {on, []protocol.Settings{without, with}, true},
+		"tie stays off":          {off, []protocol.Settings{with, without}, false},
+		"turned on":              {off, []protocol.Settings{without, with, with}, true},
+		"turned off":             {on, []protocol.Settings{with, without, without}, false},
+		"tie during the upgrade": {upgrading, []protocol.Settings{without, with}, true},
+		"upgrade without bucket": {upgrading, []protocol.Settings{without, without, with}, false},
 	} {
 		require.Equal(t, test.want, Poll{Voters: 3, Values: test.values}.Decide(test.current, entry.Level).Bucket, name)
 	}
 }
 
 func TestExactMajority(t *testing.T) {
-	values := func(n int64, names ...string) Values {
-		return Values{OutOfOrderWindow: time.Duration(n), MaxExemplars: n, ReplicaLabels: names}
+	values := func(n int64, names ...string) protocol.Settings {
+		return protocol.Settings{OutOfOrderWindow: time.Duration(n), MaxExemplars: n, ReplicaLabels: names}
 	}
 	settings := func(n int64, names string) entry.Settings {
 		return running(entry.Settings{OutOfOrderWindow: time.Duration(n), MaxExemplars: n, ReplicaLabels: names})
@@ -106,21 +107,21 @@ func TestExactMajority(t *testing.T) {
 	current := settings(1, "a\nb")
 	for name, test := range map[string]struct {
 		voters int
-		values []Values
+		values []protocol.Settings
 		want   entry.Settings
 	}{
-		"leader differs":         {3, []Values{none, one, one}, current},
-		"majority changes":       {3, []Values{one, two, two}, settings(2, "c")},
-		"majority removes":       {3, []Values{one, none, none}, settings(0, "")},
-		"all differ":             {3, []Values{none, two, one}, current},
-		"other voters are older": {3, []Values{two}, current},
-		"one of two":             {2, []Values{two, one}, current},
-		"majority of responses":  {5, []Values{two, two, one}, current},
-		"single node":            {1, []Values{two}, settings(2, "c")},
+		"leader differs":         {3, []protocol.Settings{none, one, one}, current},
+		"majority changes":       {3, []protocol.Settings{one, two, two}, settings(2, "c")},
+		"majority removes":       {3, []protocol.Settings{one, none, none}, settings(0, "")},
+		"all differ":             {3, []protocol.Settings{none, two, one}, current},
+		"other voters are older": {3, []protocol.Settings{two}, current},
+		"one of two":             {2, []protocol.Settings{two, one}, current},
+		"majority of responses":  {5, []protocol.Settings{two, two, one}, current},
+		"single node":            {1, []protocol.Settings{two}, settings(2, "c")},
 	} {
 		require.Equal(t, test.want, Poll{Voters: test.voters, Values: test.values}.Decide(current, entry.Level), name)
 	}
-	bootstrap := func(values ...Values) entry.Settings {
+	bootstrap := func(values ...protocol.Settings) entry.Settings {
 		return running(Poll{Voters: 3, Values: values}.Decide(entry.Settings{}, entry.Level))
 	}
 	require.Equal(t, settings(2, "c"), bootstrap(one, two, two))
@@ -180,7 +181,7 @@ func TestMaxExemplarsFitTheSmallestVoter(t *testing.T) {
 	} {
 		p := Poll{Voters: 3}
 		for _, capacity := range c.capacities {
-			p.Values = append(p.Values, Values{MaxExemplars: huge, ExemplarCapacity: capacity})
+			p.Values = append(p.Values, protocol.Settings{MaxExemplars: huge, ExemplarCapacity: capacity})
 		}
 		require.Equal(t, c.want, p.maxExemplars(c.current, false), name)
 	}

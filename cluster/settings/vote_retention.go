@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -53,19 +54,23 @@ func (l Limit) extendedBy(p expiry.Policy) Limit {
 }
 
 // ballot returns a voter's vote on one limit, or false if the voter abstains.
-type ballot func(Values) (limit int64, votes bool)
+type ballot func(protocol.Settings) (limit int64, votes bool)
 
-func timeBallot(v Values) (int64, bool) { return orUnlimited(v.RetentionTime), true }
+func timeBallot(v protocol.Settings) (int64, bool) { return orUnlimited(v.RetentionTime), true }
 
-func sizeBallot(v Values) (int64, bool) { return orUnlimited(v.RetentionSize), true }
+func sizeBallot(v protocol.Settings) (int64, bool) { return orUnlimited(v.RetentionSize), true }
 
-func bucketTimeBallot(v Values) (int64, bool) { return orUnlimited(v.BucketRetention), v.Bucket }
+func bucketTimeBallot(v protocol.Settings) (int64, bool) {
+	return orUnlimited(v.BucketRetention), v.Bucket
+}
 
-func undoWindowBallot(v Values) (int64, bool) { return int64(expiry.UndoWindowOf(v.UndoWindow)), true }
+func undoWindowBallot(v protocol.Settings) (int64, bool) {
+	return int64(expiry.UndoWindowOf(v.UndoWindow)), true
+}
 
 func orUnlimited[T ~int64](limit T) int64 { return cmp.Or(int64(limit), Unlimited) }
 
-func (b ballot) count(voters int, values []Values) Limit {
+func (b ballot) count(voters int, values []protocol.Settings) Limit {
 	limits := tally.Tally[int64]{Voters: voters}
 	for _, v := range values {
 		limit, votes := b(v)
@@ -87,24 +92,24 @@ type RetentionTally struct {
 	Time, Size, BucketTime, UndoWindow Limit
 	// WithBucket and WithoutBucket report whether a majority has a bucket, or has none.
 	WithBucket, WithoutBucket bool
-	// Policy is the Values.RetentionPolicy of a majority, if PolicyAgreed is set.
+	// Policy is the protocol.Settings.RetentionPolicy of a majority, if PolicyAgreed is set.
 	Policy       string
 	PolicyAgreed bool
 }
 
 // TallyRetention counts the votes of those among the voters that have reported their values.
-func TallyRetention(voters int, values []Values) RetentionTally {
+func TallyRetention(voters int, values []protocol.Settings) RetentionTally {
 	count := func(b ballot) Limit { return b.count(voters, values) }
-	all := tally.Tally[Values]{Voters: voters, Votes: values}
+	all := tally.Tally[protocol.Settings]{Voters: voters, Votes: values}
 	r := RetentionTally{
 		Time:          count(timeBallot),
 		Size:          count(sizeBallot),
 		BucketTime:    count(bucketTimeBallot),
 		UndoWindow:    count(undoWindowBallot),
-		WithBucket:    all.Holds(func(v Values) bool { return v.Bucket }),
-		WithoutBucket: all.Holds(func(v Values) bool { return !v.Bucket }),
+		WithBucket:    all.Holds(func(v protocol.Settings) bool { return v.Bucket }),
+		WithoutBucket: all.Holds(func(v protocol.Settings) bool { return !v.Bucket }),
 	}
-	r.Policy, r.PolicyAgreed = tally.MajorityBy(all, func(v Values) string { return v.RetentionPolicy })
+	r.Policy, r.PolicyAgreed = tally.MajorityBy(all, func(v protocol.Settings) string { return v.RetentionPolicy })
 	return r
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/durable"
@@ -29,7 +30,7 @@ import (
 type fetch struct {
 	*Fetcher
 	offer  *offer
-	status *Progress // Protected by Fetcher.mu.
+	status *protocol.CatchUpProgress // Protected by Fetcher.mu.
 	start  time.Time
 	logged time.Time    // When progress was last logged.
 	unpin  func() error // Releases the base snapshot.
@@ -144,7 +145,7 @@ func (f *fetch) source() transport.FileSource {
 	source.Patience = stallTimeout
 	source.Failed = func(err error, wait time.Duration) {
 		f.metrics.failures.Inc()
-		f.withProgress(func(p *Progress) { p.Err = err.Error() })
+		f.withProgress(func(p *protocol.CatchUpProgress) { p.Err = err.Error() })
 		f.logger.Warn("Snapshot download interrupted; resuming", append(f.logAttrs(), "err", err, "wait", wait)...)
 	}
 	return source
@@ -152,7 +153,7 @@ func (f *fetch) source() transport.FileSource {
 
 // received records that n more bytes have arrived, for a total of have.
 func (f *fetch) received(n int, have int64) {
-	f.withProgress(func(p *Progress) {
+	f.withProgress(func(p *protocol.CatchUpProgress) {
 		p.FetchedBytes = have
 		if n > 0 {
 			p.Err = ""
@@ -206,7 +207,7 @@ func (f *fetch) makePlan(ctx context.Context) (*snapshot.CatchUp, error) {
 	if err := f.removeUnneeded(plan); err != nil {
 		return nil, err
 	}
-	f.withProgress(func(p *Progress) {
+	f.withProgress(func(p *protocol.CatchUpProgress) {
 		if base != nil && plan.Reason == "" {
 			p.FromIndex = base.Index()
 		}

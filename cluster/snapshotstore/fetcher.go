@@ -17,6 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/failpoint"
@@ -77,12 +78,12 @@ type Fetcher struct {
 	newerOffers  int                   // See maxNewerOffers. Used only by Run.
 	leased       atomic.Pointer[offer] // The offer of the latest fetch, unless that has failed.
 
-	mu       sync.Mutex              // Protects the fields below.
-	cancel   context.CancelCauseFunc // Cancels the running fetch.
-	newest   *offer                  // Latest offer, or nil if there is nothing to fetch.
-	ready    *offer                  // Fetched offer that is waiting for the leader to retry.
-	progress *Progress               // Progress of the running or ready fetch.
-	tracker  *progress.Tracker       // Tracks the latest fetch.
+	mu       sync.Mutex                // Protects the fields below.
+	cancel   context.CancelCauseFunc   // Cancels the running fetch.
+	newest   *offer                    // Latest offer, or nil if there is nothing to fetch.
+	ready    *offer                    // Fetched offer that is waiting for the leader to retry.
+	progress *protocol.CatchUpProgress // Progress of the running or ready fetch.
+	tracker  *progress.Tracker         // Tracks the latest fetch.
 }
 
 // NewFetcher returns a Fetcher and registers it to receive the offers sent to s. It must be called
@@ -228,7 +229,7 @@ func (c *Fetcher) newFetch(o *offer, cancel context.CancelCauseFunc, tracker *pr
 	now := time.Now()
 	f := &fetch{
 		Fetcher: c, offer: o, start: now, logged: now, unpin: func() error { return nil }, lost: map[ulid.ULID]error{},
-		status: &Progress{Snapshot: o.Snapshot, Source: o.Node, Index: o.Index, Started: now.UTC().Format(time.RFC3339)},
+		status: &protocol.CatchUpProgress{Snapshot: o.Snapshot, Source: o.Node, Index: o.Index, Started: now.UTC().Format(time.RFC3339)},
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

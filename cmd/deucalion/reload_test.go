@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // SIGHUP and a changed file both trigger a reload. An invalid file leaves the old configuration in
@@ -159,7 +159,7 @@ func TestNodesWithDifferentConfigurations(t *testing.T) {
 				}
 				got := map[string]string{}
 				for _, n := range resp.Data.Nodes {
-					got[n.ID] = attribute.NewField[string]("config_hash").Get(n).Value
+					got[n.ID] = protocol.ConfigHashField.Get(n).Value
 				}
 				if !maps.Equal(got, want) {
 					return false

@@ -40,16 +40,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
-	// Attribute is the node attribute that holds the Progress of a running migration.
-	Attribute = "adopting"
+	// WorkDirName is the directory, within the data directory, of a running migration.
+	WorkDirName = "adopting"
 
 	readyPollInterval = 100 * time.Millisecond
 	// watchInterval is how often the retention and the old files are checked after the migration.
@@ -58,8 +58,6 @@ const (
 	// the square of the blocks. A backfill of one year has 4,380.
 	sourcesPerSave = 64
 )
-
-var progressAttr = attribute.NewKey[Progress](Attribute)
 
 // Options configures an Migrator. All fields except Head are required.
 type Options struct {
@@ -72,21 +70,6 @@ type Options struct {
 	Registerer prometheus.Registerer
 }
 
-// Progress is the state of a running migration, as a node publishes it.
-type Progress struct {
-	Blocks  int    `json:"blocks"` // Number of sources. The write-ahead log counts as one.
-	Done    int    `json:"done"`
-	Refused int    `json:"refused,omitempty"` // Sources in Done that failed. The log has the reasons.
-	Samples uint64 `json:"samples"`
-	// Newest reports that the most recent samples, which are imported first, are in the cluster.
-	Newest bool `json:"newest"`
-	// Standby reports that the cluster has the samples of another HA replica, so that this directory
-	// only fills their gaps.
-	Standby bool `json:"standby,omitempty"`
-	// Ticks changes while the migration makes progress, because one block can take hours.
-	Ticks uint64 `json:"ticks,omitempty"`
-}
-
 // Migrator migrates the Prometheus data in the data directory of a node.
 type Migrator struct {
 	opts       Options
@@ -94,8 +77,8 @@ type Migrator struct {
 	failures   prometheus.Counter
 	incomplete *prometheus.GaugeVec
 
-	known    chan struct{}            // Closed once it is known whether there is anything to migrate.
-	progress atomic.Pointer[Progress] // Nil while nothing is being migrated.
+	known    chan struct{}                              // Closed once it is known whether there is anything to migrate.
+	progress atomic.Pointer[protocol.MigrationProgress] // Nil while nothing is being migrated.
 	// failing is set while a step keeps failing. Rules would wait for ever if its attempts counted as
 	// progress.
 	failing atomic.Bool
@@ -144,10 +127,10 @@ func Start(o Options) *Migrator {
 		a.incomplete.WithLabelValues(reason).Set(0)
 	}
 	_, tracker := progress.Track(context.Background())
-	progressAttr.PublishOptional(o.Cluster.Reporter, func() (Progress, bool) {
+	protocol.MigrationAttr.PublishOptional(o.Cluster.Reporter, func() (protocol.MigrationProgress, bool) {
 		running := a.progress.Load()
 		if running == nil {
-			return Progress{}, false
+			return protocol.MigrationProgress{}, false
 		}
 		p := *running
 		if !a.failing.Load() {
@@ -161,7 +144,7 @@ func Start(o Options) *Migrator {
 	if d.empty() {
 		close(a.known)
 	} else if !hasState {
-		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See gapFinder.find.
+		a.publish(protocol.MigrationProgress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See gapFinder.find.
 	}
 	o.Cluster.Life.Go(func(ctx context.Context) { a.run(progress.With(ctx, tracker), d) })
 	o.Cluster.Life.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
@@ -177,7 +160,7 @@ func (mg *Migrator) AwaitNewest(ctx context.Context) {
 	}
 	behind := func(m cluster.Member) bool {
 		// A stale report counts too, because an unreachable node may still have samples to import.
-		p, ok := progressAttr.Get(m).LastKnown()
+		p, ok := protocol.MigrationAttr.Get(m).LastKnown()
 		return ok && !p.Newest
 	}
 	for ctx.Err() == nil {
@@ -251,7 +234,7 @@ func (mg *Migrator) begin(ctx context.Context, d Directory) {
 // announce logs and publishes the work that d requires.
 func (mg *Migrator) announce(d Directory) {
 	if pending := mg.pending(d); len(pending) > 0 {
-		mg.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || mg.state.Sources[walName] != nil})
+		mg.publish(protocol.MigrationProgress{Blocks: len(pending), Newest: !d.HasHead() || mg.state.Sources[walName] != nil})
 		mg.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
 			"dir", mg.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
 	}
@@ -288,7 +271,7 @@ func (mg *Migrator) isPending(name string) bool {
 
 // migrateAll migrates the named sources in order, and publishes the progress.
 func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
-	p := Progress{Blocks: len(names), Newest: names[0] != walName || mg.state.Sources[walName] != nil}
+	p := protocol.MigrationProgress{Blocks: len(names), Newest: names[0] != walName || mg.state.Sources[walName] != nil}
 	mg.recordMissing(ctx, d)
 	for _, name := range names {
 		changed := p.Standby != mg.state.standby()
@@ -320,6 +303,6 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 }
 
 // workDir returns the directory for temporary blocks.
-func (mg *Migrator) workDir() string { return filepath.Join(mg.opts.Dir, Attribute) }
+func (mg *Migrator) workDir() string { return filepath.Join(mg.opts.Dir, WorkDirName) }
 
-func (mg *Migrator) publish(p Progress) { mg.progress.Store(&p) }
+func (mg *Migrator) publish(p protocol.MigrationProgress) { mg.progress.Store(&p) }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -45,7 +46,7 @@ type gapFinder struct {
 
 // advance is the latest change of a node's Progress that this node has seen.
 type advance struct {
-	progress Progress
+	progress protocol.MigrationProgress
 	at       time.Time
 }
 
@@ -100,9 +101,9 @@ func (g *gapFinder) find(_, _ int64) (found []gaps.Gap) {
 		return nil
 	}
 	changed := g.cluster.Roster.MembersChanged()
-	reported := map[string]Progress{}
+	reported := map[string]protocol.MigrationProgress{}
 	for _, m := range g.cluster.Roster.Members() {
-		if p, ok := progressAttr.Get(m).LastKnown(); ok {
+		if p, ok := protocol.MigrationAttr.Get(m).LastKnown(); ok {
 			reported[m.ID] = p
 		}
 	}
@@ -128,7 +129,7 @@ func (g *gapFinder) find(_, _ int64) (found []gaps.Gap) {
 
 // observe returns the latest advance of a migration, given its current progress. The first
 // observation counts as one, because this node may not have polled the other one yet.
-func (a advance) observe(current Progress, isRunning bool) advance {
+func (a advance) observe(current protocol.MigrationProgress, isRunning bool) advance {
 	if a.at.IsZero() || isRunning && current != a.progress {
 		return advance{current, time.Now()}
 	}

@@ -153,7 +153,7 @@ func replayGuarded(ctx context.Context, dir string, alone bool) (Head, error) {
 	if err := r.save(dir); err != nil {
 		return Head{}, markPermanent(err)
 	}
-	work := filepath.Join(dir, Attribute)
+	work := filepath.Join(dir, WorkDirName)
 	head, err := replayHead(ctx, dir, filepath.Join(work, "head"), r.Limit)
 	if err != nil {
 		_ = os.RemoveAll(work) // Free the space until the next attempt.

@@ -67,7 +67,7 @@ func TestReplayReportsLackOfMemory(t *testing.T) {
 	_, err = replayGuarded(t.Context(), dir, false)
 	require.ErrorContains(t, err, "exceed the memory limit")
 	require.Contains(t, mg.memoryRemedy(), "as much memory as Prometheus had")
-	require.NoDirExists(t, filepath.Join(dir, Attribute))
+	require.NoDirExists(t, filepath.Join(dir, WorkDirName))
 
 	debug.SetMemoryLimit(4 << 30)
 	require.Len(t, replayEarly(t, dir).Blocks, 1)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -57,13 +58,13 @@ func (s *state) dedupFor(name string, r record) imports.Dedup {
 // switch would distort the rates of their own counters.
 func (mg *Migrator) awaitPrimary(ctx context.Context) {
 	self := mg.opts.Cluster.ID()
-	var last Progress
+	var last protocol.MigrationProgress
 	since := time.Now()
 	for logged := false; ctx.Err() == nil; logged = true {
-		var p Progress
+		var p protocol.MigrationProgress
 		members := mg.opts.Cluster.Roster.Members()
 		i := slices.IndexFunc(members, func(m cluster.Member) bool {
-			p, _ = progressAttr.Get(m).LastKnown()
+			p, _ = protocol.MigrationAttr.Get(m).LastKnown()
 			return m.ID != self && mg.opts.Cluster.Roster.Alive(m.ID) && p.Done < p.Blocks && (!p.Standby || m.ID < self)
 		})
 		if i < 0 {

@@ -24,7 +24,7 @@ import (
 
 // ownDirs are the directories in which the node itself keeps blocks or a write-ahead log.
 var ownDirs = []string{
-	"live", "raft", "snapshots-raft", "snapshots", "imports", Attribute, "leftover", "island", "remote-write", "objstore-cache",
+	"live", "raft", "snapshots-raft", "snapshots", "imports", WorkDirName, "leftover", "island", "remote-write", "objstore-cache",
 }
 
 // stray is data in the data directory that the migration does not find.

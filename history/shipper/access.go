@@ -131,7 +131,7 @@ func (s *shipper) checkAccess() health.Result {
 // presence of the owner record.
 func (s *shipper) usesOtherBucket() bool {
 	own := s.lastRecordCheck()
-	return s.voterRecordChecks().Holds(func(x voterCheck) bool { return x.contradicts(own) })
+	return s.voterRecordChecks().Holds(func(x voterCheck) bool { return contradict(x.OwnerRecordCheck, own) })
 }
 
 // leaderLacksAccess reports whether another node leads and cannot use the bucket.

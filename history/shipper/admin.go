@@ -13,6 +13,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -172,7 +173,7 @@ func (a *Admin) await(ctx context.Context, unmet string, ok func(bucket.Catalog)
 		}
 		asked = time.Now()
 		for _, node := range a.opts.Cluster.Reporter.PollMembers(ctx) {
-			examined := statusField.Get(node).Value.Examined
+			examined := protocol.HistoryField.Get(node).Value.Examined
 			if examined > most {
 				step.Add(examined - most)
 				most = examined

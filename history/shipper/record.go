@@ -16,6 +16,7 @@ import (
 
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
@@ -86,7 +87,7 @@ func (l *leader) syncRecord(term context.Context, c bucket.Catalog) (bool, error
 		return false, err
 	}
 	if content.name == c.Record {
-		l.setRecordCheck(recordCheck{c.RecordToken, old.Token == c.RecordToken})
+		l.setRecordCheck(protocol.OwnerRecordCheck{Token: c.RecordToken, Found: old.Token == c.RecordToken})
 		// Replace a missing record only if a majority of the voters cannot find it either.
 		if old.Token != c.RecordToken {
 			if ok, err := l.sameBucket(c); !ok {
@@ -120,7 +121,7 @@ func (l *leader) syncRecord(term context.Context, c bucket.Catalog) (bool, error
 	if err != nil {
 		return false, err
 	}
-	l.setRecordCheck(recordCheck{record.Token, true})
+	l.setRecordCheck(protocol.OwnerRecordCheck{Token: record.Token, Found: true})
 	l.record.written, l.record.content = time.Now(), content
 	return false, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -27,25 +28,18 @@ import (
 // recordCheckInterval is how often a follower looks for the owner record once it has found it.
 const recordCheckInterval = time.Minute
 
-// recordCheckAttr is published by every node that has a bucket.
-var recordCheckAttr = attribute.NewKey[recordCheck]("bucket")
-
-// recordCheck is the result of a node's latest search for the owner record.
-type recordCheck struct {
-	Token string `json:"token"` // The token of the record that the node looked for.
-	Found bool   `json:"found"`
+// contradict reports whether two searches for the same record had different results.
+func contradict(a, b protocol.OwnerRecordCheck) bool {
+	return a.Token == b.Token && a.Found != b.Found
 }
 
-// contradicts reports whether two searches for the same record had different results.
-func (a recordCheck) contradicts(b recordCheck) bool { return a.Token == b.Token && a.Found != b.Found }
-
-func (s *shipper) lastRecordCheck() recordCheck {
+func (s *shipper) lastRecordCheck() protocol.OwnerRecordCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lastCheck
 }
 
-func (s *shipper) setRecordCheck(x recordCheck) {
+func (s *shipper) setRecordCheck(x protocol.OwnerRecordCheck) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastCheck = x
@@ -67,7 +61,7 @@ func (s *shipper) watchRecord(ctx context.Context) {
 			continue
 		}
 		if err == nil {
-			s.setRecordCheck(recordCheck{token, found})
+			s.setRecordCheck(protocol.OwnerRecordCheck{Token: token, Found: found})
 		}
 		if err == nil && found {
 			continue
@@ -110,10 +104,10 @@ func (s *shipper) lookForRecord(ctx context.Context, c bucket.Catalog) (found bo
 	return found, err
 }
 
-// voterCheck is a voter's latest recordCheck.
+// voterCheck is a voter's latest protocol.OwnerRecordCheck.
 type voterCheck struct {
 	id string
-	recordCheck
+	protocol.OwnerRecordCheck
 }
 
 // voterRecordChecks returns the latest record check of each reachable voter that has a bucket. New
@@ -124,7 +118,7 @@ func (s *shipper) voterRecordChecks() (checks tally.Tally[voterCheck]) {
 	for _, id := range s.opts.Cluster.Roster.Voters() {
 		check, known := own, true
 		if id != s.opts.Cluster.ID() {
-			r := attribute.Lookup(recordCheckAttr, reports, id)
+			r := attribute.Lookup(protocol.BucketAttr, reports, id)
 			check, known = r.Value, r.State == attribute.Present
 		}
 		inheritsFlag := view.Inherits(id, rollout.Flags, rollout.BucketFlag)
@@ -151,7 +145,7 @@ func (s *shipper) majorityHasBucket() bool {
 func (l *leader) sameBucket(c bucket.Catalog) (bool, error) {
 	own := l.lastRecordCheck()
 	checks, ownIsCurrent := l.voterRecordChecks(), own.Token == c.RecordToken
-	if ownIsCurrent && checks.Holds(func(x voterCheck) bool { return x.recordCheck == own }) {
+	if ownIsCurrent && checks.Holds(func(x voterCheck) bool { return x.OwnerRecordCheck == own }) {
 		l.record.unconfirmed = time.Time{}
 		return true, nil
 	}
@@ -160,7 +154,7 @@ func (l *leader) sameBucket(c bucket.Catalog) (bool, error) {
 	}
 	dissenter := ""
 	for _, x := range checks.Votes {
-		if ownIsCurrent && x.contradicts(own) {
+		if ownIsCurrent && contradict(x.OwnerRecordCheck, own) {
 			dissenter = max(dissenter, x.id)
 		}
 	}

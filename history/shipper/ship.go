@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -67,7 +68,7 @@ type shipper struct {
 
 	mu        sync.Mutex      // Guards the fields below.
 	bucket    objstore.Bucket // Nil until the bucket has been opened.
-	lastCheck recordCheck
+	lastCheck protocol.OwnerRecordCheck
 	errs      map[string]error // The latest error of each failing task, while this node is the leader.
 }
 
@@ -80,8 +81,8 @@ func Start(o Options) error {
 	if _, err := s.open(); err != nil && !errors.As(err, &unreachable) {
 		return err
 	}
-	statusField.Publish(o.Cluster.Reporter, s.status)
-	recordCheckAttr.Publish(o.Cluster.Reporter, s.lastRecordCheck)
+	protocol.HistoryField.Publish(o.Cluster.Reporter, s.status)
+	protocol.BucketAttr.Publish(o.Cluster.Reporter, s.lastRecordCheck)
 	o.Cluster.Health.AddHealthCheck(health.BucketAccess, s.checkAccess)
 	o.Cluster.Life.Go(s.watchRecord)
 	o.Cluster.Life.Go(s.watchWrites)

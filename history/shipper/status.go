@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -18,60 +18,23 @@ import (
 	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
-var statusField = attribute.NewField[Status]("history")
-
-// Range is a time range in Unix milliseconds. To is exclusive.
-type Range struct {
-	From int64 `json:"from"`
-	To   int64 `json:"to"`
-}
-
-// Status is the "history" status field of a node in /api/v1/cluster.
-type Status struct {
-	Local []Range `json:"local"` // The time ranges in this node's local storage.
-
-	// The remaining fields describe object storage.
-
-	Blocks int     `json:"blocks"`
-	Bytes  int64   `json:"bytes"`
-	Ranges []Range `json:"ranges"`
-	// Until is the end of the last uploaded range, or 0.
-	Until int64 `json:"until"`
-	// Changes counts the deletes and imports that the blocks do not reflect yet. Changed holds
-	// their time ranges.
-	Changes int     `json:"changes,omitempty"`
-	Changed []Range `json:"changed,omitempty"`
-	// Missing are the ranges of blocks whose samples cannot be read.
-	Missing []Range `json:"missing,omitempty"`
-	// ForeignBlocks counts the read-only blocks among Blocks.
-	ForeignBlocks int `json:"foreign_blocks,omitempty"`
-	// AwaitingAdoption counts the read-only blocks that a delete or the retention would change.
-	AwaitingAdoption int      `json:"awaiting_adoption,omitempty"`
-	Warnings         []string `json:"warnings,omitempty"`
-	// Examined counts the blocks that the leader's listing of the bucket has examined so far. It is 0
-	// between listings.
-	Examined int64 `json:"examined,omitempty"`
-	// Err is the error of a task that is failing. Only the leader sets it.
-	Err string `json:"err,omitempty"`
-}
-
 // localRanges returns the time ranges for which this node may have samples, with a granularity of
 // two hours.
-func localRanges(f *fsm.FSM) []Range {
+func localRanges(f *fsm.FSM) []protocol.TimeRange {
 	first, _ := f.StartTime() // StartTime never fails.
-	all := make([]Range, 0)
+	all := make([]protocol.TimeRange, 0)
 	for p := range f.Storage().Partitions(0) {
 		if from, to := max(p*compaction.Partition, first), min((p+1)*compaction.Partition, f.MaxTime()+1); from < to {
-			all = append(all, Range{from, to})
+			all = append(all, protocol.TimeRange{From: from, To: to})
 		}
 	}
 	return mergeRanges(all)
 }
 
 // summary returns the part of the status that is derived from the catalog.
-func summary(c bucket.Catalog, scope bucket.Scope, until int64) Status {
+func summary(c bucket.Catalog, scope bucket.Scope, until int64) protocol.HistoryStatus {
 	changes := pendingChanges(c, scope)
-	s := Status{
+	s := protocol.HistoryStatus{
 		Blocks: len(c.Blocks), Ranges: rangesOf(c.Blocks), Until: until, Changes: len(changes), AwaitingAdoption: awaitingAdoption(c, scope),
 	}
 	first, last := int64(math.MaxInt64), until
@@ -84,7 +47,7 @@ func summary(c bucket.Catalog, scope bucket.Scope, until int64) Status {
 	}
 	for _, x := range changes { // A delete may be unbounded.
 		if from, to := max(x.Mint, first), min(x.Maxt, last-1)+1; from < to {
-			s.Changed = append(s.Changed, Range{from, to})
+			s.Changed = append(s.Changed, protocol.TimeRange{From: from, To: to})
 		}
 	}
 	s.Changed = mergeRanges(s.Changed)
@@ -139,17 +102,17 @@ func awaitingAdoption(c bucket.Catalog, scope bucket.Scope) (n int) {
 	return n
 }
 
-func rangesOf(blocks []bucket.Block) []Range {
-	out := make([]Range, 0, len(blocks))
+func rangesOf(blocks []bucket.Block) []protocol.TimeRange {
+	out := make([]protocol.TimeRange, 0, len(blocks))
 	for _, b := range blocks {
-		out = append(out, Range{b.MinTime, b.MaxTime})
+		out = append(out, protocol.TimeRange{From: b.MinTime, To: b.MaxTime})
 	}
 	return mergeRanges(out)
 }
 
 // mergeRanges sorts the ranges and merges those that overlap or are adjacent. It reuses the slice.
-func mergeRanges(all []Range) []Range {
-	slices.SortFunc(all, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
+func mergeRanges(all []protocol.TimeRange) []protocol.TimeRange {
+	slices.SortFunc(all, func(a, b protocol.TimeRange) int { return cmp.Compare(a.From, b.From) })
 	out := all[:0]
 	for _, r := range all {
 		if last := len(out) - 1; last >= 0 && r.From <= out[last].To {
@@ -179,14 +142,14 @@ func (s *shipper) clearErrors() {
 }
 
 // status returns the Status of this node.
-func (s *shipper) status() Status {
+func (s *shipper) status() protocol.HistoryStatus {
 	c, err := s.catalog.Get()
 	if err != nil {
-		return Status{Err: err.Error()}
+		return protocol.HistoryStatus{Err: err.Error()}
 	}
 	st := summary(c, bucket.ScopeOf(s.opts.Labels()), UploadPosition(s.opts.FSM))
 	st.Local, st.Examined = localRanges(s.opts.FSM), s.observing.Load().Status().Done
-	if s.lastRecordCheck() == (recordCheck{Token: c.RecordToken}) && c.Record != "" {
+	if s.lastRecordCheck() == (protocol.OwnerRecordCheck{Token: c.RecordToken}) && c.Record != "" {
 		st.Warnings = append(st.Warnings, wrongBucketMessage)
 	}
 	s.mu.Lock()

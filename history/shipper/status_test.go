@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/storage"
@@ -29,12 +30,12 @@ func TestSummary(t *testing.T) {
 		{Deletion: storage.Deletion{Mint: 30, Maxt: 39}},
 	}
 	s := summary(c, 0, 10000)
-	require.Equal(t, Status{
-		Blocks: 999, Bytes: 2997, Ranges: []Range{{0, 3000}, {3010, 10000}}, Until: 10000,
-		Changes: 3, Changed: []Range{{20, 40}, {9990, 10000}},
+	require.Equal(t, protocol.HistoryStatus{
+		Blocks: 999, Bytes: 2997, Ranges: []protocol.TimeRange{{From: 0, To: 3000}, {From: 3010, To: 10000}}, Until: 10000,
+		Changes: 3, Changed: []protocol.TimeRange{{From: 20, To: 40}, {From: 9990, To: 10000}},
 	}, s)
 
 	c.Changes = []fsm.Change{{Deletion: storage.Deletion{Mint: math.MinInt64, Maxt: math.MaxInt64}}}
-	require.Equal(t, []Range{{0, 10000}}, summary(c, 0, 10000).Changed)
-	require.Equal(t, Status{Ranges: []Range{}, Changes: 1}, summary(bucket.Catalog{Kept: math.MaxInt64, Changes: c.Changes}, 0, 0))
+	require.Equal(t, []protocol.TimeRange{{From: 0, To: 10000}}, summary(c, 0, 10000).Changed)
+	require.Equal(t, protocol.HistoryStatus{Ranges: []protocol.TimeRange{}, Changes: 1}, summary(bucket.Catalog{Kept: math.MaxInt64, Changes: c.Changes}, 0, 0))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // An island can fail before its merge, or stay cut off while the others regain their quorum. Nobody
@@ -29,7 +30,7 @@ func (r *outageRecord) forgetMerged(members []cluster.Member, servers []string) 
 			if !isLive {
 				return isFilled || !slices.Contains(servers, id)
 			}
-			status, known := statusAttribute.Get(m).LastKnown()
+			status, known := protocol.IslandAttr.Get(m).LastKnown()
 			return known && !m.Stale && !status.Store
 		})
 		if len(o.Nodes) > 0 {
@@ -39,7 +40,7 @@ func (r *outageRecord) forgetMerged(members []cluster.Member, servers []string) 
 	r.Unmerged = remaining[max(0, len(remaining)-maxOutages):]
 }
 
-func (o outage) isFilledBy(s nodeStatus) bool {
+func (o outage) isFilledBy(s protocol.IslandStatus) bool {
 	return s.Newest.After(o.From) && s.Oldest.Sub(o.From) < maxStateAge && o.To.Sub(s.Newest) < maxStateAge
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -47,7 +48,7 @@ func awaitSuccessor(ctx context.Context, backlog func() int, members func() []cl
 	for largest := 0; ctx.Err() == nil; timeutil.Sleep(ctx, checkInterval) {
 		largest = max(largest, backlog())
 		for _, m := range members() {
-			status := statusAttribute.Get(m).Value
+			status := protocol.IslandAttr.Get(m).Value
 			if largest >= minBacklog && !m.Stale && status.Covers && !status.Store {
 				return m.ID
 			}

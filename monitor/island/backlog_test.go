@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 func TestAwaitSuccessor(t *testing.T) {
@@ -27,7 +28,7 @@ func TestAwaitSuccessor(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			members := func() []cluster.Member {
-				told := map[string]json.RawMessage{statusAttribute.Name(): []byte(c.status)}
+				told := map[string]json.RawMessage{protocol.IslandAttr.Name(): []byte(c.status)}
 				return []cluster.Member{{ID: "peer", Told: told, Stale: time.Since(start) < 2*time.Second}}
 			}
 			require.Equal(t, c.want, awaitSuccessor(t.Context(), func() int { return c.backlog }, members), c)

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -50,7 +51,7 @@ func (c *cacheTest) pass(d time.Duration) (requests int) {
 		s, old := c.former.store.Load(), c.reader.gap.Load()
 		r, err := c.former.readRecord()
 		require.NoError(c, err)
-		status := nodeStatus{Covers: true, Store: true, Oldest: r.latest().From, Newest: s.newest()}
+		status := protocol.IslandStatus{Covers: true, Store: true, Oldest: r.latest().From, Newest: s.newest()}
 		status.Changed = s.changes.lastChange(c.former.opts.FSM, &s.db.Writers, r.Outages)
 		u, _ := peer{"former", status}.unmerged(r)
 		islands := []unmerged{u}

@@ -6,6 +6,7 @@ package island
 import (
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
@@ -17,7 +18,7 @@ func (i *Island) watchCover() {
 		if time.Since(i.opts.Cluster.Roster.LastLeaderContact()) < every && !i.shortage() {
 			i.peerState.Store(nil)
 		} else if i.active.Load() == nil {
-			state, err := i.fetchRuleState(ctx, peersWhere(i.opts.Cluster.Roster.Members(), nodeStatus.isIsland))
+			state, err := i.fetchRuleState(ctx, peersWhere(i.opts.Cluster.Roster.Members(), protocol.IslandStatus.IsIsland))
 			i.reportFailure(ctx, "Cannot copy the rule state of an island, will retry", err)
 			if len(state) > 0 {
 				i.peerState.Store(&state)

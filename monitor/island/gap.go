@@ -16,6 +16,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -110,7 +111,7 @@ func (i *Island) currentGap() *gap {
 	g := &gap{changed: i.opts.Cluster.Roster.MembersChanged()}
 	defer i.gap.Store(g)
 	members := i.opts.Cluster.Roster.Members()
-	stores := peersWhere(members, func(s nodeStatus) bool { return s.Store })
+	stores := peersWhere(members, func(s protocol.IslandStatus) bool { return s.Store })
 	if len(stores) == 0 && len(members) == len(i.opts.Cluster.Roster.Servers()) {
 		return g
 	}
@@ -142,7 +143,7 @@ func nextCache(old *gap, islands []unmerged, lastDelete uint64) *gapCache {
 // it has none, because the cluster's own failed scrapes show what is missing.
 func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	u := unmerged{peer: p, mint: p.Oldest.UnixMilli(), maxt: math.MaxInt64}
-	if p.hasRejoined() {
+	if p.HasRejoined() {
 		u.maxt = p.Newest.Add(markerReach).UnixMilli()
 	}
 	if p.Oldest.IsZero() { // The store is empty, or its samples are on a disk that is not open yet.
@@ -156,7 +157,7 @@ func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	u.optional = !slices.ContainsFunc(r.Outages, func(o outage) bool {
 		return u.mint < o.timestamps().To && (p.Newest.After(o.From) || o.recent() && !p.Newest.IsZero())
 	})
-	return u, !u.optional || p.hasRejoined() && !p.Oldest.IsZero()
+	return u, !u.optional || p.HasRejoined() && !p.Oldest.IsZero()
 }
 
 // read returns the matching series of a former island in a closed range.
@@ -169,21 +170,21 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 	if !p.Store {
 		return nil, errAbsent
 	}
-	if !g.recent() && (p.isIsland() || !p.Covers) { // It cannot tell which samples the cluster lacks.
+	if !g.recent() && (p.IsIsland() || !p.Covers) { // It cannot tell which samples the cluster lacks.
 		return nil, errBehind
 	}
 	if cached, ok := g.cache.reads.Load(key); ok && cached.(cachedRead).mint <= mint {
 		return cached.(cachedRead).series, nil
 	}
 	maxt += min(maxStateAge.Milliseconds(), p.maxt-maxt) // Also for the next missed evaluations.
-	if p.hasRejoined() && maxt >= p.Newest.UnixMilli() { // Only stale markers follow.
+	if p.HasRejoined() && maxt >= p.Newest.UnixMilli() { // Only stale markers follow.
 		maxt = p.maxt
 	}
 	series, bytes, err := i.readPeer(ctx, p.id, mint, maxt, matchers)
 	if err != nil {
 		return nil, err
 	}
-	reusable := maxt == p.maxt && p.hasRejoined() && !slices.ContainsFunc(series, isAlert)
+	reusable := maxt == p.maxt && p.HasRejoined() && !slices.ContainsFunc(series, isAlert)
 	if reusable && g.cache.add(key, cachedRead{mint, series, bytes}, isRule(ctx)) {
 		return series, nil
 	}
@@ -191,7 +192,7 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 }
 
 // isAlert reports whether s is a series of ALERTS. It ends where the cluster stores the alert's other
-// state, which nodeStatus.Changed does not show.
+// state, which protocol.IslandStatus.Changed does not show.
 func isAlert(s *fetchedSeries) bool {
 	_, found := appender.OtherAlertState(s.Labels())
 	return found

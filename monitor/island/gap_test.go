@@ -26,6 +26,7 @@ import (
 	"github.com/prometheus/prometheus/util/gate"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -62,7 +63,7 @@ func newGapTest(t *testing.T, o outage) *gapTest {
 		}
 		return w.Result(), nil
 	}
-	p := peer{"former", nodeStatus{Covers: true, Store: true}}
+	p := peer{"former", protocol.IslandStatus{Covers: true, Store: true}}
 	g.reader.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []unmerged{{peer: p, maxt: o.timestamps().To}}})
 	return g
 }
@@ -223,19 +224,19 @@ func TestIslandsThatDiffer(t *testing.T) {
 func TestUnmergedRange(t *testing.T) {
 	end := time.Now().Add(-time.Hour).Truncate(time.Second)
 	r := outageRecord{Outages: []outage{{end.Add(-5 * time.Hour), end}}}
-	_, found := peer{"cut off", nodeStatus{Since: end.Add(time.Minute), Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
+	_, found := peer{"cut off", protocol.IslandStatus{Since: end.Add(time.Minute), Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
 	require.False(t, found)
 
-	u, found := peer{"was cut off", nodeStatus{Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
+	u, found := peer{"was cut off", protocol.IslandStatus{Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
 	require.True(t, found)
 	require.True(t, u.optional)
 
-	u, found = peer{"merging", nodeStatus{Oldest: end.Add(-5 * time.Hour), Newest: end, MergedFrom: end.Add(-time.Hour)}}.unmerged(r)
+	u, found = peer{"merging", protocol.IslandStatus{Oldest: end.Add(-5 * time.Hour), Newest: end, MergedFrom: end.Add(-time.Hour)}}.unmerged(r)
 	require.True(t, found)
 	require.False(t, u.optional)
 	require.Equal(t, end.Add(-time.Hour).UnixMilli()-1, u.maxt)
 
-	u, _ = peer{"no oldest sample", nodeStatus{Newest: time.Now()}}.unmerged(r)
+	u, _ = peer{"no oldest sample", protocol.IslandStatus{Newest: time.Now()}}.unmerged(r)
 	require.Equal(t, end.Add(outageMargin).UnixMilli(), u.maxt)
 }
 

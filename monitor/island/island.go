@@ -22,6 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/logging"
@@ -83,7 +84,7 @@ type Island struct {
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
-	unopened      atomic.Bool // See nodeStatus.Unopened.
+	unopened      atomic.Bool // See protocol.IslandStatus.Unopened.
 	mergeProgress mergeProgress
 	recordCache   recordCache
 	lastReturn    time.Time // When the node last returned to a cluster that commits. Only used by watch.
@@ -160,7 +161,7 @@ func New(o Options) *Island {
 		i.holdDeletes()
 		i.unopened.Store(true)
 	}
-	statusAttribute.Publish(o.Cluster.Reporter, i.status)
+	protocol.IslandAttr.Publish(o.Cluster.Reporter, i.status)
 	return i
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // successfulSamples requests a merge without the failed scrapes.
@@ -22,7 +23,7 @@ const successfulSamples = "successful"
 
 // nextWindow returns the start of the newest window that a former island has not merged. The progress
 // is in the island's status, so it survives an election.
-func (s nodeStatus) nextWindow(now time.Time) int64 {
+func nextWindow(s protocol.IslandStatus, now time.Time) int64 {
 	switch {
 	case !s.MergedFrom.IsZero():
 		return WindowOf(s.MergedFrom.UnixMilli() - 1)
@@ -37,13 +38,13 @@ func (s nodeStatus) nextWindow(now time.Time) int64 {
 func (i *Island) requestMerges(ctx context.Context, term uint64, r outageRecord, members []cluster.Member) error {
 	byWindow, now := map[int64][]peer{}, time.Now()
 	failedScrapes := false
-	for _, p := range peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() }) {
-		byWindow[p.nextWindow(now)] = append(byWindow[p.nextWindow(now)], p)
+	for _, p := range peersWhere(members, func(s protocol.IslandStatus) bool { return s.Store && s.HasRejoined() }) {
+		byWindow[nextWindow(p.IslandStatus, now)] = append(byWindow[nextWindow(p.IslandStatus, now)], p)
 		failedScrapes = failedScrapes || p.FailedScrapes > 0
 	}
 	// Shortly after an outage, another island may yet bring a success for each failed scrape.
-	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
-	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Roster.Servers())
+	leaving := len(peersWhere(members, protocol.IslandStatus.IsIsland)) > 0
+	missing := len(peersWhere(members, protocol.IslandStatus.HasRejoined)) < len(i.opts.Cluster.Roster.Servers())
 	if r.latest().recent() && (leaving || missing && failedScrapes) {
 		return errNotYet
 	}

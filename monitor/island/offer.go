@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -118,7 +119,7 @@ func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOut
 			return false
 		}
 		members := i.opts.Cluster.Roster.Members()
-		for _, p := range peersWhere(members, nodeStatus.mayHaveSamples) {
+		for _, p := range peersWhere(members, protocol.IslandStatus.MayHaveSamples) {
 			if p.MergeSteps != steps[p.id] || i.shortage() { // During a shortage, there are no live samples.
 				lastProgress, steps[p.id] = time.Now(), p.MergeSteps
 			}
@@ -140,6 +141,6 @@ func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOut
 
 // haveMerged reports whether none of the members has samples of an outage left.
 func haveMerged(members []cluster.Member) bool {
-	finished := peersWhere(members, func(s nodeStatus) bool { return !s.mayHaveSamples() })
+	finished := peersWhere(members, func(s protocol.IslandStatus) bool { return !s.MayHaveSamples() })
 	return len(finished) == len(members) && !slices.ContainsFunc(members, awaitsReport)
 }

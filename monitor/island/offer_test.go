@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // A merge that fails at the end of its window must not keep the live samples of remote write waiting.
@@ -35,7 +36,7 @@ func TestOldReportDoesNotEndTheWaitForMerges(t *testing.T) {
 		"old report":  {member: cluster.Member{Stale: true}, status: `{}`},
 		"relayed":     {member: cluster.Member{Stale: true, Relay: "n2"}, status: `{}`, want: true},
 	} {
-		c.member.Told = map[string]json.RawMessage{statusAttribute.Name(): json.RawMessage(c.status)}
+		c.member.Told = map[string]json.RawMessage{protocol.IslandAttr.Name(): json.RawMessage(c.status)}
 		require.Equal(t, c.want, haveMerged([]cluster.Member{c.member}), name)
 	}
 }

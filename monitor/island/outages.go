@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -152,7 +153,7 @@ func (i *Island) heartbeat(ctx context.Context, term uint64, mode entry.Mode) (o
 // like any isolated node.
 func (i *Island) wasFailover(alive time.Time) bool {
 	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
-	wasIsland := func(s nodeStatus) bool { return s.isIsland() || s.Newest.After(alive) }
+	wasIsland := func(s protocol.IslandStatus) bool { return s.IsIsland() || s.Newest.After(alive) }
 	return !stalled && len(peersWhere(i.opts.Cluster.Roster.Members(), wasIsland)) == 0
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -150,20 +151,20 @@ func formerIslands(r outageRecord, members []cluster.Member) []peer {
 	if !r.RulesDue {
 		return nil
 	}
-	return peersWhere(members, func(s nodeStatus) bool { return s.hasRejoined() && s.Newest.After(r.FirstDue.From) })
+	return peersWhere(members, func(s protocol.IslandStatus) bool { return s.HasRejoined() && s.Newest.After(r.FirstDue.From) })
 }
 
 // hasLatestState reports whether no other node can have much newer rule state than the members: no
 // member may still be an island, and either the state is recent or all of the nodes have reported.
 func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 	mayBeIsland := func(m cluster.Member) bool {
-		return awaitsReport(m) || statusAttribute.Get(m).Value.isIsland()
+		return awaitsReport(m) || protocol.IslandAttr.Get(m).Value.IsIsland()
 	}
 	if slices.ContainsFunc(members, mayBeIsland) {
 		return false
 	}
 	isRecent := func(at time.Time) bool { return r.latest().To.Sub(at) < maxStateAge }
-	rejoined := peersWhere(members, nodeStatus.hasRejoined)
+	rejoined := peersWhere(members, protocol.IslandStatus.HasRejoined)
 	return len(rejoined) == nodes || isRecent(r.FirstDue.From) ||
 		slices.ContainsFunc(rejoined, func(p peer) bool { return isRecent(p.Newest) })
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 func TestFormerIslands(t *testing.T) {
 	end := time.Unix(1e9, 0)
-	idle, former := member("n1", nodeStatus{}), member("n2", nodeStatus{Store: true, Newest: end})
-	early := member("n3", nodeStatus{Store: true, Newest: end.Add(-5 * time.Minute)})
-	active := member("n3", nodeStatus{Store: true, Newest: end, Since: end.Add(-time.Hour)})
-	outdated := member("n2", nodeStatus{})
+	idle, former := member("n1", protocol.IslandStatus{}), member("n2", protocol.IslandStatus{Store: true, Newest: end})
+	early := member("n3", protocol.IslandStatus{Store: true, Newest: end.Add(-5 * time.Minute)})
+	active := member("n3", protocol.IslandStatus{Store: true, Newest: end, Since: end.Add(-time.Hour)})
+	outdated := member("n2", protocol.IslandStatus{})
 	outdated.Stale = true
 	for name, tc := range map[string]struct {
 		outage  time.Duration
@@ -56,7 +57,7 @@ func TestSecondOutageDuringRecovery(t *testing.T) {
 	r.beat(now, 10*time.Second)
 	require.Len(t, r.Outages, 2)
 	require.False(t, r.FirstDue.recent())
-	islands := formerIslands(r, []cluster.Member{member("n2", nodeStatus{Store: true, Newest: end.Add(-time.Second)})})
+	islands := formerIslands(r, []cluster.Member{member("n2", protocol.IslandStatus{Store: true, Newest: end.Add(-time.Second)})})
 	require.Len(t, islands, 1)
 	require.Equal(t, outage{start, now}, r.latestOutages())
 }

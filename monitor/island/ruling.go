@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -102,7 +103,7 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 
 // MergePending reports whether a live node has samples of island mode that are not merged yet.
 func (r RulerView) MergePending() bool {
-	return len(peersWhere(r.island.opts.Cluster.Roster.Members(), func(s nodeStatus) bool { return s.Store })) > 0
+	return len(peersWhere(r.island.opts.Cluster.Roster.Members(), func(s protocol.IslandStatus) bool { return s.Store })) > 0
 }
 
 // MayHaveLeader reports whether the voters that an island cannot account for may have formed a quorum.

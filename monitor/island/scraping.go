@@ -3,6 +3,8 @@
 
 package island
 
+import "github.com/deucaliondb/deucalion/cluster/protocol"
+
 // ScraperView gives the scraper the node's role in island mode.
 type ScraperView struct{ island *Island }
 
@@ -16,7 +18,7 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 		return s.island.scrapesAlone(), false
 	}
 	stalled := s.island.progress.Load().ctx.Err() != nil
-	return false, stalled && len(peersWhere(s.island.opts.Cluster.Roster.Members(), nodeStatus.isIsland)) > 0
+	return false, stalled && len(peersWhere(s.island.opts.Cluster.Roster.Members(), protocol.IslandStatus.IsIsland)) > 0
 }
 
 // SetLacksTargets records whether other nodes have discovered or reached targets that this node has

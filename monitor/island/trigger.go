@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -61,7 +62,7 @@ func (t *trigger) hasCurrentSamples() bool { return t.committed && t.waited < Mi
 
 // check must be called once per checkInterval. It reports whether the node, whose status is self,
 // should be in island mode.
-func (t *trigger) check(self func() nodeStatus) bool {
+func (t *trigger) check(self func() protocol.IslandStatus) bool {
 	t.waited += checkInterval
 	contact, shortage := t.cluster.Roster.LastLeaderContact(), t.cluster.DiskShortage()
 	switch {
@@ -87,7 +88,7 @@ func (t *trigger) check(self func() nodeStatus) bool {
 	}
 	t.uncovered += checkInterval
 	// Nodes take turns, so that each hears of an earlier one before it starts the same work.
-	return status.isIsland() || t.uncovered > time.Duration(turn)*t.cluster.ElectionTimeout()/2
+	return status.IsIsland() || t.uncovered > time.Duration(turn)*t.cluster.ElectionTimeout()/2
 }
 
 // sleep waits for the next check, and returns false if ctx is done. While the cluster makes
@@ -113,7 +114,7 @@ func (t *trigger) expired() bool {
 
 // survey reports whether a peer covers for this node, and returns the number of peers whose turn to
 // enter island mode is earlier. The leader goes last, because it needs its CPU to restore progress.
-func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
+func (t *trigger) survey(self protocol.IslandStatus) (covered bool, turn int) {
 	id := t.cluster.Roster.ID()
 	leader, _ := t.cluster.Roster.Leader()
 	members := t.cluster.Roster.Members()
@@ -122,8 +123,8 @@ func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
 		if m.ID == id || m.Stale {
 			continue
 		}
-		other := statusAttribute.Get(m).Value
-		if other.Covers && !other.isIsland() {
+		other := protocol.IslandAttr.Get(m).Value
+		if other.Covers && !other.IsIsland() {
 			return true, 0 // The peer is part of a cluster that commits.
 		}
 		if !mayBeOverloaded {
@@ -133,7 +134,7 @@ func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
 			turn++
 		}
 		// Of two islands, the older one continues, because it has more data.
-		competing := self.isIsland() && self.Covers
+		competing := self.IsIsland() && self.Covers
 		older := cmp.Or(other.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
 		covered = covered || other.Covers && (!competing || older)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 const testAfter = 15 * time.Second
@@ -29,7 +30,7 @@ type fakeNode struct {
 	*fakeCluster
 	id       string
 	trigger  trigger
-	status   nodeStatus
+	status   protocol.IslandStatus
 	contact  time.Time
 	commits  bool // Whether the node sees progress.
 	isolated bool
@@ -70,23 +71,23 @@ func (n *fakeNode) Members() (members []cluster.Member) {
 	return members
 }
 
-func member(id string, status nodeStatus) cluster.Member {
+func member(id string, status protocol.IslandStatus) cluster.Member {
 	b, _ := json.Marshal(status)
-	return cluster.Member{ID: id, Told: map[string]json.RawMessage{statusAttribute.Name(): b}}
+	return cluster.Member{ID: id, Told: map[string]json.RawMessage{protocol.IslandAttr.Name(): b}}
 }
 
 // run lets d pass, and returns the islands. A status reaches the peers with the next check.
 func (c *fakeCluster) run(d time.Duration) (islands []string) {
 	for range d / checkInterval {
 		c.now, islands = c.now.Add(checkInterval), nil
-		next := make([]nodeStatus, len(c.nodes))
+		next := make([]protocol.IslandStatus, len(c.nodes))
 		for i, n := range c.nodes {
 			if next[i].Covers = n.commits && !c.shortage; n.commits {
 				n.contact = c.now
 			}
-			if n.trigger.check(func() nodeStatus { return n.status }) {
-				next[i], islands = nodeStatus{Since: c.now, Newest: c.now, Covers: !n.barred}, append(islands, n.id)
-				if n.status.isIsland() {
+			if n.trigger.check(func() protocol.IslandStatus { return n.status }) {
+				next[i], islands = protocol.IslandStatus{Since: c.now, Newest: c.now, Covers: !n.barred}, append(islands, n.id)
+				if n.status.IsIsland() {
 					next[i].Since = n.status.Since
 				}
 			}

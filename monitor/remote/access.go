@@ -17,6 +17,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // Only the leader sends, so a leader that cannot use an endpoint must hand over to a node that can.
@@ -40,33 +41,25 @@ const (
 	probeLag = 2*probeInterval + probeTimeout
 )
 
-// probeResult is the outcome of a probe, or empty if there is no recent one. The values are part of
-// the wire format.
-type probeResult string
-
-const (
-	probePassed   probeResult = "passed"   // A success, a rate limit, or an ambiguous status.
-	probeRejected probeResult = "rejected" // A status that Prometheus does not retry, such as 401.
-	probeFailed   probeResult = "failed"   // No response, or a status that Prometheus retries.
-)
-
-// probeOutcome is a probeResult with the HTTP status of a failure, or 0 if there was no response.
-// It omits the error text, which may quote credentials.
+// probeOutcome is a protocol.ProbeResult with the HTTP status of a failure, or 0 if there was no
+// response. It omits the error text, which may quote credentials.
 type probeOutcome struct {
-	result probeResult
+	result protocol.ProbeResult
 	status int
 }
 
-func (r probeResult) bad() bool { return r == probeRejected || r == probeFailed }
+func isBad(r protocol.ProbeResult) bool {
+	return r == protocol.ProbeRejected || r == protocol.ProbeFailed
+}
 
 // ambiguous reports whether the endpoint has rejected either the node or the empty request.
-func (p probeOutcome) ambiguous() bool { return p.result == probePassed && p.status != 0 }
+func (p probeOutcome) ambiguous() bool { return p.result == protocol.ProbePassed && p.status != 0 }
 
-func (p probeOutcome) succeeded() bool { return p.result == probePassed && p.status == 0 }
+func (p probeOutcome) succeeded() bool { return p.result == protocol.ProbePassed && p.status == 0 }
 
 // acceptsNode reports whether the probe shows that a rejection with status did not concern the node.
 func (p probeOutcome) acceptsNode(status int) bool {
-	return p.result == probePassed && p.status != status
+	return p.result == protocol.ProbePassed && p.status != status
 }
 
 // betterThan reports whether a node with the outcome p should take over from one with other.
@@ -74,7 +67,7 @@ func (p probeOutcome) betterThan(other probeOutcome) bool {
 	if other.ambiguous() {
 		return p.succeeded()
 	}
-	return other.result.bad() && p.result == probePassed
+	return isBad(other.result) && p.result == protocol.ProbePassed
 }
 
 // probe sends a request without samples, which may take up to remote_timeout.
@@ -86,13 +79,13 @@ func (r *endpoint) probe(ctx context.Context) probeOutcome {
 	_, err := r.client.Load().Store(ctx, snappy.Encode(nil, empty), 0)
 	switch {
 	case senderAccepted(err):
-		return probeOutcome{result: probePassed}
+		return probeOutcome{result: protocol.ProbePassed}
 	case mayConcernContent(statusOf(err)):
-		return probeOutcome{probePassed, statusOf(err)}
+		return probeOutcome{protocol.ProbePassed, statusOf(err)}
 	case isRecoverable(err):
-		return probeOutcome{probeFailed, statusOf(err)}
+		return probeOutcome{protocol.ProbeFailed, statusOf(err)}
 	}
-	return probeOutcome{probeRejected, statusOf(err)}
+	return probeOutcome{protocol.ProbeRejected, statusOf(err)}
 }
 
 // senderAccepted reports whether a request succeeded or was rate limited. A handover is no remedy
@@ -198,7 +191,7 @@ func (s *Shipper) probeWhileInDoubt(ctx context.Context) {
 	s.poll(ctx, func() {
 		hasEndpoints, _ := s.hasEndpoints()
 		others := s.otherVoters()
-		inDoubt := func(e endpointInfo) bool { return e.InDoubt }
+		inDoubt := func(e protocol.RemoteWriteEndpoint) bool { return e.InDoubt }
 		switch {
 		case !hasEndpoints, len(others) == 0, !others.any(inDoubt) && !slices.ContainsFunc(s.report(), inDoubt):
 			s.access.setProbes(nil)
@@ -216,11 +209,11 @@ func (s *Shipper) probeAll(ctx context.Context) {
 	outcomes := make([]probeOutcome, len(endpoints))
 	var wg sync.WaitGroup
 	voters := append(s.otherVoters(), s.report())
-	mayHandOver := voters.any(func(e endpointInfo) bool { return voters.betterThan(e.ID, e.outcome()) })
+	mayHandOver := voters.any(func(e protocol.RemoteWriteEndpoint) bool { return voters.betterThan(e.ID, outcomeOf(e)) })
 	for i, e := range endpoints {
 		// The outage of one endpoint must not use up the rate limit of another.
 		outcomes[i], _ = s.access.get(e.id)
-		inDoubt := voters.any(func(o endpointInfo) bool { return o.ID == e.id && o.InDoubt })
+		inDoubt := voters.any(func(o protocol.RemoteWriteEndpoint) bool { return o.ID == e.id && o.InDoubt })
 		if mayHandOver || inDoubt || outcomes[i].result == "" {
 			wg.Go(func() { outcomes[i] = e.probe(ctx) })
 		}
@@ -253,8 +246,8 @@ func (s *Shipper) checkAccess() health.Result {
 			result = health.Result{}
 		}
 	}
-	lacksNeededEndpoint := others.any(func(theirs endpointInfo) bool {
-		return others.betterThan(theirs.ID, theirs.outcome()) &&
+	lacksNeededEndpoint := others.any(func(theirs protocol.RemoteWriteEndpoint) bool {
+		return others.betterThan(theirs.ID, outcomeOf(theirs)) &&
 			!slices.ContainsFunc(own, func(e *endpoint) bool { return e.id == theirs.ID })
 	})
 	if !probed || lacksNeededEndpoint {

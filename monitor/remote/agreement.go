@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -68,7 +69,7 @@ func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	want, others := rollout.Read(t.opts.FSM)[rollout.WriteRelabeling], t.otherVoters()
 	hash, isAgreed := want[e.id]
 	// Unnamed sections that share a URL change their ID with their relabeling, but not their key.
-	hasAgreed := func(o endpointInfo) bool {
+	hasAgreed := func(o protocol.RemoteWriteEndpoint) bool {
 		return want[o.ID] == o.Relabeling && (o.ID == e.id || o.Position == shortHash(e.key))
 	}
 	view := t.agreement.View()
@@ -158,7 +159,7 @@ func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
 	var leaders voterEndpoints
 	for _, r := range s.opts.Cluster.Roster.Reports() {
 		if r.Leader {
-			leaders = append(leaders, endpointsAttribute.Get(r).Value)
+			leaders = append(leaders, protocol.RemoteWriteAttr.Get(r).Value)
 		}
 	}
 	if len(leaders) == 0 {
@@ -167,7 +168,7 @@ func (s *Shipper) startPositions(ctx context.Context, endpoints []*endpoint) {
 	want := s.agreement.View().Agreed[rollout.WriteRelabeling]
 	out := entry.Shipped{Positions: map[string]uint64{}}
 	for _, e := range endpoints {
-		if want[e.id] != e.relabeling || leaders.any(func(o endpointInfo) bool { return o.ID == e.id && o.Relabeling == e.relabeling }) {
+		if want[e.id] != e.relabeling || leaders.any(func(o protocol.RemoteWriteEndpoint) bool { return o.ID == e.id && o.Relabeling == e.relabeling }) {
 			continue
 		}
 		// This comes first. A position that is recorded later then cannot be far behind it.

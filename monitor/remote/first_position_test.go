@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // The log has one sample from each of these times: ten minutes, two minutes and a second before this
@@ -35,7 +37,7 @@ func TestNewEndpointStartsWhereItWasLoaded(t *testing.T) {
 				require.NoError(t, err)
 				reloadAt := time.Now().Add(11 * time.Minute)
 				if c.otherVoter > 0 {
-					voters.a = []endpointInfo{{ID: endpoints[0].id, LoadedAt: reloadAt.Add(-c.otherVoter)}}
+					voters.a = []protocol.RemoteWriteEndpoint{{ID: endpoints[0].id, LoadedAt: reloadAt.Add(-c.otherVoter)}}
 				}
 				to := &sink{got: map[string]int{}, metadata: map[string]string{}}
 				s := newSolo(t, loadConfig(t, c.before), func(o *ShipperOptions) {

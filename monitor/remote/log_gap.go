@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -44,8 +45,8 @@ func (s *Shipper) holdersOf(e *endpoint, start uint64) (h gapHolders) {
 	reports := c.Roster.Reports()
 	for _, id := range c.Roster.Voters() {
 		r, responds := reports[id]
-		infos := attribute.Lookup(endpointsAttribute, reports, id).Value
-		i := slices.IndexFunc(infos, func(o endpointInfo) bool { return o.ID == e.id })
+		infos := attribute.Lookup(protocol.RemoteWriteAttr, reports, id).Value
+		i := slices.IndexFunc(infos, func(o protocol.RemoteWriteEndpoint) bool { return o.ID == e.id })
 		switch {
 		case id == c.Roster.ID(), infos != nil && i < 0:
 		case !responds && c.Roster.Alive(id):

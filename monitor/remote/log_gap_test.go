@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -52,11 +53,11 @@ func TestGapIsLeftToOtherVoters(t *testing.T) {
 	s.proposePositions(t.Context(), entry.Shipped{Positions: map[string]uint64{current.key: 120, behind.key: 50}})
 	log := shortLog{s.opts.Cluster.Log, new(atomic.Uint64)}
 	s.opts.Cluster.Log, s.metrics = log, newShipMetrics(prometheus.NewRegistry(), s.opts.FSM)
-	from := func(start uint64) []endpointInfo {
-		return []endpointInfo{{ID: current.id, LogStart: start}, {ID: behind.id, LogStart: start}}
+	from := func(start uint64) []protocol.RemoteWriteEndpoint {
+		return []protocol.RemoteWriteEndpoint{{ID: current.id, LogStart: start}, {ID: behind.id, LogStart: start}}
 	}
 	for name, tc := range map[string]struct {
-		a                         []endpointInfo
+		a                         []protocol.RemoteWriteEndpoint
 		lags, alive               bool
 		overtaken, outgrowsOwnLog bool
 		waits                     time.Duration

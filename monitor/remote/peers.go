@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -78,35 +79,13 @@ func (s *Shipper) poll(ctx context.Context, f func()) {
 	}
 }
 
-// endpointInfo describes one of a node's endpoints to its peers. It holds hashes, because URLs may
-// contain secrets.
-type endpointInfo struct {
-	ID         string        `json:"id"`       // See endpoint.id.
-	Position   string        `json:"position"` // Hash of endpoint.key.
-	Timeout    time.Duration `json:"timeout_ns"`
-	Relabeling string        `json:"relabeling,omitempty"` // See endpoint.relabeling.
-	LoadedAt   time.Time     `json:"loaded_at,omitzero"`   // See endpoint.loadedAt.
-
-	// Kept marks an endpoint that is no longer in the node's file. It is no vote, and is listed only
-	// for the sake of the fields below.
-	Kept    bool        `json:"kept,omitempty"`
-	InDoubt bool        `json:"in_doubt,omitempty"` // Asks all nodes to probe. See access.go.
-	Probe   probeResult `json:"probe,omitempty"`
-	// ProbeStatus is probeOutcome.status.
-	ProbeStatus int `json:"probe_status,omitempty"`
-	// LogStart is the result of Shipper.logStart.
-	LogStart uint64 `json:"log_start,omitempty"`
+func outcomeOf(e protocol.RemoteWriteEndpoint) probeOutcome {
+	return probeOutcome{e.Probe, e.ProbeStatus}
 }
-
-func (e endpointInfo) outcome() probeOutcome { return probeOutcome{e.Probe, e.ProbeStatus} }
-
-// endpointsAttribute lists the endpoints in a node's configuration file. It is not reported until
-// the node has loaded that file.
-var endpointsAttribute = attribute.NewKey[[]endpointInfo]("remote_write")
 
 // joinCluster connects s to the other nodes until ctx is done.
 func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
-	endpointsAttribute.Publish(c.Reporter, s.report)
+	protocol.RemoteWriteAttr.Publish(c.Reporter, s.report)
 	c.Health.AddHealthCheck(health.CannotRemoteWrite, s.checkAccess)
 	c.Health.AddHealthCheck(health.RemoteWriteDiffers, s.checkAgreement)
 	c.Health.AddHealthCheck(health.LacksBacklog, s.checkLogGaps)
@@ -114,15 +93,15 @@ func (s *Shipper) joinCluster(ctx context.Context, c Cluster) {
 	s.background.Go(func() { s.followAgreement(ctx) })
 }
 
-// report returns the value of endpointsAttribute.
-func (s *Shipper) report() []endpointInfo {
+// report returns the value of protocol.RemoteWriteAttr.
+func (s *Shipper) report() []protocol.RemoteWriteEndpoint {
 	s.mu.Lock()
 	endpoints, kept := s.endpoints, slices.Clone(s.previous)
 	s.mu.Unlock()
 	if endpoints == nil {
 		return nil
 	}
-	infos := []endpointInfo{} // Not nil, so that having no endpoints is reported too.
+	infos := []protocol.RemoteWriteEndpoint{} // Not nil, so that having no endpoints is reported too.
 	for _, e := range endpoints {
 		infos = append(infos, s.describe(e))
 	}
@@ -136,9 +115,9 @@ func (s *Shipper) report() []endpointInfo {
 	return infos
 }
 
-func (s *Shipper) describe(e *endpoint) endpointInfo {
+func (s *Shipper) describe(e *endpoint) protocol.RemoteWriteEndpoint {
 	probe, failed := s.access.get(e.id)
-	return endpointInfo{
+	return protocol.RemoteWriteEndpoint{
 		ID: e.id, Position: shortHash(e.key), Timeout: time.Duration(e.config.RemoteTimeout), Relabeling: e.relabeling,
 		LoadedAt: e.loadedAt,
 		// A degraded node needs further probes to notice its recovery.
@@ -149,47 +128,47 @@ func (s *Shipper) describe(e *endpoint) endpointInfo {
 
 // voterEndpoints holds the endpoints of some voters. An element is nil if the voter has no fresh
 // report, or has not loaded its configuration.
-type voterEndpoints [][]endpointInfo
+type voterEndpoints [][]protocol.RemoteWriteEndpoint
 
 func (s *Shipper) otherVoters() (out voterEndpoints) {
 	c := s.opts.Cluster
 	reports := c.Roster.Reports()
 	for _, id := range c.Roster.Voters() {
 		if id != c.Roster.ID() {
-			out = append(out, attribute.Lookup(endpointsAttribute, reports, id).Value)
+			out = append(out, attribute.Lookup(protocol.RemoteWriteAttr, reports, id).Value)
 		}
 	}
 	return out
 }
 
-func (v voterEndpoints) any(match func(endpointInfo) bool) bool {
-	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, match) })
+func (v voterEndpoints) any(match func(protocol.RemoteWriteEndpoint) bool) bool {
+	return slices.ContainsFunc(v, func(infos []protocol.RemoteWriteEndpoint) bool { return slices.ContainsFunc(infos, match) })
 }
 
 func (v voterEndpoints) anyUnknown() bool {
-	return slices.ContainsFunc(v, func(infos []endpointInfo) bool { return infos == nil })
+	return slices.ContainsFunc(v, func(infos []protocol.RemoteWriteEndpoint) bool { return infos == nil })
 }
 
 // passed reports whether any of the voters can use the endpoint with the given ID.
 func (v voterEndpoints) passed(id string) bool {
-	return v.any(func(e endpointInfo) bool { return e.ID == id && e.Probe == probePassed })
+	return v.any(func(e protocol.RemoteWriteEndpoint) bool { return e.ID == id && e.Probe == protocol.ProbePassed })
 }
 
 // betterThan reports whether any of the voters has a better probe of the endpoint than own.
 func (v voterEndpoints) betterThan(id string, own probeOutcome) bool {
-	return v.any(func(e endpointInfo) bool { return e.ID == id && e.outcome().betterThan(own) })
+	return v.any(func(e protocol.RemoteWriteEndpoint) bool { return e.ID == id && outcomeOf(e).betterThan(own) })
 }
 
 // freshVotes returns the endpoints in the voters' files right now, including those of this node.
-func (s *Shipper) freshVotes() tally.Tally[[]endpointInfo] {
+func (s *Shipper) freshVotes() tally.Tally[[]protocol.RemoteWriteEndpoint] {
 	all := s.otherVoters()
 	if c := s.opts.Cluster; slices.Contains(c.Roster.Voters(), c.Roster.ID()) {
 		all = append(all, s.report())
 	}
-	votes := tally.Tally[[]endpointInfo]{Voters: len(all)}
+	votes := tally.Tally[[]protocol.RemoteWriteEndpoint]{Voters: len(all)}
 	for _, infos := range all {
 		if infos != nil {
-			votes.Votes = append(votes.Votes, slices.DeleteFunc(slices.Clone(infos), func(e endpointInfo) bool { return e.Kept }))
+			votes.Votes = append(votes.Votes, slices.DeleteFunc(slices.Clone(infos), func(e protocol.RemoteWriteEndpoint) bool { return e.Kept }))
 		}
 	}
 	return votes
@@ -201,7 +180,7 @@ func (s *Shipper) resumeIndex(e *endpoint) (index uint64, known bool) {
 	others := s.otherVoters()
 	for key, at := range s.opts.FSM.SendPositions() {
 		hash := shortHash(key)
-		if key == e.key || others.any(func(o endpointInfo) bool { return o.ID == e.id && o.Position == hash }) {
+		if key == e.key || others.any(func(o protocol.RemoteWriteEndpoint) bool { return o.ID == e.id && o.Position == hash }) {
 			index, known = max(index, at), true
 		}
 	}

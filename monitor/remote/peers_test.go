@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -27,7 +28,7 @@ import (
 // fakeCluster is the view of a node that is called "self". A nil report is an unreachable node.
 type fakeCluster struct {
 	Roster
-	a, b []endpointInfo
+	a, b []protocol.RemoteWriteEndpoint
 }
 
 func (fakeCluster) ID() string       { return "self" }
@@ -35,10 +36,10 @@ func (fakeCluster) Voters() []string { return []string{"self", "a", "b"} }
 
 func (c fakeCluster) Reports() map[string]peers.Report {
 	reports := map[string]peers.Report{}
-	for id, infos := range map[string][]endpointInfo{"a": c.a, "b": c.b} {
+	for id, infos := range map[string][]protocol.RemoteWriteEndpoint{"a": c.a, "b": c.b} {
 		if infos != nil {
 			b, _ := json.Marshal(infos)
-			reports[id] = peers.Report{Told: map[string]json.RawMessage{endpointsAttribute.Name(): b}}
+			reports[id] = peers.Report{Told: map[string]json.RawMessage{protocol.RemoteWriteAttr.Name(): b}}
 		}
 	}
 	return reports
@@ -65,33 +66,35 @@ func (f roundTripperFunc) RoundTrip(r *http.Request) (*http.Response, error) { r
 func TestRejectedRequestIsKeptForOtherVoters(t *testing.T) {
 	const forever = time.Hour
 	s := follower(t, "{url: 'http://store/'}")
-	probed := func(r probeResult) []endpointInfo { return []endpointInfo{{ID: s.endpoints[0].id, Probe: r}} }
-	gets := func(r probeResult, status int) []endpointInfo {
-		return []endpointInfo{{ID: s.endpoints[0].id, Probe: r, ProbeStatus: status}}
+	probed := func(r protocol.ProbeResult) []protocol.RemoteWriteEndpoint {
+		return []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: r}}
 	}
-	passed, ambiguous := probed(probePassed), gets(probePassed, 400)
-	rejected, lacks := probed(probeRejected), []endpointInfo{}
+	gets := func(r protocol.ProbeResult, status int) []protocol.RemoteWriteEndpoint {
+		return []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: r, ProbeStatus: status}}
+	}
+	passed, ambiguous := probed(protocol.ProbePassed), gets(protocol.ProbePassed, 400)
+	rejected, lacks := probed(protocol.ProbeRejected), []protocol.RemoteWriteEndpoint{}
 	for name, tc := range map[string]struct {
 		status, probeStatus int
-		a, b                []endpointInfo
+		a, b                []protocol.RemoteWriteEndpoint
 		kept                time.Duration
 	}{
-		"a voter is accepted":         {401, 401, rejected, probed(probePassed), forever},
+		"a voter is accepted":         {401, 401, rejected, probed(protocol.ProbePassed), forever},
 		"a voter has not probed":      {403, 403, rejected, probed(""), forever},
-		"outage behind a gateway":     {404, 404, rejected, probed(probeFailed), forever},
+		"outage behind a gateway":     {404, 404, rejected, probed(protocol.ProbeFailed), forever},
 		"a voter is down":             {401, 401, rejected, nil, dropGrace},
 		"all are rejected":            {401, 401, rejected, rejected, 0},
 		"no voter has the endpoint":   {401, 401, lacks, lacks, 0},
-		"invalid samples":             {400, 200, probed(probePassed), nil, 0},
-		"request too large":           {413, 200, probed(probePassed), nil, 0},
-		"only the content is refused": {403, 200, probed(probePassed), nil, 0},
+		"invalid samples":             {400, 200, probed(protocol.ProbePassed), nil, 0},
+		"request too large":           {413, 200, probed(protocol.ProbePassed), nil, 0},
+		"only the content is refused": {403, 200, probed(protocol.ProbePassed), nil, 0},
 
 		"expired certificate":                  {400, 400, ambiguous, passed, forever},
 		"expired, a voter has not probed":      {400, 400, ambiguous, probed(""), forever},
-		"expired, outage behind the gateway":   {400, 400, ambiguous, gets(probeFailed, 502), forever},
+		"expired, outage behind the gateway":   {400, 400, ambiguous, gets(protocol.ProbeFailed, 502), forever},
 		"expired, the own probe fails":         {400, 503, passed, passed, forever},
 		"expired, a voter is down":             {400, 400, ambiguous, nil, dropGrace},
-		"expired, a voter gets no response":    {400, 400, ambiguous, probed(probeFailed), dropGrace},
+		"expired, a voter gets no response":    {400, 400, ambiguous, probed(protocol.ProbeFailed), dropGrace},
 		"all certificates have expired":        {400, 400, ambiguous, ambiguous, 0},
 		"409 for this node":                    {409, 409, passed, passed, forever},
 		"413 for this node":                    {413, 413, passed, passed, forever},
@@ -100,7 +103,7 @@ func TestRejectedRequestIsKeptForOtherVoters(t *testing.T) {
 		"wrong password, probes are invalid":   {401, 401, ambiguous, ambiguous, forever},
 		"too large, probes are invalid":        {413, 400, ambiguous, nil, 0},
 		"invalid samples, probes are blocked":  {400, 403, rejected, rejected, 0},
-		"invalid samples, probes cause errors": {400, 500, gets(probeFailed, 500), gets(probeFailed, 500), 0},
+		"invalid samples, probes cause errors": {400, 500, gets(protocol.ProbeFailed, 500), gets(protocol.ProbeFailed, 500), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s.opts.Cluster.Roster = fakeCluster{a: tc.a, b: tc.b}
@@ -138,7 +141,7 @@ func TestDifferencesFromOtherVoters(t *testing.T) {
 	positions := map[string]uint64{follower(t, store).endpoints[0].key: 1}
 	for name, tc := range map[string]struct {
 		own     string
-		a, b    []endpointInfo
+		a, b    []protocol.RemoteWriteEndpoint
 		agreed  rollout.Hashes
 		forgets bool
 		health  health.State

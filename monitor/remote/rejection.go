@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // This file has the rules by which a sender decides whether to keep a rejected request. It sends a
@@ -68,7 +70,7 @@ func (p *probedRejections) get(rejection error) (_ probeOutcome, found bool) {
 func (p *probedRejections) add(rejection error, probe probeOutcome) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if probe.result == probePassed && mayConcernContent(statusOf(rejection)) && bodyOf(rejection) != "" {
+	if probe.result == protocol.ProbePassed && mayConcernContent(statusOf(rejection)) && bodyOf(rejection) != "" {
 		p.byReason[reasonOf(rejection)] = probe
 	}
 }
@@ -86,7 +88,7 @@ const (
 // with status on a node whose probe is own.
 func prospectOf(theirs, own probeOutcome, status int) prospect {
 	switch {
-	case theirs.result == probeRejected:
+	case theirs.result == protocol.ProbeRejected:
 		return cannotDeliver
 	case !mayConcernContent(status), theirs.result == "", theirs.betterThan(own):
 		return mayDeliver
@@ -108,7 +110,7 @@ func (v voterEndpoints) bestProspect(id string, status int, own probeOutcome) pr
 	for _, infos := range v {
 		for _, e := range infos {
 			if e.ID == id {
-				best = max(best, prospectOf(e.outcome(), own, status))
+				best = max(best, prospectOf(outcomeOf(e), own, status))
 			}
 		}
 	}

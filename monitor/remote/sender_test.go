@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // exchange is a request that a sender must make, and the response to it.
@@ -60,7 +62,7 @@ func TestRequestsAfterRejection(t *testing.T) {
 	old, pooled, dialed, redialed := conn(true), conn(true), conn(false), conn(false)
 	for _, proto := range []string{"prometheus.WriteRequest", "io.prometheus.write.v2.Request"} {
 		s := follower(t, "{url: 'http://store/', protobuf_message: "+proto+"}")
-		s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+		s.opts.Cluster.Roster = fakeCluster{a: []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: protocol.ProbePassed}}}
 		for name, tc := range map[string]struct {
 			script  []exchange
 			status  int
@@ -104,7 +106,7 @@ func TestRejectionsThatNeedNoProbe(t *testing.T) {
 // The endpoint finds probes invalid too, and a voter is down.
 func TestInvalidSamplesShareOneGracePeriod(t *testing.T) {
 	s := follower(t, "{url: 'http://store/'}")
-	s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed, ProbeStatus: 400}}}
+	s.opts.Cluster.Roster = fakeCluster{a: []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: protocol.ProbePassed, ProbeStatus: 400}}}
 	synctest.Test(t, func(t *testing.T) {
 		c := &sender{shipper: s, endpoint: s.endpoints[0]}
 		for range 2 {
@@ -123,7 +125,7 @@ func TestInvalidSamplesShareOneGracePeriod(t *testing.T) {
 // A probe holds for further rejections with the same message, but not for an expired certificate.
 func TestRejectionsShareAProbe(t *testing.T) {
 	s := follower(t, "{url: 'http://store/'}")
-	s.opts.Cluster.Roster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	s.opts.Cluster.Roster = fakeCluster{a: []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: protocol.ProbePassed}}}
 	synctest.Test(t, func(t *testing.T) {
 		c := &sender{shipper: s, endpoint: s.endpoints[0]}
 		probes, probeStatus := 0, http.StatusNoContent
@@ -169,7 +171,7 @@ func TestRateLimitThatPrometheusMeets(t *testing.T) {
 
 func TestOutageCausesNoProbesOfOtherEndpoints(t *testing.T) {
 	s := follower(t, "{url: 'http://down/'}, {url: 'http://up/'}")
-	down := []endpointInfo{{ID: s.endpoints[0].id, InDoubt: true, Probe: probeFailed}}
+	down := []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, InDoubt: true, Probe: protocol.ProbeFailed}}
 	s.opts.Cluster.Roster = fakeCluster{a: down, b: down}
 	probes := 0
 	respondWith(s.endpoints[0], func(*http.Request) int { return http.StatusServiceUnavailable })
@@ -181,7 +183,7 @@ func TestOutageCausesNoProbesOfOtherEndpoints(t *testing.T) {
 		s.probeAll(t.Context())
 	}
 	require.Equal(t, 1, probes)
-	s.opts.Cluster.Roster = fakeCluster{a: down, b: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	s.opts.Cluster.Roster = fakeCluster{a: down, b: []protocol.RemoteWriteEndpoint{{ID: s.endpoints[0].id, Probe: protocol.ProbePassed}}}
 	s.probeAll(t.Context())
 	require.Equal(t, 2, probes, "a handover needs current probes of all endpoints")
 }

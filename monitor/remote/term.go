@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -182,8 +183,8 @@ func (t *shipTerm) expiredPositions(known map[string]uint64) (keys []string) {
 	votes, outvoted := t.freshVotes(), t.lacksAgreedEndpoint()
 	for key := range known {
 		hash := shortHash(key)
-		unused := votes.Holds(func(infos []endpointInfo) bool {
-			return !slices.ContainsFunc(infos, func(e endpointInfo) bool { return e.Position == hash })
+		unused := votes.Holds(func(infos []protocol.RemoteWriteEndpoint) bool {
+			return !slices.ContainsFunc(infos, func(e protocol.RemoteWriteEndpoint) bool { return e.Position == hash })
 		})
 		if t.feeds[key] != nil || !unused || outvoted {
 			delete(t.orphans, key)

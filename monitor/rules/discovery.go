@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
-// maxRelayURLs limits the size of alertmanagersAttr if discovery is misconfigured.
+// maxRelayURLs limits the size of protocol.AlertmanagersAttr if discovery is misconfigured.
 const maxRelayURLs = 100
 
 // An update relabels all discovered targets, which can be all Pods of a Kubernetes cluster. The pause

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
@@ -32,9 +32,6 @@ const (
 	maxIslandReportBytes = 64 << 20
 	islandReportTimeout  = 10 * time.Second
 )
-
-// islandEndedAttr is islandReport.Ended, for as long as a node offers a report.
-var islandEndedAttr = attribute.NewKey[time.Time]("island_ended")
 
 // islandReport holds the alerts that a node had when it left island mode.
 type islandReport struct {
@@ -97,7 +94,7 @@ func (r *Ruler) offerIslandReport(t *term) {
 
 // publishIslandReports makes the reports of this node available to the leader.
 func (r *Ruler) publishIslandReports(p Peers) {
-	islandEndedAttr.PublishOptional(p.Reporter, func() (time.Time, bool) {
+	protocol.IslandEndedAttr.PublishOptional(p.Reporter, func() (time.Time, bool) {
 		if report := r.islandReport.Load(); report != nil {
 			return report.Ended, true
 		}
@@ -116,7 +113,7 @@ func (t *term) collectIslandReports(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, retry := peers.Roster.MembersChanged(), (<-chan time.Time)(nil)
 		for _, m := range peers.Roster.Members() {
-			ended, offers := islandEndedAttr.Get(m).LastKnown()
+			ended, offers := protocol.IslandEndedAttr.Get(m).LastKnown()
 			if !offers || ended.Equal(fetched[m.ID]) {
 				continue
 			}

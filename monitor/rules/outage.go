@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
@@ -59,9 +59,6 @@ var outageRecord = kv.BindJSON[struct {
 	Alive   time.Time `json:"alive"`
 	Outages []outage  `json:"outages"` // Oldest first.
 }](kv.IslandRecord)
-
-// startedAttr is Ruler.createdAt.
-var startedAttr = attribute.NewKey[time.Time]("ruler_started")
 
 type outage struct {
 	From time.Time `json:"from"`
@@ -116,7 +113,7 @@ func (t *term) findDowntime(positions map[string]position, now time.Time) downti
 	o.To = cmp.Or(o.To, now)
 	firstStart := t.ruler.createdAt
 	for _, m := range otherMembers(t.ruler.opts.Peers) {
-		started, known := startedAttr.Get(m).LastKnown()
+		started, known := protocol.RulerStartedAttr.Get(m).LastKnown()
 		if known && started.Before(firstStart) {
 			firstStart = started
 		}

@@ -11,18 +11,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/transport"
-)
-
-var (
-	// rulesAttr is the hash of the rules that a node has loaded. See ruleSet. It and
-	// alertRelabelingAttr are only for /api/v1/cluster.
-	rulesAttr = attribute.NewKey[string]("rules_hash")
-	// alertRelabelingAttr is the result of hashAlertRelabeling.
-	alertRelabelingAttr = attribute.NewKey[string]("alert_relabeling_hash")
-	// alertmanagersAttr lists the URLs of the Alertmanagers to which a node can relay alerts.
-	alertmanagersAttr = attribute.NewKey[[]string]("alertmanagers")
 )
 
 // Peers holds the components of a cluster.Node through which a Ruler works with the rulers of other
@@ -58,14 +49,14 @@ func otherMembers(p Peers) []cluster.Member {
 
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
-	for attr, section := range map[attribute.Key[string]]rollout.Section{rulesAttr: rollout.Rules, alertRelabelingAttr: rollout.AlertRelabeling} {
+	for attr, section := range map[attribute.Key[string]]rollout.Section{protocol.RulesHashAttr: rollout.Rules, protocol.AlertRelabelingHashAttr: rollout.AlertRelabeling} {
 		attr.PublishOptional(p.Reporter, func() (string, bool) {
 			hash := r.agreement.View().Own()[section][rollout.Whole]
 			return hash, hash != ""
 		})
 	}
-	startedAttr.Publish(p.Reporter, func() time.Time { return r.createdAt })
-	alertmanagersAttr.Publish(p.Reporter, func() []string {
+	protocol.RulerStartedAttr.Publish(p.Reporter, func() time.Time { return r.createdAt })
+	protocol.AlertmanagersAttr.Publish(p.Reporter, func() []string {
 		t := r.current.Load()
 		if t != nil && t.IslandMode {
 			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.

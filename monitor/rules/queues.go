@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 )
 
@@ -54,7 +55,7 @@ const machineSuffix = "@node="
 // machineSuffix where the URL means another Alertmanager to this node. A stale report counts,
 // because removing a queue would drop its alerts, and a slow peer may be the only one that can deliver.
 func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
-	found, _ := alertmanagersAttr.Get(m).LastKnown()
+	found, _ := protocol.AlertmanagersAttr.Get(m).LastKnown()
 	for _, raw := range found {
 		u, err := url.Parse(raw)
 		if err != nil {

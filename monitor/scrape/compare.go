@@ -17,13 +17,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 )
-
-// targetsAttribute is a hash of the keys of the targets that a node has discovered.
-var targetsAttribute = attribute.NewKey[string]("targets")
 
 const (
 	// targetsPath is the peer endpoint that serves the keys of a node's discovered targets.
@@ -184,9 +181,9 @@ func (c *discoveryComparer) hashes(own *inventory, members []cluster.Member) []n
 		if m.ID == c.client.Roster.ID() {
 			continue
 		}
-		targets, _ := targetsAttribute.Get(m).LastKnown()
-		state, _ := stateAttribute.Get(m).LastKnown()
-		all = append(all, nodeHashes{m.ID, targets, state.DeclinedHash, state.SourcesHash, scrapingAttribute.Get(m).Reported()})
+		targets, _ := protocol.TargetsHashAttr.Get(m).LastKnown()
+		state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
+		all = append(all, nodeHashes{m.ID, targets, state.DeclinedHash, state.SourcesHash, protocol.ScrapingAttr.Get(m).Reported()})
 	}
 	return all
 }
@@ -200,7 +197,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
 	var others []uint64 // The targets of the participating peers that differ from this node.
 	for _, m := range members {
-		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.client.Roster.ID() || hash == "" {
+		if hash, _ := protocol.TargetsHashAttr.Get(m).LastKnown(); m.ID == c.client.Roster.ID() || hash == "" {
 			continue
 		}
 		o := cmp.Or(c.peers[m.ID], &peerTargets{})
@@ -216,7 +213,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		if o.sources.hash != "" {
 			next.sources[m.ID] = nodeSources{o.sources.byID, o.discovered.keys}
 		}
-		if scrapingAttribute.Get(m).Reported() && o.discovered.hash != "" {
+		if protocol.ScrapingAttr.Get(m).Reported() && o.discovered.hash != "" {
 			next.lists = append(next.lists, o.discovered.keys)
 			if o.discovered.hash != own.hash {
 				others = append(others, o.discovered.keys...)
@@ -284,8 +281,8 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 		}
 		return nil
 	}
-	hash, _ := targetsAttribute.Get(m).LastKnown()
-	state, _ := stateAttribute.Get(m).LastKnown()
+	hash, _ := protocol.TargetsHashAttr.Get(m).LastKnown()
+	state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
 	if err := update(&o.discovered, targetsPath, hash, own.targetList); err != nil {
 		return err
 	}

@@ -10,30 +10,8 @@ import (
 
 	common "github.com/prometheus/common/config"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
-
-// stateAttribute describes the scrapes that a node cannot do.
-var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
-
-// scrapeState is the value of stateAttribute.
-type scrapeState struct {
-	// DeclinedHash is the hash of the list at declinedPath. It is empty if the list is.
-	DeclinedHash string `json:"declined_hash,omitempty"`
-	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
-	CannotCommit bool `json:"cannot_commit,omitempty"`
-	// Backlogged is true while first scrapes wait for their turn.
-	Backlogged bool `json:"backlogged,omitempty"`
-	// Overloaded is true while the node lacks CPU time. Its reports may then be late.
-	Overloaded bool `json:"overloaded,omitempty"`
-	// Isolated is true while the node hears from no majority of the voters.
-	Isolated bool `json:"isolated,omitempty"`
-	// JobsHash is a hash of the loaded jobs, for the status of the cluster. It is empty before the first configuration.
-	JobsHash string `json:"jobs_hash,omitempty"`
-	// SourcesHash is the hash of the list at sourcesPath.
-	SourcesHash string `json:"sources_hash,omitempty"`
-	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
-}
 
 // declinedPath is the peer endpoint that serves the keys of the targets that a node declines.
 const declinedPath = "/scrape/declined"
@@ -53,10 +31,10 @@ type declinedTargets struct {
 	suspected int
 }
 
-// state returns the value of stateAttribute.
-func (s *Scraper) state() scrapeState {
+// state returns the value of protocol.ScrapeStateAttr.
+func (s *Scraper) state() protocol.ScrapeState {
 	jobsHash, _ := s.jobsHash.Load().(string)
-	return scrapeState{
+	return protocol.ScrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
 		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader,
 		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),

@@ -14,13 +14,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
-
-// waitingField lets a rolling restart wait for the first scrapes of a node.
-var waitingField = attribute.NewField[int64]("waiting_targets")
 
 // registerHealth registers the health checks and the metrics that show which targets this node or
 // the cluster fails to scrape.
@@ -28,7 +25,7 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	s.cluster.Health.AddHealthCheck(health.CannotScrape, s.scrapeHealth)
 	s.cluster.Health.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
 	s.cluster.Health.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
-	waitingField.Publish(s.cluster.Reporter, s.schedule.waiting.Load)
+	protocol.WaitingTargetsField.Publish(s.cluster.Reporter, s.schedule.waiting.Load)
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node.",

@@ -44,7 +44,7 @@ func agreedHash(c *config.ScrapeConfig) string {
 	)), 16)
 }
 
-// hash returns the value of scrapeState.JobsHash.
+// hash returns the value of protocol.ScrapeState.JobsHash.
 func (jobs jobConfigs) hash() string {
 	var pairs []uint64
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {

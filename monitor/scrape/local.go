@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"go.yaml.in/yaml/v2"
 
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 )
@@ -166,10 +165,6 @@ func replacesInstance(cfg *config.ScrapeConfig) bool {
 	}
 	return cfg.HonorLabels
 }
-
-// machineLocalField lists the items of the configuration that each node applies for itself, so that
-// the status of a rollout does not wait for the nodes to agree on them.
-var machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
 
 // machineLocalItems returns the jobs that have only pinned targets, and the pinned static targets.
 func (s *Scraper) machineLocalItems() map[rollout.Section][]string {

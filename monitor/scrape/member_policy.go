@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 const (
@@ -51,24 +52,24 @@ type observation struct {
 // isFit reports whether m scrapes and commits. The leader cannot replicate to a node whose reports
 // it only gets through a third one.
 func (o observation) isFit(m cluster.Member) bool {
-	state, _ := stateAttribute.Get(m).LastKnown()
+	state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
 	isOnlyLate := state.Overloaded && m.Relay == ""
 	linkDown := o.isLeader && m.Stale && !isOnlyLate
-	return scrapingAttribute.Get(m).Reported() && !state.CannotCommit && !linkDown && !o.isOnlyOneIsolated(m)
+	return protocol.ScrapingAttr.Get(m).Reported() && !state.CannotCommit && !linkDown && !o.isOnlyOneIsolated(m)
 }
 
 // isOnlyOneIsolated reports whether m hears from no majority although the observer has had no such
 // trouble, as when m cannot open connections.
 func (o observation) isOnlyOneIsolated(m cluster.Member) bool {
-	state, _ := stateAttribute.Get(m).LastKnown()
+	state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
 	return state.Isolated && o.now.Sub(o.lastIsolated) >= recoveryTime
 }
 
 // hasWithdrawn reports whether m does not scrape for a reason of its own, such as its startup, a
 // shutdown or a full disk. A node in island mode reports no state.
 func hasWithdrawn(m cluster.Member) bool {
-	state, known := stateAttribute.Get(m).LastKnown()
-	return known && !state.CannotCommit && !scrapingAttribute.Get(m).Reported()
+	state, known := protocol.ScrapeStateAttr.Get(m).LastKnown()
+	return known && !state.CannotCommit && !protocol.ScrapingAttr.Get(m).Reported()
 }
 
 // next returns the sorted members that follow current. Nodes that are down, isolated or have

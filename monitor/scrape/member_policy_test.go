@@ -13,28 +13,29 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // reportsOf returns the reports of the nodes a, b and c, given a word for each.
 func reportsOf(conditions string) (live []cluster.Member) {
 	for i, condition := range strings.Fields(conditions) {
 		m := scraping("abc"[i : i+1])[0]
-		m.Told[stateAttribute.Name()] = json.RawMessage(`{}`)
+		m.Told[protocol.ScrapeStateAttr.Name()] = json.RawMessage(`{}`)
 		switch condition {
 		case "down":
 			continue
 		case "stuck":
-			m.Told[stateAttribute.Name()] = json.RawMessage(`{"cannot_commit":true}`)
+			m.Told[protocol.ScrapeStateAttr.Name()] = json.RawMessage(`{"cannot_commit":true}`)
 		case "isolated":
-			m.Told[stateAttribute.Name()] = json.RawMessage(`{"isolated":true}`)
+			m.Told[protocol.ScrapeStateAttr.Name()] = json.RawMessage(`{"isolated":true}`)
 		case "stopping":
-			delete(m.Told, scrapingAttribute.Name())
+			delete(m.Told, protocol.ScrapingAttr.Name())
 		case "island":
 			m.Told = nil
 		case "relayed":
 			m.Stale = true
 		case "overloaded", "overloaded,relayed":
-			m.Told[stateAttribute.Name()], m.Stale = json.RawMessage(`{"overloaded":true}`), true
+			m.Told[protocol.ScrapeStateAttr.Name()], m.Stale = json.RawMessage(`{"overloaded":true}`), true
 			if condition != "overloaded" {
 				m.Relay = "c"
 			}
@@ -99,11 +100,11 @@ func TestNodeFollowsTheNewestCommittedSet(t *testing.T) {
 	c := newFakeCluster(scraping("n1")...)
 	s := &Scraper{cluster: FakeCluster(c)}
 	s.connectPeers(promauto.With(nil))
-	c.members[0].Told[membersAttribute.Name()] = json.RawMessage(`{"version":1,"nodes":["n1","n2","n3"]}`)
+	c.members[0].Told[protocol.ScrapeMembersAttr.Name()] = json.RawMessage(`{"version":1,"nodes":["n1","n2","n3"]}`)
 	require.Equal(t, []string{"n1", "n2", "n3"}, s.currentAssignment().members, "a partitioned node takes over nothing")
 
 	c.members = append(c.members, scraping("n2", "n3")...)
-	c.members[1].Told[membersAttribute.Name()] = json.RawMessage(`{"version":2,"nodes":["n1","n2"]}`)
+	c.members[1].Told[protocol.ScrapeMembersAttr.Name()] = json.RawMessage(`{"version":2,"nodes":["n1","n2"]}`)
 	a := s.currentAssignment()
 	require.Equal(t, []string{"n1", "n2"}, a.members, "a follower that lags takes over")
 	owner, down := a.localOwner([]string{"n3"}, &target{key: 1})

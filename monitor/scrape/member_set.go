@@ -11,32 +11,19 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// memberSet is the committed set of the nodes that share the targets.
-type memberSet struct {
-	Version uint64   `json:"version"`         // Counts the changes. 0 if no set is committed.
-	Nodes   []string `json:"nodes,omitempty"` // Sorted.
-	// Shares has the nodes that do not have all of their targets back yet. See rampPolicy.
-	Shares map[string]int `json:"shares,omitempty"`
-}
-
-var (
-	membersKey = kv.BindJSON[memberSet](kv.ScrapeMembers)
-	// membersAttribute is the value of membersKey that a node has applied. All nodes use the newest
-	// one, so a follower that lags takes over targets as early as the others.
-	membersAttribute = attribute.NewKey[memberSet]("scrape_members")
-)
+var membersKey = kv.BindJSON[protocol.ScrapeMembers](kv.ScrapeMembers)
 
 // ReplicateMembers makes this node, whenever it is the leader, commit the set of nodes that share
 // the targets. All nodes of a cluster must call it before Start, or none.
 func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
-	membersAttribute.PublishOptional(node.Reporter, func() (memberSet, bool) {
+	protocol.ScrapeMembersAttr.PublishOptional(node.Reporter, func() (protocol.ScrapeMembers, bool) {
 		set, found, err := membersKey.Get(state)
 		return set, found && err == nil
 	})
@@ -59,7 +46,7 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 		shares := ramp.next(current, next, state.SeriesCount(), o)
 		isUnchanged := slices.Equal(next, current.Nodes) && maps.Equal(shares, current.Shares)
 		if !isUnchanged {
-			s.commitMembers(term, node, memberSet{current.Version + 1, next, shares})
+			s.commitMembers(term, node, protocol.ScrapeMembers{Version: current.Version + 1, Nodes: next, Shares: shares})
 		}
 		select {
 		case <-term.Done():
@@ -70,7 +57,7 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 }
 
 // commitMembers commits set ahead of any backlog of samples.
-func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set memberSet) {
+func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set protocol.ScrapeMembers) {
 	var changes kv.Changes
 	membersKey.Set(&changes, set)
 	err := node.Requests.PutAsLeaderWith(term, changes, entry.Mode{Urgent: true})
@@ -95,10 +82,10 @@ func (s *Scraper) observeMembers(c Roster) observation {
 
 // currentMembers returns the newest committed set that a live node reports. A new cluster has none
 // yet, so each node then applies the leader's policy by itself.
-func (s *Scraper) currentMembers(live []cluster.Member) memberSet {
-	newest := memberSet{Nodes: s.members.Load().Nodes}
+func (s *Scraper) currentMembers(live []cluster.Member) protocol.ScrapeMembers {
+	newest := protocol.ScrapeMembers{Nodes: s.members.Load().Nodes}
 	for _, m := range live {
-		set, _ := membersAttribute.Get(m).LastKnown()
+		set, _ := protocol.ScrapeMembersAttr.Get(m).LastKnown()
 		if set.Version > newest.Version {
 			newest = set
 		}

@@ -8,21 +8,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 )
-
-// scrapingAttribute is reported by the nodes that offer to scrape. Only its presence matters.
-var scrapingAttribute = attribute.NewKey[bool]("scrape")
-
-// localScrapingAttribute is reported by a node that does not participate because its clock is wrong,
-// its disk is low or its shutdown has begun, but still scrapes the local targets of its machine, which
-// no other machine can reach. Only its presence matters.
-var localScrapingAttribute = attribute.NewKey[bool]("scrape_local")
 
 // participation is a node's report on its own ability to scrape. It is immutable.
 type participation struct {
-	offers    bool // See scrapingAttribute.
-	localOnly bool // See localScrapingAttribute.
+	offers    bool // See protocol.ScrapingAttr.
+	localOnly bool // See protocol.LocalScrapingAttr.
 	cutOff    bool // Whether the node has stopped following a working leader.
 	wasReady  bool // Whether the node has been ready since it started.
 }
@@ -73,7 +64,7 @@ func (s *Scraper) isOverloaded() bool {
 	return hasLagged || wasBusy
 }
 
-// cannotCommit returns the value of scrapeState.CannotCommit.
+// cannotCommit returns the value of protocol.ScrapeState.CannotCommit.
 func (s *Scraper) cannotCommit() bool {
 	p, now := s.participation.Load(), time.Now()
 	if s.isOverloaded() {

@@ -6,6 +6,8 @@ package scrape
 import (
 	"slices"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // A node that returns has no scrape caches, and may just have been overloaded. In a large cluster it
@@ -23,16 +25,17 @@ const (
 // rampPolicy decides the shares of the nodes that have joined. The zero value is ready to use.
 type rampPolicy struct{ lastStep time.Time }
 
-// next returns memberSet.Shares for the members that follow current, in a cluster with the given
-// number of series. A step waits until the node has stored the first scrapes of the previous one.
-func (p *rampPolicy) next(current memberSet, members []string, series int64, o observation) map[string]int {
+// next returns protocol.ScrapeMembers.Shares for the members that follow current, in a cluster with
+// the given number of series. A step waits until the node has stored the first scrapes of the
+// previous one.
+func (p *rampPolicy) next(current protocol.ScrapeMembers, members []string, series int64, o observation) map[string]int {
 	if len(members) == 0 {
 		return nil
 	}
 	step := max(1, int(stepSeries*fullShare*int64(len(members))/max(series, 1)))
 	backlogged := map[string]bool{}
 	for _, m := range o.live {
-		state, _ := stateAttribute.Get(m).LastKnown()
+		state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
 		backlogged[m.ID] = state.Backlogged
 	}
 	// The targets are better off where they are only if another node has all of them in its caches.

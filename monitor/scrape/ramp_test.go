@@ -11,21 +11,23 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // sharesAfter lets c join a and b, and returns its share after each step interval.
 func sharesAfter(series int64, steps int, backlogged ...string) (shares []int) {
 	var p rampPolicy
-	set, members := memberSet{Nodes: []string{"a", "b"}}, []string{"a", "b", "c"}
+	set, members := protocol.ScrapeMembers{Nodes: []string{"a", "b"}}, []string{"a", "b", "c"}
 	o := observation{now: time.Unix(100, 0), live: reportsOf("ok ok ok")}
 	for _, m := range o.live {
 		if slices.Contains(backlogged, m.ID) {
-			m.Told[stateAttribute.Name()] = json.RawMessage(`{"backlogged":true}`)
+			m.Told[protocol.ScrapeStateAttr.Name()] = json.RawMessage(`{"backlogged":true}`)
 		}
 	}
 	for range steps {
 		for range stepInterval / time.Second {
-			set = memberSet{Nodes: members, Shares: p.next(set, members, series, o)}
+			set = protocol.ScrapeMembers{Nodes: members, Shares: p.next(set, members, series, o)}
 			o.now = o.now.Add(time.Second)
 		}
 		share, isPartial := set.Shares["c"]

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -108,7 +109,7 @@ func (s *Scraper) currentAssignment() *assignment {
 		if m.ID == now.self && takesShare && (isMember || !m.Unreachable) {
 			now.members = append(now.members, m.ID)
 		}
-		scrapesLocal := localScrapingAttribute.Get(m).Reported() || !hasWithdrawn(m)
+		scrapesLocal := protocol.LocalScrapingAttr.Get(m).Reported() || !hasWithdrawn(m)
 		if scrapesLocal && !m.Unreachable && !slices.Contains(now.members, m.ID) {
 			now.localOnly = append(now.localOnly, m.ID)
 		}
@@ -127,7 +128,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	case majorityGone && takesShare:
 		// No set can be committed. The scrapes wait in the queue, and go into the coming island.
 		now.candidates = []string{now.self}
-	case s.mode != ShardLeader || slices.ContainsFunc(live, func(m cluster.Member) bool { return stateAttribute.Get(m).Value.Spreads }):
+	case s.mode != ShardLeader || slices.ContainsFunc(live, func(m cluster.Member) bool { return protocol.ScrapeStateAttr.Get(m).Value.Spreads }):
 		now.candidates = now.members
 	case known:
 		now.candidates = []string{leader} // The other members scrape what the leader cannot.

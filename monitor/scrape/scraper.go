@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 	"github.com/prometheus/prometheus/util/logging"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -101,7 +102,7 @@ type Scraper struct {
 	comparer  *discoveryComparer
 	inventory atomic.Pointer[inventory]       // Never nil.
 	declined  atomic.Pointer[declinedTargets] // Never nil.
-	jobsHash  atomic.Value                    // See scrapeState.JobsHash.
+	jobsHash  atomic.Value                    // See protocol.ScrapeState.JobsHash.
 	started   time.Time
 	commits   commitTracker
 	maxStall  time.Duration
@@ -124,10 +125,10 @@ type Scraper struct {
 	cancel        context.CancelFunc
 	abort         context.CancelFunc // Aborts pending commits.
 	running       sync.WaitGroup
-	participation atomic.Pointer[participation] // Never nil.
-	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
-	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
-	newInventory  chan struct{}                 // Signals a change of inventory.
+	participation atomic.Pointer[participation]          // Never nil.
+	members       atomic.Pointer[protocol.ScrapeMembers] // The set in use. Never nil.
+	wake          chan struct{}                          // Signals a change of leadership, configuration or peers' targets.
+	newInventory  chan struct{}                          // Signals a change of inventory.
 	stopping      atomic.Bool
 	discovered    atomic.Bool // Whether discovery has results that are not applied yet.
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
@@ -204,7 +205,7 @@ func New(o Options) (*Scraper, error) {
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
 	s.participation.Store(&participation{})
-	s.members.Store(&memberSet{})
+	s.members.Store(&protocol.ScrapeMembers{})
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
 	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
@@ -223,14 +224,14 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.RPC.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
 	s.cluster.RPC.HandlePeers(sharePath, serveJSON(s.schedule.share))
 	s.cluster.RPC.HandlePeers(relayPath, s.peers)
-	scrapingAttribute.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
-	localScrapingAttribute.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().localOnly })
-	targetsAttribute.PublishOptional(s.cluster.Island, func() (string, bool) {
+	protocol.ScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
+	protocol.LocalScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().localOnly })
+	protocol.TargetsHashAttr.PublishOptional(s.cluster.Island, func() (string, bool) {
 		inv := s.inventory.Load()
 		return inv.hash, inv.sets != nil || s.participation.Load().offers
 	})
-	stateAttribute.Publish(s.cluster.Island, s.state)
-	machineLocalField.Publish(s.cluster.Reporter, s.machineLocalItems)
+	protocol.ScrapeStateAttr.Publish(s.cluster.Island, s.state)
+	protocol.MachineLocalField.Publish(s.cluster.Reporter, s.machineLocalItems)
 }
 
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.

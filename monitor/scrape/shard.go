@@ -32,7 +32,7 @@ type assignment struct {
 	self       string
 	members    []string       // The participating nodes, sorted.
 	candidates []string       // The members that may own non-local targets.
-	shares     map[string]int // See memberSet.Shares.
+	shares     map[string]int // See protocol.ScrapeMembers.Shares.
 	localOnly  []string       // The other nodes that scrape the local targets of their machines.
 	machines   []machine      // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets        // By node, the targets that it has not discovered.

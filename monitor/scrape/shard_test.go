@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -182,7 +183,7 @@ func (v *fakeCluster) Members() []cluster.Member { return v.members }
 func scraping(ids ...string) []cluster.Member {
 	var out []cluster.Member
 	for _, id := range ids {
-		out = append(out, cluster.Member{ID: id, Told: map[string]json.RawMessage{scrapingAttribute.Name(): []byte("true")}})
+		out = append(out, cluster.Member{ID: id, Told: map[string]json.RawMessage{protocol.ScrapingAttr.Name(): []byte("true")}})
 	}
 	return out
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -78,7 +79,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 // take over, unless none of them offers to.
 func (s *Scraper) awaitTakeover(ctx context.Context) {
 	self, deadline := s.cluster.Roster.ID(), time.Now().Add(leaveTimeout)
-	canTakeOver := func(m cluster.Member) bool { return m.ID != self && scrapingAttribute.Get(m).Reported() }
+	canTakeOver := func(m cluster.Member) bool { return m.ID != self && protocol.ScrapingAttr.Get(m).Reported() }
 	for ctx.Err() == nil && slices.ContainsFunc(s.cluster.Roster.Members(), canTakeOver) {
 		if !slices.Contains(s.members.Load().Nodes, self) || time.Now().After(deadline) {
 			timeutil.Sleep(ctx, handoverOverlap)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -155,7 +156,7 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverRepor
 	for i, m := range peers {
 		isMember := slices.Contains(s.members.Load().Nodes, m.ID)
 		incomplete = incomplete || reports[i] == nil && isMember
-		if isMember && stateAttribute.Get(m).Reported() {
+		if isMember && protocol.ScrapeStateAttr.Get(m).Reported() {
 			s.peers.reportFailure(s.ctx, "Cannot ask another node for its last scrapes; a target may miss or repeat one", m, errs[i])
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
-	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
@@ -167,7 +167,7 @@ func (t *Termination) countVotes(members []peers.Status, pods []corev1.Pod, self
 		}
 		at := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.ID })
 		c.selfIsLast = c.selfIsLast && at >= 0
-		restarts := maintenance.RestartField.Get(m).Value.Announced
+		restarts := protocol.RestartField.Get(m).Value.Announced
 		stopsFirst := m.Process.Stopping || restarts || at > self && pods[at].DeletionTimestamp != nil
 		replicates := m.Hears != "" && m.Disk != disk.Critical.String() && m.LastIndex+maxStayingLag >= committed
 		if m.CanVote() && replicates && !stopsFirst {

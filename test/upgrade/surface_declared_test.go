@@ -21,21 +21,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	clusterimports "github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/membership"
-	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	historyclient "github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/migrate"
-	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // declaredFields returns the JSON fields that the code can produce. A healthy node omits many of
@@ -55,14 +50,14 @@ func declaredFields(t *testing.T) map[string][]string {
 		"/admin/config/push":         new(config.Result),
 		"/admin/tsdb/snapshots":      new(usersnapshot.Info),
 		"stored inheritance":         new(rollout.InheritedRecord),
-		"attribute adopting":         new(migrate.Progress),
-		"attribute capacity":         new(capacity.NodeCapacity),
-		"attribute catch_up":         new(snapshotstore.Progress),
-		"attribute digest":           new(consistency.Status),
-		"attribute elections":        new(peers.Election),
-		"attribute held_back":        new(quarantine.QuarantinedWork),
-		"attribute history":          new(shipper.Status),
-		"attribute last_end":         new(quarantine.InflightCrash),
+		"attribute adopting":         new(protocol.MigrationProgress),
+		"attribute capacity":         new(protocol.NodeCapacity),
+		"attribute catch_up":         new(protocol.CatchUpProgress),
+		"attribute digest":           new(protocol.DigestStatus),
+		"attribute elections":        new(protocol.Election),
+		"attribute held_back":        new(protocol.QuarantinedWork),
+		"attribute history":          new(protocol.HistoryStatus),
+		"attribute last_end":         new(protocol.InflightCrash),
 		"backup manifest":            new(backup.Backup),
 		"meta.json in a bucket":      new(bucket.Meta),
 	} {
@@ -130,7 +125,7 @@ func declaredInSource(t *testing.T) map[string][]string {
 	slices.Sort(names)
 	return map[string][]string{
 		"attribute names":                 slices.Compact(names),
-		"type of attribute island":        jsonNames(packages["../../monitor/island"], "nodeStatus"),
+		"type of attribute island":        jsonNames(packages["../../cluster/protocol"], "IslandStatus"),
 		"type of init.json":               jsonNames(packages["../../cmd/deucalion/provision"], "record"),
 		"type of stored migration":        jsonNames(packages["../../history/migrate"], "state"),
 		"type of stored migration source": jsonNames(packages["../../history/migrate"], "record"),
@@ -174,12 +169,8 @@ func declaresAttribute(call *ast.CallExpr) bool {
 	if !ok {
 		return false
 	}
-	generic, ok := index.X.(*ast.SelectorExpr)
-	if !ok {
-		return false
-	}
-	pkg, ok := generic.X.(*ast.Ident)
-	return ok && pkg.Name == "attribute" && (generic.Sel.Name == "NewKey" || generic.Sel.Name == "NewField")
+	generic, ok := index.X.(*ast.Ident)
+	return ok && (generic.Name == "newAttribute" || generic.Name == "newStatusField")
 }
 
 // jsonNames returns the names in the JSON tags of a struct type.

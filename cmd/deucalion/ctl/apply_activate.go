@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -84,7 +84,7 @@ func (a Activation) needsRestart(node string, status api.ClusterStatus) bool {
 		return true
 	}
 	for _, n := range status.Nodes {
-		files, reported := config.NodeFilesField.Get(n).LastKnown()
+		files, reported := protocol.NodeFilesField.Get(n).LastKnown()
 		if reported && n.ID == provision.NodeID(node) {
 			return files.RestartPending
 		}

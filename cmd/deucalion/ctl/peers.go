@@ -18,20 +18,13 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/migrate"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-)
-
-var (
-	migrationAttr = attribute.NewKey[migrate.Progress]("adopting")
-	catchUpField  = attribute.NewField[snapshotstore.Progress]("catch_up")
 )
 
 func peersCommand(stdout, stderr io.Writer) cli.Job {
@@ -137,20 +130,20 @@ func peerNotes(n peers.Status) string {
 	add("corruption: ", n.Damaged)
 	add("", n.Err)
 	var reasons []string
-	for _, c := range health.DegradedField.Get(n).Or(nil) {
+	for _, c := range protocol.DegradedField.Get(n).Or(nil) {
 		reasons = append(reasons, string(c.Reason))
 	}
 	add("degraded: ", strings.Join(reasons, ", "))
-	if migration, ok := migrationAttr.Get(n).LastKnown(); ok {
+	if migration, ok := protocol.MigrationAttr.Get(n).LastKnown(); ok {
 		notes = append(notes, fmt.Sprintf("migrating Prometheus data, %d of %d blocks", migration.Done, migration.Blocks))
 	}
-	if progress, ok := catchUpField.Get(n).LastKnown(); ok {
+	if progress, ok := protocol.CatchUpField.Get(n).LastKnown(); ok {
 		notes = append(notes, catchUpNote(progress))
 	}
 	return strings.ReplaceAll(strings.Join(notes, "; "), "\n", " ")
 }
 
-func catchUpNote(p snapshotstore.Progress) string {
+func catchUpNote(p protocol.CatchUpProgress) string {
 	note := "fetching a snapshot"
 	if p.Source != "" {
 		note += " from node " + p.Source

@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/history/client"
 )
@@ -88,7 +89,7 @@ func notListed(status *api.ClusterStatus, responder string) error {
 // to another cluster. The configuration can agree in both cases.
 func misconfiguredNode(status *api.ClusterStatus) error {
 	for _, n := range status.Nodes {
-		for _, c := range health.DegradedField.Get(n).Or(nil) {
+		for _, c := range protocol.DegradedField.Get(n).Or(nil) {
 			if c.Reason == health.OtherCluster || c.Reason == health.MissingFeature {
 				return errors.New(c.Warning(n.ID))
 			}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
@@ -128,7 +129,7 @@ func (c *mockCluster) members() (all []member) {
 			m.Role = "leader"
 		}
 		m.Version, m.Disk = n.running(), n.disk
-		state := &maintenance.RestartState{Run: n.run(), Announced: n.stopping(), Stopping: n.stopping()}
+		state := &protocol.RestartState{Run: n.run(), Announced: n.stopping(), Stopping: n.stopping()}
 		if !n.ready() {
 			state.NotReady, m.Lag = "catching up", 10_000
 		} else if n.age() < readyAfter+n.warmUp {

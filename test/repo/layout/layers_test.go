@@ -49,9 +49,10 @@ var tiers = []tier{
 	{3, []string{
 		// The building blocks of cluster.Node.
 		"cluster/attribute cluster/flow cluster/raftlog cluster/tally cluster/transport",
-		"cluster/config cluster/health cluster/kubernetes",
+		"cluster/config cluster/health cluster/kubernetes cluster/rollout",
+		"cluster/protocol",
 		"cluster/peers",
-		"cluster/disk cluster/gossip cluster/rejoin cluster/rollout",
+		"cluster/disk cluster/gossip cluster/rejoin",
 		"cluster/snapshotstore",
 		// The components of cluster.Node.
 		"cluster/raftnode",

@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package protocol
+
+import (
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/rollout"
+)
+
+// The cluster-wide settings, on which the nodes vote in cluster/settings.
+var (
+	// SettingsAttr holds the settings in a node's own flags and files.
+	SettingsAttr = newAttribute[Settings]("settings")
+
+	// ExternalLabelsAttr holds the external labels in a node's own files.
+	ExternalLabelsAttr = newAttribute[labels.Labels]("external_labels")
+
+	// DirectoryAttr distinguishes a wiped node from the earlier node with its ID.
+	DirectoryAttr = newAttribute[string]("directory_id")
+
+	// DefaultWindowAttr is a node's default out-of-order window. It is an attribute because 0.9.0
+	// takes a peer without it for an older release, and would adopt that peer's window of 0.
+	DefaultWindowAttr = newAttribute[time.Duration]("default_out_of_order_window_ns")
+
+	// SettingsDifferencesField lists the settings in which a node differs from the cluster.
+	SettingsDifferencesField = newStatusField[[]SettingDifference]("settings_differences")
+
+	// LocalFlagsField holds, by name, the flags that should be equal on all nodes although each node
+	// uses its own value.
+	LocalFlagsField = newStatusField[map[string]string]("local_flags")
+)
+
+// The rollout of jobs and rules, on which the nodes agree by the rules of cluster/rollout.
+var (
+	// ConfigAttr identifies a node's rollout.Report.
+	ConfigAttr = newAttribute[rollout.Summary]("configuration")
+
+	// ConfigInEffectField identifies the agreed configuration that the node has applied.
+	ConfigInEffectField = newStatusField[string]("configuration_in_effect")
+
+	// MachineLocalField lists the items of the configuration that each node applies for itself, so
+	// that the status of a rollout does not wait for the nodes to agree on them.
+	MachineLocalField = newStatusField[map[rollout.Section][]string]("machine_local")
+)
+
+// The files that a node has loaded.
+var (
+	// ConfigHashField is the hash of a node's configuration.
+	ConfigHashField = newStatusField[string]("config_hash")
+
+	// ReloadFailedField keeps a rollout from looking complete when every node has rejected the new
+	// files.
+	ReloadFailedField = newStatusField[bool]("reload_failed")
+
+	// ReloadErrorField is the error of a node's latest reload.
+	ReloadErrorField = newStatusField[string]("reload_error")
+
+	// NodeFilesField is reported by a node that has config.ArgsFile.
+	NodeFilesField = newStatusField[config.NodeFilesStatus]("files")
+
+	// RolesHashField is reported by a node that has a roles file.
+	RolesHashField = newStatusField[string]("roles_hash")
+)
+
+// The pushed configuration.
+var (
+	// PushedConfigField is reported by the nodes that run with --config.source=cluster.
+	PushedConfigField = newStatusField[config.NodeStatus]("pushed_config")
+)
+
+// The receivers and protections of a node.
+var (
+	// RequirementsAttr is a node's input to the decisions of cluster/requirement.
+	RequirementsAttr = newAttribute[Requirements]("requirements")
+
+	// ReceiversField lists the protocols that a node accepts.
+	ReceiversField = newStatusField[[]string]("receivers")
+)
+
+// Settings holds the cluster-wide settings as configured by one node's flags and configuration file.
+// A retention of 0 means no limit.
+type Settings struct {
+	RetentionTime       time.Duration `json:"retention_time_ns"`
+	RetentionSize       int64         `json:"retention_size_bytes"`
+	RetentionPercentage float64       `json:"retention_percentage,omitzero"`
+	RetentionPolicy     string        `json:"retention_policy,omitempty"`
+	Bucket              bool          `json:"bucket"`
+	BucketRetention     time.Duration `json:"bucket_retention_ns"`
+	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
+	MaxExemplars        int64         `json:"max_exemplars"`
+	ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+	// DefaultRule and BucketDefaultRule are the time of the policy's default rule, if a long rule
+	// has extended RetentionTime or BucketRetention. They keep nodes with different flags apart.
+	DefaultRule       time.Duration `json:"default_rule_ns,omitzero"`
+	BucketDefaultRule time.Duration `json:"bucket_default_rule_ns,omitzero"`
+	// UndoWindow is the argument of expiry.UndoWindowOf.
+	UndoWindow time.Duration `json:"undo_window_ns,omitzero"`
+	// ExemplarCapacity is the number of exemplars that fit in the node's memory. 0 means no limit.
+	ExemplarCapacity int64 `json:"exemplar_capacity,omitzero"`
+}
+
+// SettingDifference is a setting whose value on a node is not the one in effect. The values are
+// formatted for operators.
+type SettingDifference struct {
+	Setting  string `json:"setting"`
+	Value    string `json:"value"`
+	InEffect string `json:"in_effect"`
+	// InheritedFrom lists the voters that have the value in effect, if the node has no vote on it.
+	InheritedFrom []string `json:"inherited_from,omitempty"`
+}
+
+// Requirements is what a node publishes. Its lists hold the IDs of features.
+type Requirements struct {
+	On       []string `json:"on,omitempty"`
+	Off      []string `json:"off,omitempty"`
+	Required []string `json:"required,omitempty"`
+	// Uninformed is set from a start without data until the node has caught up.
+	Uninformed bool `json:"uninformed,omitempty"`
+}
