@@ -37,10 +37,11 @@ RUNS     :=
 DURATION :=
 BASE     := main
 COUNT    := 20
+ALL      :=
 # A pattern keeps its dollar signs and quotes.
 option  = '$(subst ','\'',$(value $(1)))'
 RUNNER  = $(GO) run ./test/runner -run=$(call option,RUN) -seed=$(call option,SEED) -runs=$(call option,RUNS) \
-          -duration=$(call option,DURATION) -base=$(call option,BASE) -count=$(call option,COUNT)
+          -duration=$(call option,DURATION) -base=$(call option,BASE) -count=$(call option,COUNT) $(if $(filter-out 0,$(ALL)),-all)
 
 # The web UI needs a Node.js in the range "engines" of ui/package.json. Without the web UI, the
 # server has a placeholder page.

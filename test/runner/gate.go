@@ -9,7 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework"
 )
 
-// gate is what .ci/run runs for every commit. Its budget is 25 minutes on two cores.
+// gate is what .ci/run runs for every commit. docs/contributing/testing.md has its times.
 var gate = slices.Concat(lint, []group{quick, smoke})
 
 // The cheapest checks come first, and the first failure ends the run.
@@ -44,39 +44,64 @@ var quick = group{"test", "short unit tests, a failover and the admin calls", []
 	{name: "unit", packages: "... -" + dedupModel, except: models, short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone},
 }}
 
-var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
+// The inputs that several jobs have in common.
+const (
+	// startInputs decide how a node starts and stops, and which flags it has.
+	startInputs = "cmd/deucalion/ server/ "
+	// diskInputs decide what a node writes to its disk, and when.
+	diskInputs = "internal/durable/ internal/fileutil/ storage/ fsm/ cluster/raftlog/ cluster/snapshotstore/ cluster/maintenance/ "
+)
+
+// smoke runs the jobs without inputs for every change. They need only the minimal server.
+var smoke = group{"test-smoke", "a short case of each kind of suite; omits those whose inputs have not changed, unless ALL=1", []job{
 	{
 		name: "compose", packages: "test/deploy/compose", only: "TestContainerFaults", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 40,
+		inputs: startInputs + "deploy/compose/ deploy/docker/ deploy/prometheus/ deploy/release/",
 	},
 	{
 		name: "test-cluster", packages: "test/deploy/compose", only: "TestClusterForTests", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 60,
+		inputs: startInputs + "deploy/compose/ deploy/docker/ deploy/release/ docs/how-to/test-cluster.md",
 	},
-	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
-	{name: "balancers", packages: "test/deploy/balancers", only: "TestFaults|TestQuorumLoss|TestRetries|Test.*IsNoSuccess", short: true, programs: serverWith(), load: 40},
+	{
+		name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40,
+		inputs: "cluster/ api/consistency.go api/unready.go monitor/island/",
+	},
+	{
+		name: "balancers", packages: "test/deploy/balancers", only: "TestFaults|TestQuorumLoss|TestRetries|Test.*IsNoSuccess", short: true,
+		programs: serverWith(), load: 40,
+		inputs: startInputs + "api/web/ api/consistency.go api/unready.go cluster/ready.go " +
+			"deploy/caddy/ deploy/compose/ deploy/traefik/ docs/how-to/load-balancers.md",
+	},
 	{
 		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade", short: true,
 		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,
+		inputs: "storage/ fsm/ cluster/ monitor/ server/",
 	},
 	{
 		name: "sidebyside", packages: "test/conformance/sidebyside", only: ".*SideBySide", except: "TestRestartsSideBySide",
 		programs: serverWith(framework.Stock), load: 20,
+		inputs: startInputs + "api/ query/ monitor/",
 	},
-	{name: "power", packages: "test/robustness/power", only: "TestPower", short: true, programs: serverWith(), load: 60},
-	{name: "disks", packages: "test/robustness/disks", short: true, programs: serverWith(), parallel: 4, load: 60},
+	{name: "power", packages: "test/robustness/power", only: "TestPower", short: true, programs: serverWith(), load: 60, inputs: diskInputs + "cluster/"},
+	{
+		name: "disks", packages: "test/robustness/disks", short: true, programs: serverWith(), parallel: 4, load: 60,
+		inputs: diskInputs + "cluster/disk/ cluster/health/ monitor/island/ deploy/compose/haproxy.cfg",
+	},
 	{
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
 		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
 	},
-	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40},
-	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
+	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40, inputs: diskInputs + "history/ docs/how-to/delete-series.md"},
+	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60, inputs: diskInputs + "cluster/ history/ monitor/island/"},
 	{
 		name: "guides", packages: "test/deploy/guides", programs: serverWith(), load: 30,
 		except: "TestAlertsFire|TestPage.*|TestPrometheusOperator",
+		inputs: startInputs + "deploy/ docs/ README.md",
 	},
-	ui,
-	raceFeatures,
+	ui.withInputs("ui/ test/ui/ deploy/compose/haproxy.cfg api/openapi.yaml"),
+	raceFeatures.withInputs("cluster/ monitor/ history/ server/"),
 	{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
@@ -90,10 +115,16 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, load: core},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
-	chart,
-	goInstall,
+	{name: "differential", packages: "test/conformance/differential", inMemory: true, runs: "1", load: core},
+	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/helm.md docs/how-to/kubernetes.md docs/reference/helm-values.md"),
+	goInstall.withInputs("cmd/deucalion/ ui/embed"),
 	{
 		name: "race-unit", packages: "fsm storage storage/memtable", only: ".*Races.*|.*Concurrent.*",
-		build: raceBuild, inMemory: true, load: alone,
+		build: raceBuild, inMemory: true, load: alone, inputs: "fsm/ storage/ internal/",
 	},
 }}
+
+func (j job) withInputs(inputs string) job {
+	j.inputs = inputs
+	return j
+}

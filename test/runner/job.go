@@ -37,6 +37,11 @@ type job struct {
 	// summary, because a test that gets too little misses its deadlines.
 	load int
 
+	// inputs lists prefixes of paths. If it is set, the gate runs the job only after a change of such a
+	// file, of its packages or of sharedInputs. Nearly all code can affect a job with real nodes, so it
+	// names the code that the job tests better than those that always run.
+	inputs string
+
 	command []string
 	// mustPrint lists lines that the command's output must have.
 	mustPrint []string
@@ -124,7 +129,7 @@ func (j job) compileCommand(root string) []string {
 func (j job) testCommand(root string, useCache bool) (command []string, dir string) {
 	flags := []string{
 		"-test.run=" + j.pattern(),
-		"-test.skip=", // Overrides GOFLAGS.
+		"-test.skip=" + j.skipPattern(), // Even an empty one overrides GOFLAGS.
 		fmt.Sprint("-test.short=", j.short),
 		fmt.Sprint("-test.parallel=", cmp.Or(j.parallel, 2)),
 		fmt.Sprint("-test.timeout=", j.timeout),
@@ -143,10 +148,19 @@ func (j job) testCommand(root string, useCache bool) (command []string, dir stri
 	return slices.Concat(command, []string{j.binary(root), "-test.v=test2json"}, flags), j.packages
 }
 
-// pattern returns the flag -run.
+// skipPattern returns the flag -skip.
+func (j job) skipPattern() string {
+	if j.except == "" {
+		return ""
+	}
+	return "^(" + j.except + ")$"
+}
+
+// pattern returns the flag -run. It names no tests unless it must, because the flags are part of the
+// key of each package's cached result.
 func (j job) pattern() string {
 	pattern := "."
-	if j.only != "" || j.except != "" {
+	if j.only != "" {
 		var names []string
 		for _, t := range j.tests {
 			names = append(names, t.name)

@@ -31,6 +31,7 @@ import (
 type options struct {
 	run, seed, runs, duration, base string
 	count                           int
+	all                             bool
 }
 
 func main() {
@@ -41,6 +42,7 @@ func main() {
 	flag.StringVar(&o.duration, "duration", "", "how long tests keep up their load or faults")
 	flag.StringVar(&o.base, "base", "main", "stress: the branch or commit to compare with")
 	flag.IntVar(&o.count, "count", 20, "stress: the number of repetitions")
+	flag.BoolVar(&o.all, "all", false, "test, test-smoke: use no earlier results")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -88,11 +90,16 @@ func runTarget(ctx context.Context, target string, o options) error {
 		keepGoing: !inCI && target != "lint" || target == "test-all" || target == "explore",
 		// These two targets must pass without root and without "make deps".
 		allowSkips: !inCI && (target == "test" || target == "stress"),
-		useCache:   !inCI && target == "test",
+		useCache:   target == "test" && !o.all,
+		selective:  target == smoke.target && o.run == "" && !o.all,
 		resume:     target == "test-all",
 	}
 	if strings.HasPrefix(target, "test-") {
-		if r.progress, err = loadProgress(ctx); err != nil {
+		cache, err := os.UserCacheDir()
+		if err != nil {
+			return err
+		}
+		if r.results, err = loadResults(ctx, filepath.Join(cache, "deucalion", "passed")); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,8 @@ type runner struct {
 	allowSkips bool // Whether a skip that skips.go does not list is only reported.
 	useCache   bool // Whether unit tests may use the results that "go test" has cached.
 	resume     bool // Whether jobs that have passed with the same files are omitted.
-	progress   *progress
+	selective  bool // Whether jobs that have passed with the same job.inputs are omitted.
+	results    *results
 
 	root  string
 	built []string // The build steps that are done.
@@ -64,7 +65,7 @@ func (r *runner) run(ctx context.Context, plan []group) (err error) {
 	case r.resume:
 		// Nothing is left to resume, so the next run starts over.
 		for _, j := range jobsOf(plan) {
-			err = errors.Join(err, r.progress.record(j, false))
+			err = errors.Join(err, r.results.record(j, false))
 		}
 	}
 	return err
@@ -73,9 +74,12 @@ func (r *runner) run(ctx context.Context, plan []group) (err error) {
 func (r *runner) runGroup(ctx context.Context, g group) error {
 	var jobs []job
 	for _, j := range g.jobs {
-		if r.resume && r.progress.passed(j) {
+		switch {
+		case r.resume && r.results.passed(j):
 			r.printf("ok    %-22s passed earlier with the same files\n", j.name)
-		} else {
+		case r.selective && j.inputs != "" && r.results.passed(j):
+			r.printf("omit  %-22s has passed, and there is no change since in its tests or in: %s\n", j.name, j.inputs)
+		default:
 			jobs = append(jobs, j)
 		}
 	}
@@ -157,8 +161,8 @@ func (r *runner) runAndReport(ctx context.Context, g group, j job) {
 	o := newOutcome(func(text string) { r.printf("%s", text) })
 	cpu, err := r.runJob(ctx, j, o, log)
 	skips, verdict := o.verdict(j, err, r.allowSkips)
-	if r.progress != nil {
-		verdict = errors.Join(verdict, r.progress.record(j, verdict == nil))
+	if r.results != nil {
+		verdict = errors.Join(verdict, r.results.record(j, verdict == nil))
 	}
 
 	line := fmt.Sprintf("%-22s %4.0f s, %4.0f s of CPU", j.name, time.Since(start).Seconds(), cpu.Seconds())

@@ -126,9 +126,9 @@ func TestResume(t *testing.T) {
 	run := func(wantJobs string, passes bool) {
 		t.Helper()
 		edit(t, map[string]string{"bin/ran": ""})
-		p, err := loadProgress(t.Context())
+		p, err := loadResults(t.Context(), "bin/passed")
 		require.NoError(t, err)
-		_, err = runJobs(t, &runner{resume: true, keepGoing: true, progress: p}, "", nil,
+		_, err = runJobs(t, &runner{resume: true, keepGoing: true, results: p}, "", nil,
 			shell("a", "printf a >>bin/ran; test -e bin/repaired"), shell("b", "printf b >>bin/ran"))
 		require.Equal(t, passes, err == nil)
 		ran, err := os.ReadFile("bin/ran")
@@ -142,6 +142,47 @@ func TestResume(t *testing.T) {
 	edit(t, map[string]string{"bin/repaired": ""})
 	run("a", true)
 	run("ab", true)
+}
+
+func TestJobsRunAfterTheirInputsChange(t *testing.T) {
+	newRepository(t, map[string]string{"ui/page": "1", "api/route": "1"})
+	commitAll(t)
+	conditional := shell("ui", "printf u >>bin/ran; test ! -e bin/broken")
+	conditional.inputs = "ui/"
+	run := func(selective bool) (ran, out string) {
+		edit(t, map[string]string{"bin/ran": ""})
+		recorded, err := loadResults(t.Context(), "bin/passed")
+		require.NoError(t, err)
+		r := &runner{selective: selective, results: recorded}
+		out, _ = runJobs(t, r, "", nil, shell("always", "printf a >>bin/ran"), conditional)
+		text, err := os.ReadFile("bin/ran")
+		require.NoError(t, err)
+		return string(text), out
+	}
+	for _, step := range []struct {
+		about, edit, remove string
+		all                 bool
+		want                string
+	}{
+		{about: "no earlier result", want: "au"},
+		{about: "no change", want: "a"},
+		{about: "another file", edit: "api/route", want: "a"},
+		{about: "an input", edit: "ui/page", want: "au"},
+		{about: "a new input", edit: "ui/new", want: "au"},
+		{about: "a deleted input", remove: "ui/page", want: "au"},
+		{about: "a shared input", edit: "go.sum", want: "au"},
+		{about: "all jobs", edit: "bin/broken", all: true, want: "au"},
+		{about: "after a failure", remove: "bin/broken", want: "au"},
+		{about: "after a success", want: "a"},
+	} {
+		if step.edit != "" {
+			edit(t, map[string]string{step.edit: step.about})
+		}
+		require.NoError(t, os.RemoveAll(step.remove))
+		ran, out := run(!step.all)
+		require.Equal(t, step.want, ran, step.about)
+		require.Equal(t, step.want == "a", strings.Contains(out, "omit  ui"), step.about)
+	}
 }
 
 func TestStressRepeatsChangedTests(t *testing.T) {

@@ -77,6 +77,38 @@ func TestEveryPatternMatches(t *testing.T) {
 	}
 }
 
+// A moved file must not silently stop being an input.
+func TestEveryInputExists(t *testing.T) {
+	t.Chdir("../..")
+	for _, j := range smoke.jobs {
+		for prefix := range strings.FieldsSeq(j.inputs + " " + sharedInputs) {
+			files, err := filepath.Glob(prefix + "*")
+			require.NoError(t, err)
+			assert.NotEmpty(t, files, "job %s has the input %s", j.name, prefix)
+		}
+	}
+}
+
+// The gate must detect an injected bug with the change that injects it. Of the detectors in
+// test/robustness/mutation, only TestPartitions is in a job with inputs.
+func TestInjectedBugsAreInputsOfTheirDetector(t *testing.T) {
+	source, err := os.ReadFile("../robustness/mutation/bugs_test.go")
+	require.NoError(t, err)
+	partitions := smoke.jobs[slices.IndexFunc(smoke.jobs, func(j job) bool { return j.only == "TestPartitions" })]
+	checked := 0
+	for _, bug := range strings.Split(string(source), "\n\t\tname: ")[1:] {
+		patches, detectors, _ := strings.Cut(bug, "detectors:")
+		if !strings.Contains(detectors, "partitions,") {
+			continue
+		}
+		for _, match := range regexp.MustCompile(`"([\w/]+\.go)"`).FindAllStringSubmatch(patches, -1) {
+			assert.True(t, partitions.hasInput(match[1]), match[1])
+			checked++
+		}
+	}
+	require.Positive(t, checked)
+}
+
 func TestOrphansAreFound(t *testing.T) {
 	tests := newRepository(t, map[string]string{
 		"a/a_test.go":      source("func TestCovered(*testing.T) {}\nfunc TestOnlyShort(*testing.T) {}"),
