@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/internal/textfile"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 )
 
 // FileChecker checks the files of a node without using the network or writing a file.
@@ -29,12 +30,12 @@ type FileChecker struct {
 	// SyntaxOnly leaves out the files that the Prometheus configuration refers to.
 	SyntaxOnly bool
 
-	warn func(path, message string) // See ConfigChecker.Warn.
+	warn func(path, message string) // See configcheck.Checker.Warn.
 }
 
 // CheckRules checks the text of a rule file with the features of cfg.
 func (c FileChecker) CheckRules(cfg Config, path string, text []byte) {
-	checker := ConfigChecker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
+	checker := configcheck.Checker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
 	c.Report("rules", path, textfile.ExplainYAML(text, checker.Rules(path, text, model.UTF8Validation)))
 }
 
@@ -83,7 +84,7 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	warnIgnored(file, l.logger)
 	valid := true
 	var used []string
-	checker := ConfigChecker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
+	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
 	// A node checks a push with all files, and so does a check of the files in its own directory.
 	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, config.NodeDir+"/")
 	checker.Report = func(kind, path string, err error) {
@@ -102,8 +103,8 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	if c.SyntaxOnly || !valid {
 		return
 	}
-	reportOwn(checkTracing(file))
-	reportOwn(RemoteStorage(file))
+	reportOwn(configcheck.Tracing(file))
+	reportOwn(configcheck.RemoteStorage(file))
 	l.policy, l.logger = policyLoader{}, slog.New(slog.DiscardHandler)
 	loaded, err := l.load()
 	if err != nil {

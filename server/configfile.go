@@ -31,6 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/internal/textfile"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -209,7 +210,7 @@ func (l configLoader) loadFile(path string, c *configuration) error {
 	file, err := l.defaults.Load(string(text), l.logger)
 	if err != nil {
 		err = fmt.Errorf("parsing YAML file %s: %w", path, err)
-		return textfile.ExplainYAML(text, ExplainDiscovery(err))
+		return textfile.ExplainYAML(text, configcheck.ExplainDiscovery(err))
 	}
 	file.SetDirectory(filepath.Dir(path))
 	var written struct {
@@ -241,7 +242,7 @@ func explainJobFiles(patterns []string, err error) error {
 			}
 		}
 	}
-	return textfile.ExplainYAML(text, ExplainDiscovery(err))
+	return textfile.ExplainYAML(text, configcheck.ExplainDiscovery(err))
 }
 
 // checksum returns the checksum of the configuration file and the files that it refers to, followed

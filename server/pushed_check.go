@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 )
 
 // Check implements PushLocal.
@@ -65,7 +66,7 @@ func (r *reloader) checkStaged(dir string) (v PushVerdict) {
 	}
 	warn := func(path, message string) {
 		switch {
-		case message != NoMatch:
+		case message != configcheck.NoMatch:
 		case strings.HasPrefix(path, dir):
 			return // The command has already warned, with the line.
 		default:

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/query/usage"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -95,7 +96,7 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *queryl
 	}
 	q.engine = query.New(o, options)
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
-	check := func(c *config.Config) error { return checkLogFile(c.GlobalConfig.QueryLogFile) }
+	check := func(c *config.Config) error { return configcheck.LogFile(c.GlobalConfig.QueryLogFile) }
 	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {
 		g := c.GlobalConfig
 		if err := setQueryLog(q.engine, g.QueryLogFile); err != nil {

@@ -10,9 +10,9 @@ import (
 
 	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/util/logging"
 
 	"github.com/deucaliondb/deucalion/internal/libmetrics"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 )
 
 // scrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
@@ -43,7 +43,7 @@ func checkJobs(c, previous *configuration, options []common.HTTPClientOption) er
 	}
 	var errs []error
 	for _, job := range c.jobs {
-		err := checkLogFile(job.ScrapeFailureLogFile)
+		err := configcheck.LogFile(job.ScrapeFailureLogFile)
 		if err == nil && previous != nil && !reflect.DeepEqual(before[job.JobName], job) {
 			_, err = common.NewClientFromConfig(job.HTTPClientConfig, clientName, options...)
 		}
@@ -52,18 +52,6 @@ func checkJobs(c, previous *configuration, options []common.HTTPClientOption) er
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// checkLogFile returns an error if a query log or a scrape failure log cannot be opened.
-func checkLogFile(path string) error {
-	if path == "" {
-		return nil
-	}
-	l, err := logging.NewJSONFileLogger(path)
-	if err != nil {
-		return err
-	}
-	return l.Close()
 }
 
 // runtimeSubscriber returns the subscriber that passes the runtime section to apply.

@@ -6,11 +6,11 @@ package server
 import (
 	"errors"
 
-	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/tracing"
 
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/server/configcheck"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
@@ -19,7 +19,7 @@ import (
 func startTracing(env Env, r *reloader, applied func()) {
 	logger := env.ComponentLogger("tracing")
 	m := tracing.NewManager(logger)
-	r.add(subscriber{name: "tracing", partial: true, prepare: checked(checkTracing, func(c *config.Config) error {
+	r.add(subscriber{name: "tracing", partial: true, prepare: checked(configcheck.Tracing, func(c *config.Config) error {
 		defer applied()
 		err := m.ApplyConfig(c)
 		if err == nil {
@@ -32,12 +32,4 @@ func startTracing(env Env, r *reloader, applied func()) {
 	})})
 	go m.Run()                     // Run returns after Stop.
 	env.Shutdown.DeferFunc(m.Stop) // Stop has its own timeout of 5 seconds.
-}
-
-// checkTracing returns an error if the files in the tracing section cannot be loaded.
-func checkTracing(c *config.Config) (err error) {
-	if t := c.TracingConfig; t.Endpoint != "" && !t.Insecure {
-		_, err = common.NewTLSConfig(&t.TLSConfig)
-	}
-	return err
 }

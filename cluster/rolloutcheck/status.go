@@ -4,7 +4,7 @@
 // Package rolloutcheck compares the configuration of each node with the one in effect.
 //
 // It only reports. The rollout itself is in cluster/rollout, and the validation of files in
-// server/configcheck.go.
+// server/configcheck.
 package rolloutcheck
 
 import (

@@ -39,8 +39,8 @@ var exceptions = map[exception]string{
 	{"cluster/raftnode", fieldAccess}: "a workaround for hashicorp/raft that sets an exported field of a future",
 	{"history/bucket", fieldAccess}:   "reads the YAML tags of the providers' configuration types, and no values",
 
-	{"cluster/config", fieldAccess}: "reads the exported fields of the configuration, to collect the files that it names",
-	{"server", fieldAccess}:         "reads the exported fields of the configuration, to find the files that it names",
+	{"cluster/config", fieldAccess}:     "reads the exported fields of the configuration, to collect the files that it names",
+	{"server/configcheck", fieldAccess}: "reads the exported fields of the configuration, to find the files that it names",
 }
 
 // Product code outside this package does not patch libraries or run at import time. Tests, the

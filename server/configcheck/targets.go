@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configcheck
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ type targetOwner struct {
 	relabel func(target, groupLabels model.LabelSet) error
 }
 
-func (c ConfigChecker) scrapeTargets(jobs []*config.ScrapeConfig) error {
+func (c Checker) scrapeTargets(jobs []*config.ScrapeConfig) error {
 	var errs []error
 	builder := labels.NewBuilder(labels.EmptyLabels())
 	for _, job := range jobs {
@@ -41,7 +41,7 @@ func (c ConfigChecker) scrapeTargets(jobs []*config.ScrapeConfig) error {
 	return errors.Join(errs...)
 }
 
-func (c ConfigChecker) alertmanagers(entries config.AlertmanagerConfigs) error {
+func (c Checker) alertmanagers(entries config.AlertmanagerConfigs) error {
 	var errs []error
 	for i, entry := range entries {
 		owner := targetOwner{fmt.Sprintf("entry %d of alertmanagers", i+1), func(target, groupLabels model.LabelSet) error {
@@ -54,7 +54,7 @@ func (c ConfigChecker) alertmanagers(entries config.AlertmanagerConfigs) error {
 }
 
 // targets reports on the target files of owner, and returns the errors of its static targets.
-func (c ConfigChecker) targets(owner targetOwner, discoveries discovery.Configs) (err error) {
+func (c Checker) targets(owner targetOwner, discoveries discovery.Configs) (err error) {
 	var patterns []string
 	for _, d := range discoveries {
 		switch d := d.(type) {

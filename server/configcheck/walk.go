@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configcheck
 
 import (
 	"errors"
@@ -23,7 +23,7 @@ import (
 
 // walk reports on the files that are named within v, the value of the setting key, and returns the
 // errors of HTTP clients. It uses reflection because each service discovery has its own settings.
-func (c ConfigChecker) walk(v reflect.Value, key string) (err error) {
+func (c Checker) walk(v reflect.Value, key string) (err error) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		return c.walk(v.Elem(), key)
@@ -49,9 +49,9 @@ func (c ConfigChecker) walk(v reflect.Value, key string) (err error) {
 	return err
 }
 
-func (c ConfigChecker) walkStruct(v reflect.Value, key string) (err error) {
+func (c Checker) walkStruct(v reflect.Value, key string) (err error) {
 	if v.Type() == reflect.TypeFor[file.SDConfig]() {
-		return nil // Its "files" are patterns, which ConfigChecker.targets expands.
+		return nil // Its "files" are patterns, which Checker.targets expands.
 	}
 	readable, inner := true, c
 	inner.Report = func(kind, path string, err error) {

@@ -1,12 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
-
-// The code in configcheck*.go checks the files that a Prometheus configuration refers to, one at a
+// Package configcheck checks the files that a Prometheus configuration refers to, one at a
 // time. It uses no network and writes no file.
 //
 // rolloutcheck.Status compares the configurations of running nodes.
+package configcheck
 
 import (
 	"errors"
@@ -16,8 +15,10 @@ import (
 	"reflect"
 	"strings"
 
+	common "github.com/prometheus/common/config"
 	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/logging"
 	"go.yaml.in/yaml/v2"
 	"golang.org/x/sys/unix"
 
@@ -26,8 +27,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 )
 
-// ConfigChecker passes the result for each file to Report.
-type ConfigChecker struct {
+// Checker passes the result for each file to Report.
+type Checker struct {
 	Parser parser.Parser
 	Logger *slog.Logger
 	Report func(kind, path string, err error)
@@ -42,7 +43,7 @@ type ConfigChecker struct {
 }
 
 // skips reports whether path is left out because of OffNode.
-func (c ConfigChecker) skips(path string) bool {
+func (c Checker) skips(path string) bool {
 	return c.OffNode && config.IsForMonitoring(path) && unix.Access(path, unix.R_OK) != nil
 }
 
@@ -50,7 +51,7 @@ func (c ConfigChecker) skips(path string) bool {
 const NoMatch = "No file matches the pattern"
 
 // warn reports a likely mistake with path. In the log, path is the value of key.
-func (c ConfigChecker) warn(message, kind, key, path string) {
+func (c Checker) warn(message, kind, key, path string) {
 	if c.Warn != nil {
 		c.Warn(path, message)
 		return
@@ -62,7 +63,7 @@ var escapeGlob = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // Check reports on the files that cfg refers to, and returns the errors in cfg's own HTTP clients and
 // static targets.
-func (c ConfigChecker) Check(cfg *promconfig.Config) error {
+func (c Checker) Check(cfg *promconfig.Config) error {
 	targetsErr := errors.Join(c.scrapeTargets(cfg.ScrapeConfigs), c.alertmanagers(cfg.AlertingConfig.AlertmanagerConfigs))
 	if c.SyntaxOnly {
 		return targetsErr
@@ -85,7 +86,7 @@ func (c ConfigChecker) Check(cfg *promconfig.Config) error {
 
 // eachFile checks the files that match patterns. A pattern without a match is a warning, unless
 // required is set and the pattern has no wildcard.
-func (c ConfigChecker) eachFile(kind string, patterns []string, required bool, check func(path string, text []byte) error) {
+func (c Checker) eachFile(kind string, patterns []string, required bool, check func(path string, text []byte) error) {
 	for _, pattern := range patterns {
 		paths, err := filepath.Glob(pattern)
 		switch {
@@ -124,4 +125,24 @@ func RemoteStorage(cfg *promconfig.Config) error {
 		offline.RemoteWriteConfigs = append(offline.RemoteWriteConfigs, &rw)
 	}
 	return errors.Join(remote.CheckWriteConfig(&offline), remote.CheckReadConfig(cfg))
+}
+
+// Tracing returns an error if the files in the tracing section cannot be loaded.
+func Tracing(c *promconfig.Config) (err error) {
+	if t := c.TracingConfig; t.Endpoint != "" && !t.Insecure {
+		_, err = common.NewTLSConfig(&t.TLSConfig)
+	}
+	return err
+}
+
+// LogFile returns an error if a query log or a scrape failure log cannot be opened.
+func LogFile(path string) error {
+	if path == "" {
+		return nil
+	}
+	l, err := logging.NewJSONFileLogger(path)
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }

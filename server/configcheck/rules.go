@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configcheck
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 )
 
 // Rules returns the errors in the text of a rule file.
-func (c ConfigChecker) Rules(path string, text []byte, scheme model.ValidationScheme) error {
+func (c Checker) Rules(path string, text []byte, scheme model.ValidationScheme) error {
 	groups, errs := rulefmt.Parse(text, false, scheme, c.Parser, c.Logger.With("file", path))
 	if len(errs) > 0 {
 		return errors.Join(errs...)
@@ -31,7 +31,7 @@ func (c ConfigChecker) Rules(path string, text []byte, scheme model.ValidationSc
 
 // lintDuplicates finds the rules with the name and labels of an earlier rule in the same file. They
 // are valid, because their expressions may return different series.
-func (c ConfigChecker) lintDuplicates(path string, groups []rulefmt.RuleGroup) {
+func (c Checker) lintDuplicates(path string, groups []rulefmt.RuleGroup) {
 	firstPlace := map[string]string{}
 	for _, group := range groups {
 		for i, rule := range group.Rules {
