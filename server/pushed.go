@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/server/configpush"
 )
 
 const (
@@ -33,7 +34,7 @@ const (
 )
 
 // pushedConfig keeps this node on the cluster's current pushed configuration. On a node that reads its
-// own files, it only checks the bundles of a push. It implements PushLocal.
+// own files, it only checks the bundles of a push. It implements configpush.Local.
 type pushedConfig struct {
 	dir      config.Dir
 	reloader *reloader
@@ -43,7 +44,7 @@ type pushedConfig struct {
 	// These are set by join.
 	cluster *cluster.Node
 	state   *fsm.FSM
-	service *PushService
+	service *configpush.Service
 
 	started chan struct{}          // Closed once all components have subscribed to the reloader.
 	failure atomic.Pointer[string] // Why the current version does not run, or nil.
@@ -64,7 +65,7 @@ func newPushedConfig(dataDir string, r *reloader, loadErr error, logger *slog.Lo
 // join must be called before c starts.
 func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	p.cluster, p.state = c, state
-	p.service = NewPushService(c, state, p, p.logger)
+	p.service = configpush.NewService(c, state, p, p.logger)
 	c.Settings.SetAbstention(func() bool { return p.reloader.config().absent })
 	protocol.PushedConfigField.PublishOptional(c.Reporter, func() (config.NodeStatus, bool) {
 		status := config.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
@@ -172,13 +173,13 @@ func (p *pushedConfig) awaitStart(ctx context.Context) error {
 	return nil
 }
 
-// UsesFiles implements PushLocal.
+// UsesFiles implements configpush.Local.
 func (p *pushedConfig) UsesFiles() bool { return p.reloader.loader.pushed == "" }
 
-// Settle implements PushLocal.
+// Settle implements configpush.Local.
 func (p *pushedConfig) Settle() error { return p.reloader.publishSettings() }
 
-// Load implements PushLocal.
+// Load implements configpush.Local.
 func (p *pushedConfig) Load(ctx context.Context) error { return p.load(ctx, false) }
 
 // load loads the current version. With keepOverride, it spares an override of that version, which is

@@ -16,14 +16,15 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/configcheck"
+	"github.com/deucaliondb/deucalion/server/configpush"
 )
 
-// Check implements PushLocal.
-func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v PushVerdict) {
+// Check implements configpush.Local.
+func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v configpush.Verdict) {
 	select {
 	case <-p.started:
 	case <-ctx.Done():
-		return PushVerdict{Unchecked: "the node is still starting"}
+		return configpush.Verdict{Unchecked: "the node is still starting"}
 	}
 	p.checking.Lock()
 	defer p.checking.Unlock()
@@ -42,7 +43,7 @@ func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v PushVerdic
 
 // checkStaged checks the bundle in dir as "deucalion check config" does, and then runs a reload up to
 // the point at which it would change something.
-func (r *reloader) checkStaged(dir string) (v PushVerdict) {
+func (r *reloader) checkStaged(dir string) (v configpush.Verdict) {
 	loader := r.loader
 	loader.file = FileConfig{Path: filepath.Join(dir, config.MainFile)}
 	loader.pushed, loader.logger = config.Dir(filepath.Dir(dir)), slog.New(slog.DiscardHandler)

@@ -10,7 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
-// Newest implements PushLocal.
+// Newest implements configpush.Local.
 func (p *pushedConfig) Newest() config.Version {
 	history, _ := config.ReadHistory(p.state) // An unreadable history must not block an override.
 	unpacked := p.dir.Version()
@@ -21,7 +21,7 @@ func (p *pushedConfig) Newest() config.Version {
 	return history.Current().Version
 }
 
-// Override implements PushLocal.
+// Override implements configpush.Local.
 func (p *pushedConfig) Override(ctx context.Context, version uint64, files config.Bundle) error {
 	if err := p.awaitStart(ctx); err != nil {
 		return err

@@ -11,7 +11,6 @@
 // To see how the components fit together, read start.go. The larger groups of files are:
 //
 //	node*.go              the components that the simulation shares with Server
-//	configpush*.go        a push of the configuration to all nodes
 //	pushed*.go            this node's part in a push
 package server
 

@@ -7,7 +7,7 @@ package config
 //
 // The command line reads a bundle from the operator's directory (Read). The cluster keeps the latest
 // versions in the key-value store (Plan), and each node unpacks the current one into its data
-// directory (Dir). server/configpush*.go connects these steps.
+// directory (Dir). Package server/configpush connects these steps.
 
 import (
 	"archive/tar"

@@ -79,7 +79,7 @@ var tiers = []tier{
 	}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{
-		"server/balancer server/configcheck server/shutdown server/startup",
+		"server/balancer server/configpush server/configcheck server/shutdown server/startup",
 		"server",
 	}},
 	{8, []string{

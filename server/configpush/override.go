@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configpush
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 // CheckOverride implements config.Service.
-func (s *PushService) CheckOverride(ctx context.Context, files config.Bundle) (o config.Override, _ error) {
+func (s *Service) CheckOverride(ctx context.Context, files config.Bundle) (o config.Override, _ error) {
 	if s.local.UsesFiles() {
 		return o, fmt.Errorf("%w: node %s reads its own files, because it runs without --config.source=cluster; edit those, and reload it",
 			config.ErrInvalid, s.cluster.ID())
@@ -39,7 +39,7 @@ func (s *PushService) CheckOverride(ctx context.Context, files config.Bundle) (o
 }
 
 // canPush reports whether this node reaches a leader that has a quorum. It waits out an election.
-func (s *PushService) canPush(ctx context.Context) bool {
+func (s *Service) canPush(ctx context.Context) bool {
 	// A canceled request must not look like a lost quorum.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
 	defer cancel()
@@ -48,7 +48,7 @@ func (s *PushService) canPush(ctx context.Context) bool {
 }
 
 // Override implements config.Service.
-func (s *PushService) Override(ctx context.Context, files config.Bundle, user string) (config.Override, error) {
+func (s *Service) Override(ctx context.Context, files config.Bundle, user string) (config.Override, error) {
 	o, err := s.CheckOverride(ctx, files)
 	if err != nil {
 		return o, err

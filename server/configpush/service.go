@@ -1,13 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
-
-// The code in configpush*.go carries out a push of the configuration, through any node: the live
-// nodes check the bundle, the leader commits it, and the live nodes load it.
+// Package configpush carries out a push of the configuration, through any node: the live nodes
+// check the bundle, the leader commits it, and the live nodes load it.
 //
 // Without a quorum, a node can take files for itself alone (Override). They never enter the log, so
 // only another push can make them the cluster's version.
+package configpush
 
 import (
 	"context"
@@ -35,8 +34,8 @@ const (
 	callLoad   = "config-load"
 )
 
-// PushVerdict is the result of one node's check.
-type PushVerdict struct {
+// Verdict is the result of one node's check.
+type Verdict struct {
 	// Rejection says what is wrong with the bundle.
 	Rejection string `json:"rejection,omitempty"`
 	// Unchecked says why the node could not check the bundle.
@@ -44,10 +43,10 @@ type PushVerdict struct {
 	Warnings  []string `json:"warnings,omitempty"`
 }
 
-// PushLocal is this node's part in a push.
-type PushLocal interface {
+// Local is this node's part in a push.
+type Local interface {
 	// Check reports whether this node could load b.
-	Check(ctx context.Context, b config.Bundle) PushVerdict
+	Check(ctx context.Context, b config.Bundle) Verdict
 	// UsesFiles reports whether this node ignores pushes.
 	UsesFiles() bool
 	// Load loads the current version in this node's state, unless the node runs it.
@@ -60,27 +59,27 @@ type PushLocal interface {
 	Settle() error
 }
 
-// PushService implements config.Service. Safe for concurrent use.
-type PushService struct {
+// Service implements config.Service. Safe for concurrent use.
+type Service struct {
 	cluster *cluster.Node
 	state   *fsm.FSM
-	local   PushLocal
+	local   Local
 	logger  *slog.Logger
 
 	committing chan struct{} // Has an element while this node, as the leader, commits a version.
 }
 
-// NewPushService registers the handlers for the other nodes, so it must be called before c starts.
-func NewPushService(c *cluster.Node, state *fsm.FSM, local PushLocal, logger *slog.Logger) *PushService {
-	s := &PushService{cluster: c, state: state, local: local, logger: logger, committing: make(chan struct{}, 1)}
-	transport.HandleJSON(c.RPC, callCheck, func(ctx context.Context, b config.Bundle) (PushVerdict, error) { return local.Check(ctx, b), nil })
+// NewService registers the handlers for the other nodes, so it must be called before c starts.
+func NewService(c *cluster.Node, state *fsm.FSM, local Local, logger *slog.Logger) *Service {
+	s := &Service{cluster: c, state: state, local: local, logger: logger, committing: make(chan struct{}, 1)}
+	transport.HandleJSON(c.RPC, callCheck, func(ctx context.Context, b config.Bundle) (Verdict, error) { return local.Check(ctx, b), nil })
 	transport.HandleJSON(c.RPC, callCommit, s.handleCommit)
 	transport.HandleJSON(c.RPC, callLoad, s.handleLoad)
 	return s
 }
 
 // History implements config.Service.
-func (s *PushService) History(ctx context.Context) (config.History, error) {
+func (s *Service) History(ctx context.Context) (config.History, error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	index, err := s.cluster.Requests.ReadIndex(ctx)
@@ -94,7 +93,7 @@ func (s *PushService) History(ctx context.Context) (config.History, error) {
 }
 
 // Compare implements config.Service.
-func (s *PushService) Compare(ctx context.Context, files config.Bundle) (c config.Comparison, _ error) {
+func (s *Service) Compare(ctx context.Context, files config.Bundle) (c config.Comparison, _ error) {
 	if err := files.Validate(); err != nil {
 		return c, fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
@@ -113,7 +112,7 @@ func (s *PushService) Compare(ctx context.Context, files config.Bundle) (c confi
 }
 
 // Push implements config.Service.
-func (s *PushService) Push(ctx context.Context, r config.Request, user string) (result config.Result, _ error) {
+func (s *Service) Push(ctx context.Context, r config.Request, user string) (result config.Result, _ error) {
 	if err := r.Validate(); err != nil {
 		return result, fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
@@ -147,10 +146,10 @@ func (s *PushService) Push(ctx context.Context, r config.Request, user string) (
 
 // check combines the verdicts of the live nodes. A node that cannot check must not block a push, which
 // may be the remedy for its full disk, but at least one node must have checked.
-func (s *PushService) check(ctx context.Context, files config.Bundle) PushVerdict {
+func (s *Service) check(ctx context.Context, files config.Bundle) Verdict {
 	var rejections, warnings, unchecked findings
 	checkedBy := 0
-	for _, a := range askAll[PushVerdict](ctx, s.cluster, callCheck, files) {
+	for _, a := range askAll[Verdict](ctx, s.cluster, callCheck, files) {
 		switch {
 		case errors.Is(a.err, transport.ErrDead):
 		case a.err != nil:
@@ -164,9 +163,9 @@ func (s *PushService) check(ctx context.Context, files config.Bundle) PushVerdic
 		}
 	}
 	if checkedBy == 0 {
-		return PushVerdict{Unchecked: "no node has checked the files: " + strings.Join(unchecked.describe(0), "; ")}
+		return Verdict{Unchecked: "no node has checked the files: " + strings.Join(unchecked.describe(0), "; ")}
 	}
-	return PushVerdict{
+	return Verdict{
 		Rejection: strings.Join(rejections.describe(checkedBy), "\n"),
 		Warnings:  slices.Concat(warnings.describe(checkedBy), unchecked.describe(0)),
 	}

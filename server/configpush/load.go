@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configpush
 
 import (
 	"context"
@@ -19,7 +19,7 @@ type loadRequest struct {
 
 // loadEverywhere waits until the live nodes run the version that is stored at index. A node keeps its
 // previous jobs, rules and settings until a majority has the new ones, hence the second round.
-func (s *PushService) loadEverywhere(ctx context.Context, index uint64) []config.NodeResult {
+func (s *Service) loadEverywhere(ctx context.Context, index uint64) []config.NodeResult {
 	results := s.loadRound(ctx, loadRequest{Index: index})
 	if (config.Result{Nodes: results}).Err() != nil {
 		return results
@@ -27,7 +27,7 @@ func (s *PushService) loadEverywhere(ctx context.Context, index uint64) []config
 	return s.loadRound(ctx, loadRequest{Index: index, Settle: true})
 }
 
-func (s *PushService) loadRound(ctx context.Context, r loadRequest) (results []config.NodeResult) {
+func (s *Service) loadRound(ctx context.Context, r loadRequest) (results []config.NodeResult) {
 	for _, a := range askAll[config.NodeResult](ctx, s.cluster, callLoad, r) {
 		result := a.value
 		switch {
@@ -42,7 +42,7 @@ func (s *PushService) loadRound(ctx context.Context, r loadRequest) (results []c
 	return results
 }
 
-func (s *PushService) handleLoad(ctx context.Context, r loadRequest) (config.NodeResult, error) {
+func (s *Service) handleLoad(ctx context.Context, r loadRequest) (config.NodeResult, error) {
 	if s.local.UsesFiles() {
 		return config.NodeResult{State: config.UsesFiles}, nil
 	}
@@ -65,7 +65,7 @@ func (s *PushService) handleLoad(ctx context.Context, r loadRequest) (config.Nod
 	return config.NodeResult{State: config.Failed, Error: err.Error()}, nil
 }
 
-func (s *PushService) awaitIndex(ctx context.Context, index uint64) error {
+func (s *Service) awaitIndex(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	err := s.state.Wait(ctx, index)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package configpush
 
 import (
 	"context"
@@ -30,7 +30,7 @@ type commitResponse struct {
 }
 
 // commit asks the leader to store a version. Repeating the request is safe because of its ID.
-func (s *PushService) commit(ctx context.Context, r commitRequest) (commitResponse, error) {
+func (s *Service) commit(ctx context.Context, r commitRequest) (commitResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*quorumTimeout)
 	defer cancel()
 	for {
@@ -55,7 +55,7 @@ func (s *PushService) commit(ctx context.Context, r commitRequest) (commitRespon
 
 // handleCommit compares the request with the history and stores the new version. The key-value store
 // has no conditional write, so the leader handles one request at a time, fenced by its term.
-func (s *PushService) handleCommit(ctx context.Context, r commitRequest) (response commitResponse, _ error) {
+func (s *Service) handleCommit(ctx context.Context, r commitRequest) (response commitResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	select {
