@@ -4,6 +4,7 @@
 package server
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -29,7 +31,7 @@ import (
 type Config struct {
 	// DataDir is the directory for everything that the node stores.
 	DataDir  string
-	File     FileConfig
+	File     reload.FileConfig
 	Features Features
 
 	Web      WebConfig
@@ -61,20 +63,23 @@ type Config struct {
 	Restart maintenance.RestartProcess
 }
 
-// FileConfig says how the Prometheus configuration file is loaded.
-type FileConfig struct {
-	// Path is the file. If neither Path nor Optional is set, the server reads prometheus.yml in the
-	// working directory, if that file exists.
-	Path string
-	// Optional makes the server use Prometheus's built-in defaults if the file does not exist.
-	Optional bool
-	// Pushed makes the server ignore Path and Optional, and run the configuration that was pushed to
-	// the cluster.
-	Pushed bool
-	// AutoReload reloads the file when it, or a file that it refers to, has changed. The files are
-	// checked every AutoReloadInterval, but at most once per second.
-	AutoReload         bool
-	AutoReloadInterval time.Duration
+// ReloadOptions returns the files that c names, and the settings that affect how they are read.
+func (c *Config) ReloadOptions() reload.Options {
+	return reload.Options{
+		File:               c.File,
+		DataDir:            c.DataDir,
+		WebConfigFile:      c.Web.ConfigFile,
+		RolesFile:          c.Web.RolesFile,
+		PolicyFile:         c.Storage.RetentionPolicyFile,
+		BucketFile:         c.LongTerm.ConfigFile,
+		Retention:          c.Storage.retention(),
+		BucketRetention:    c.LongTerm.Retention,
+		ExtraScrapeMetrics: c.Features.has("extra-scrape-metrics"),
+		PreferProtobuf:     c.Features.has("created-timestamp-zero-ingestion") || c.Features.has("st-storage"),
+		StartTimestamps:    c.Features.has("st-storage"),
+		Parser:             c.Features.parser(),
+		Logger:             cmp.Or(c.Logger, slog.Default()),
+	}
 }
 
 // WebConfig configures the HTTP server.

@@ -49,7 +49,7 @@ func TestConfigWithEverything(t *testing.T) {
 	c, err := loadFrom(dir, Config{})
 	require.NoError(t, err)
 
-	jobs, err := c.file.GetScrapeConfigs()
+	jobs, err := c.File.GetScrapeConfigs()
 	require.NoError(t, err)
 	kinds := map[string]bool{}
 	for _, job := range jobs {
@@ -63,15 +63,15 @@ func TestConfigWithEverything(t *testing.T) {
 		}
 	}
 	require.Greater(t, len(kinds), 25)
-	require.Len(t, c.file.RemoteWriteConfigs, 2)
-	require.Len(t, c.file.RemoteReadConfigs, 2)
-	require.Len(t, c.file.AlertingConfig.AlertmanagerConfigs, 1)
-	require.Equal(t, "localhost:4317", c.file.TracingConfig.Endpoint)
-	require.Len(t, c.file.OTLPConfig.PromoteResourceAttributes, 3)
-	require.Equal(t, 42, c.file.Runtime.GoGC)
-	require.Equal(t, 30*time.Minute, c.settings().OutOfOrderWindow)
-	require.Equal(t, 24*time.Hour, c.retention(dir).time)
-	require.NotEqual(t, "none", c.hash)
+	require.Len(t, c.File.RemoteWriteConfigs, 2)
+	require.Len(t, c.File.RemoteReadConfigs, 2)
+	require.Len(t, c.File.AlertingConfig.AlertmanagerConfigs, 1)
+	require.Equal(t, "localhost:4317", c.File.TracingConfig.Endpoint)
+	require.Len(t, c.File.OTLPConfig.PromoteResourceAttributes, 3)
+	require.Equal(t, 42, c.File.Runtime.GoGC)
+	require.Equal(t, 30*time.Minute, c.Settings().OutOfOrderWindow)
+	require.Equal(t, 24*time.Hour, c.Retention(dir).Time)
+	require.NotEqual(t, "none", c.Hash)
 }
 
 func TestMisspelledDiscoveryDoesNotBlameTheBuild(t *testing.T) {

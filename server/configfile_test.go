@@ -20,11 +20,12 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/redact"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
 // load loads text as the configuration file of a server that is configured with cfg.
-func load(t *testing.T, text string, cfg Config) (*configuration, error) {
+func load(t *testing.T, text string, cfg Config) (*reload.Config, error) {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(text), 0o600))
@@ -32,14 +33,14 @@ func load(t *testing.T, text string, cfg Config) (*configuration, error) {
 }
 
 // loadFrom is like load for the file prometheus.yml in dir.
-func loadFrom(dir string, cfg Config) (*configuration, error) {
+func loadFrom(dir string, cfg Config) (*reload.Config, error) {
 	cfg.File.Path = filepath.Join(dir, "prometheus.yml")
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s, err := New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return s.reloader.config(), nil
+	return s.reloader.Config(), nil
 }
 
 func TestConfigSettings(t *testing.T) {
@@ -55,14 +56,14 @@ func TestConfigSettings(t *testing.T) {
 	} {
 		c, err := load(t, text, Config{})
 		require.NoError(t, err, text)
-		require.Equal(t, want, c.settings(), text)
+		require.Equal(t, want, c.Settings(), text)
 	}
 	c, err := load(t, "runtime: {log_level: info}", Config{})
 	require.NoError(t, err)
-	require.Equal(t, "info", c.logLevel, "the level in the file is recorded")
+	require.Equal(t, "info", c.LogLevel, "the level in the file is recorded")
 	c, err = load(t, "runtime: {gogc: 90}", Config{})
 	require.NoError(t, err)
-	require.Empty(t, c.logLevel)
+	require.Empty(t, c.LogLevel)
 }
 
 // Only an explicit zero turns the window off, also in the text of /api/v1/status/config.
@@ -84,18 +85,18 @@ func TestDefaultWindow(t *testing.T) {
 	} {
 		c, err := load(t, text, Config{})
 		require.NoError(t, err, text)
-		require.Equal(t, want, c.settings().OutOfOrderWindow, text)
+		require.Equal(t, want, c.Settings().OutOfOrderWindow, text)
 
-		shown := redact.Config(*c.file)
+		shown := redact.Config(*c.File)
 		require.Contains(t, shown, "out_of_order_time_window: "+model.Duration(want).String()+"\n", text)
 		c, err = load(t, shown, Config{})
 		require.NoError(t, err, shown)
-		require.Equal(t, want, c.settings().OutOfOrderWindow, shown)
+		require.Equal(t, want, c.Settings().OutOfOrderWindow, shown)
 	}
-	for name, file := range map[string]FileConfig{"no file": {Optional: true}, "nothing pushed": {Pushed: true}} {
+	for name, file := range map[string]reload.FileConfig{"no file": {Optional: true}, "nothing pushed": {Pushed: true}} {
 		c, err := loadFrom(t.TempDir(), Config{File: file, DataDir: t.TempDir()})
 		require.NoError(t, err, name)
-		require.Equal(t, time.Hour, c.settings().OutOfOrderWindow, name)
+		require.Equal(t, time.Hour, c.Settings().OutOfOrderWindow, name)
 	}
 }
 
@@ -117,40 +118,6 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// The hash depends on the content and the base names of the files, but not on their directory.
-func TestConfigHash(t *testing.T) {
-	write := func(files map[string]string) string {
-		dir := t.TempDir()
-		for name, content := range files {
-			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
-		}
-		h, err := hashFiles(filepath.Join(dir, "c.yml"), []string{filepath.Join(dir, "*.rules")}, labels.EmptyLabels())
-		require.NoError(t, err)
-		return h
-	}
-	base := write(map[string]string{"c.yml": "a", "x.rules": "b", "y.rules": "c"})
-	require.Len(t, base, 16)
-	require.Equal(t, base, write(map[string]string{"c.yml": "a", "x.rules": "b", "y.rules": "c"}), "in another directory")
-	for name, files := range map[string]map[string]string{
-		"file":    {"c.yml": "A", "x.rules": "b", "y.rules": "c"},
-		"rules":   {"c.yml": "a", "x.rules": "b", "y.rules": "C"},
-		"missing": {"c.yml": "a", "x.rules": "b"},
-		"renamed": {"c.yml": "a", "x.rules": "b", "z.rules": "c"},
-		"moved":   {"c.yml": "a", "x.rules": "bc", "y.rules": ""},
-	} {
-		require.NotEqual(t, base, write(files), name)
-	}
-
-	hash := func(pod string) string {
-		t.Setenv("POD", pod)
-		c, err := load(t, "global: {external_labels: {replica: '${POD}'}}", Config{})
-		require.NoError(t, err)
-		return c.hash
-	}
-	require.Equal(t, hash("a"), hash("a"))
-	require.NotEqual(t, hash("a"), hash("b"), "the hash covers expanded environment variables")
-}
-
 // Start timestamps cannot be combined with XOR chunks. Prometheus also rejects that, both at
 // startup and on reload.
 func TestStartTimestampsNeedXOR2(t *testing.T) {
@@ -164,20 +131,20 @@ func TestStartTimestampsNeedXOR2(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err)
-		require.Equal(t, want, floatEncoding(c.file, f))
-		require.Equal(t, want == chunkenc.EncXOR2 && text != "", floatEncoding(c.file, Features{}) == chunkenc.EncXOR2, "without the feature, only the file selects the encoding")
+		require.Equal(t, want, floatEncoding(c.File, f))
+		require.Equal(t, want == chunkenc.EncXOR2 && text != "", floatEncoding(c.File, Features{}) == chunkenc.EncXOR2, "without the feature, only the file selects the encoding")
 	}
 }
 
 // An optional file is used if it exists. Otherwise the built-in defaults apply.
 func TestOptionalConfigFile(t *testing.T) {
-	cfg := Config{File: FileConfig{Optional: true}}
+	cfg := Config{File: reload.FileConfig{Optional: true}}
 	c, err := loadFrom(t.TempDir(), cfg)
 	require.NoError(t, err)
-	require.Equal(t, time.Minute, time.Duration(c.file.GlobalConfig.EvaluationInterval))
+	require.Equal(t, time.Minute, time.Duration(c.File.GlobalConfig.EvaluationInterval))
 	c, err = load(t, "global: {evaluation_interval: 7s}", cfg)
 	require.NoError(t, err)
-	require.Equal(t, 7*time.Second, time.Duration(c.file.GlobalConfig.EvaluationInterval))
+	require.Equal(t, 7*time.Second, time.Duration(c.File.GlobalConfig.EvaluationInterval))
 }
 
 func TestConfigWarnsAboutIgnoredSettings(t *testing.T) {
@@ -210,7 +177,7 @@ func TestConfigFileHints(t *testing.T) {
 		var log strings.Builder
 		path := filepath.Join(t.TempDir(), "c.yml")
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		_, err := New(Config{File: FileConfig{Path: path, AutoReload: true}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		_, err := New(Config{File: reload.FileConfig{Path: path, AutoReload: true}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		return log.String(), err
 	}
 	for written, warns := range map[string]bool{"120m": true, "2h": false} {

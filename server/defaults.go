@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -33,7 +34,7 @@ import (
 func DefaultConfig() Config {
 	return Config{
 		DataDir: "data/",
-		File:    FileConfig{AutoReloadInterval: 30 * time.Second},
+		File:    reload.FileConfig{AutoReloadInterval: 30 * time.Second},
 		Web:     defaultWebConfig(),
 		Storage: StorageConfig{
 			Options:    storage.Options{ScrubInterval: 24 * time.Hour},

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/monitor/rules"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // effective returns the configuration with which a server would start.
@@ -31,13 +32,13 @@ func TestMinimalConfig(t *testing.T) {
 	require.NoError(t, err)
 	want := DefaultConfig()
 	require.Equal(t, want.DataDir, got.DataDir)
-	require.Equal(t, FileConfig{Path: "prometheus.yml", Optional: true}, got.File)
+	require.Equal(t, reload.FileConfig{Path: "prometheus.yml", Optional: true}, got.File)
 	require.Equal(t, want.Query.Engine, got.Query.Engine)
 	require.Equal(t, rules.Options{QueueCapacity: want.Rules.QueueCapacity, MaxBatchSize: want.Rules.MaxBatchSize}, got.Rules)
 }
 
 func TestMeaningfulZerosAreKept(t *testing.T) {
-	cfg := Config{File: FileConfig{Optional: true}, Rules: rules.Options{ResendDelay: time.Second}}
+	cfg := Config{File: reload.FileConfig{Optional: true}, Rules: rules.Options{ResendDelay: time.Second}}
 	got, err := effective(t, cfg)
 	require.NoError(t, err)
 	require.Equal(t, cfg.File, got.File)

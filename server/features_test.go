@@ -23,7 +23,7 @@ func TestFeatures(t *testing.T) {
 
 	c, err := load(t, "", Config{Features: f})
 	require.NoError(t, err)
-	require.NotEmpty(t, c.sum, "auto-reload-config enables the checksum for automatic reloads")
+	require.NotEmpty(t, c.Sum, "auto-reload-config enables the checksum for automatic reloads")
 
 	_, err = Features{}.parser().ParseExpr(`sort_by_label(a, "b")`)
 	require.Error(t, err)

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // monitoring holds the components that scrape targets, evaluate rules and send samples to
@@ -56,7 +57,7 @@ func (m *monitoring) startScraper(o scrape.Options) (err error) {
 	if m.scraper, err = StartScraper(m.env, m.repl, m.quarantine, o); err != nil {
 		return err
 	}
-	m.reloader.add(scrapeSubscriber(m.scraper.ApplyConfig, o.Scrape.HTTPClientOptions))
+	m.reloader.Add(reload.ScrapeSubscriber(m.scraper.ApplyConfig, o.Scrape.HTTPClientOptions))
 	return nil
 }
 
@@ -70,8 +71,8 @@ func (m *monitoring) startRuler(o rules.Options, q *queryPath, migration *migrat
 		return err
 	}
 	m.repl.Cluster.Leadership.WhileLeading(m.warnLocalAddresses)
-	m.reloader.add(subscriber{name: "rules", monitors: true, prepare: func(c, _ *configuration) (applyFunc, error) {
-		return m.ruler.PrepareConfig(c.file, externalURL)
+	m.reloader.Add(reload.Subscriber{Name: "rules", Monitors: true, Prepare: func(c, _ *reload.Config) (reload.ApplyFunc, error) {
+		return m.ruler.PrepareConfig(c.File, externalURL)
 	}})
 	return nil
 }
@@ -83,7 +84,7 @@ func (m *monitoring) warnLocalAddresses(context.Context, uint64) {
 	if _, many := m.repl.Cluster.Roster.Machines(); !many {
 		return
 	}
-	for _, r := range scrape.LocalReceivers(m.reloader.config().file, m.repl.Cluster.Roster.SharedAddresses()) {
+	for _, r := range scrape.LocalReceivers(m.reloader.Config().File, m.repl.Cluster.Roster.SharedAddresses()) {
 		if r[0] == "alertmanagers" {
 			m.env.Logger.Info("Sending alerts to the Alertmanager on each node's machine; "+
 				"these Alertmanagers must form a cluster to deduplicate their notifications", "address", r[1])
@@ -101,8 +102,8 @@ func (m *monitoring) startRemoteWrite(o remote.ShipperOptions) error {
 	if err != nil {
 		return err
 	}
-	m.reloader.add(subscriber{name: "remote_storage", monitors: true, prepare: func(c, _ *configuration) (applyFunc, error) {
-		return sender.PrepareConfig(c.file)
+	m.reloader.Add(reload.Subscriber{Name: "remote_storage", Monitors: true, Prepare: func(c, _ *reload.Config) (reload.ApplyFunc, error) {
+		return sender.PrepareConfig(c.File)
 	}})
 	return nil
 }

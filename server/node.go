@@ -57,7 +57,4 @@ const (
 	DrainTimeout = 10 * time.Second
 	// clusterTimeout leaves time for the final snapshot.
 	clusterTimeout = 60 * time.Second
-	// ReloadTimeout bounds the wait for a configuration reload in progress. It can be short because
-	// every component that can block a reload has stopped by then.
-	ReloadTimeout = 5 * time.Second
 )

@@ -97,7 +97,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	}
 	r.Digests = consistency.New(consistency.Options{
 		Cluster: c, FSM: f, Logger: env.ComponentLogger("digest"), Registerer: reg,
-		Interval: cmp.Or(o.DigestInterval, -1), // Package digest disables the check with a negative interval.
+		Interval: cmp.Or(o.DigestInterval, -1), // Package consistency disables the check with a negative interval.
 	})
 	limits := func() (time.Duration, int64) {
 		own := o.Cluster.Retention()

@@ -11,7 +11,6 @@ import (
 const (
 	startingNotification     = "Deucalion is starting and catching up with the cluster."
 	shuttingDownNotification = "Deucalion is shutting down and gracefully stopping all operations."
-	labelsDifferNotification = "The external labels in this node's configuration file differ from those of the cluster. See the log for details."
 )
 
 // replaceableNotification returns a function that shows a message in place of the one that it was

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/query/usage"
 	"github.com/deucaliondb/deucalion/server/configcheck"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -59,7 +60,7 @@ func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *querylim
 // PromQL engine with the same settings as Prometheus.
 func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *querylimit.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
 	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
-	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remote.CheckReadConfig, reader.ApplyConfig)})
+	sh.reloader.Add(reload.Subscriber{Name: "remote_read", Prepare: reload.Checked(remote.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, querylimit.SeriesAPIFootprint), gaps: stored.Gaps, lookback: cfg.Engine.LookbackDelta}
 
 	o := cfg.Engine
@@ -72,7 +73,7 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *queryl
 	}
 	o.ActiveQueryTracker = tracker
 	o.NoStepSubqueryIntervalFn = func(int64) int64 {
-		return time.Duration(sh.reloader.config().file.GlobalConfig.EvaluationInterval).Milliseconds()
+		return time.Duration(sh.reloader.Config().File.GlobalConfig.EvaluationInterval).Milliseconds()
 	}
 	o.EnableAtModifier = true
 	o.EnableNegativeOffset = true
@@ -97,7 +98,7 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *queryl
 	q.engine = query.New(o, options)
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
 	check := func(c *config.Config) error { return configcheck.LogFile(c.GlobalConfig.QueryLogFile) }
-	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {
+	sh.reloader.Add(reload.Subscriber{Name: "query_engine", Prepare: reload.Checked(check, func(c *config.Config) error {
 		g := c.GlobalConfig
 		if err := setQueryLog(q.engine, g.QueryLogFile); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
@@ -43,28 +44,25 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	return ReplicationOptions{
 		Cluster: c,
 		BeforeStart: func(n *cluster.Node) error {
-			protocol.DefaultWindowAttr.Publish(n.Reporter, func() time.Duration { return defaultWindow })
-			n.Leadership.BeforeTerm(s.reloader.syncExternalLabels)
-			s.pushed.join(n, state)
+			protocol.DefaultWindowAttr.Publish(n.Reporter, func() time.Duration { return reload.DefaultWindow })
+			n.Leadership.BeforeTerm(s.reloader.SyncExternalLabels)
+			s.reloader.Pushed.Join(n, state)
 			if err := s.registerGuard(n, state); err != nil {
 				return err
 			}
 			s.openRestartGate(n)
 			protocol.LocalFlagsField.Publish(n.Reporter, func() map[string]string { return localFlags(cfg) })
-			protocol.ConfigHashField.Publish(n.Reporter, func() string { return s.reloader.config().hash })
+			protocol.ConfigHashField.Publish(n.Reporter, func() string { return s.reloader.Config().Hash })
 			protocol.ReloadFailedField.PublishOptional(n.Reporter, func() (bool, bool) {
-				ok, _ := s.reloader.lastReload()
+				ok, _ := s.reloader.LastReload()
 				return true, !ok
 			})
-			protocol.ReloadErrorField.PublishOptional(n.Reporter, func() (string, bool) {
-				status := s.reloader.status.Load()
-				return status.reason, !status.ok
-			})
+			protocol.ReloadErrorField.PublishOptional(n.Reporter, s.reloader.Failure)
 			return nil
 		},
 		DigestInterval:  cfg.Cluster.DigestInterval,
 		MaxSeries:       cfg.Storage.MaxSeries,
-		RetentionPolicy: func() expiry.Policy { return s.reloader.config().policy.policy },
+		RetentionPolicy: func() expiry.Policy { return s.reloader.Config().Policy.Policy },
 		ZeroSamples:     cfg.Features.has("created-timestamp-zero-ingestion"),
 		StartTimestamps: cfg.Features.has("st-storage"),
 		IslandAfter:     cfg.Cluster.IslandAfter,
@@ -75,22 +73,22 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 // localSettings returns the replicated settings according to this node's flags and configuration
 // file. They take effect once a majority of the voters has the same values.
 func (s *Server) localSettings() entry.Settings {
-	c := s.reloader.config()
-	settings := c.settings()
+	c := s.reloader.Config()
+	settings := c.Settings()
 	settings.ReplicaLabels = strings.Join(s.cfg.Storage.ReplicaLabels, "\n")
 	if settings.Bucket = s.cfg.LongTerm.ConfigFile != ""; settings.Bucket {
-		settings.BucketRetention = c.policy.policy.Extend(s.cfg.LongTerm.Retention)
+		settings.BucketRetention = c.Policy.Policy.Extend(s.cfg.LongTerm.Retention)
 	}
 	return settings
 }
 
 // localRetention returns the retention that this node is configured with.
 func (s *Server) localRetention() settings.Retention {
-	c := s.reloader.config()
-	limits := s.retentionLimits(c)
+	c := s.reloader.Config()
+	limits := s.localRetentionLimits(c)
 	return settings.Retention{
-		Time: limits.time, Size: limits.size, Policy: c.policy.vote, UndoWindow: s.cfg.Storage.UndoWindow,
-		DefaultRule: c.policy.policy.DefaultRetention(),
-		Percentage:  c.file.StorageConfig.TSDBConfig.Retention.Percentage,
+		Time: limits.Time, Size: limits.Size, Policy: c.Policy.Vote, UndoWindow: s.cfg.Storage.UndoWindow,
+		DefaultRule: c.Policy.Policy.DefaultRetention(),
+		Percentage:  c.File.StorageConfig.TSDBConfig.Retention.Percentage,
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // registerGuard compares the receivers and protections of this node with those of the cluster. It
@@ -45,6 +46,6 @@ func (c *WebConfig) offer() (o requirement.Offer) {
 func (w *webServer) followFile(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.Refresh()
-		timeutil.Sleep(ctx, timeutil.Until(filePollInterval))
+		timeutil.Sleep(ctx, timeutil.Until(reload.FilePollInterval))
 	}
 }

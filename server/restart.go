@@ -11,6 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // openRestartGate lets other nodes request a restart of c. It must be called before c starts,
@@ -24,12 +25,12 @@ func (s *Server) openRestartGate(c *cluster.Node) {
 // restartableNode implements maintenance.RestartNode.
 type restartableNode struct {
 	*cluster.Node
-	pushed *pushedConfig
+	pushed *reload.Pushed
 	guard  *requirement.Guard
 }
 
 func (s *Server) restartable(c *cluster.Node) restartableNode {
-	return restartableNode{c, s.pushed, s.guard}
+	return restartableNode{c, s.reloader.Pushed, s.guard}
 }
 
 func (n restartableNode) NotReady() string {
@@ -37,7 +38,7 @@ func (n restartableNode) NotReady() string {
 		return err.Error()
 	}
 	reason := notReadyReason(n.Node)
-	if missing, unready := n.pushed.missing(); unready && reason == "" {
+	if missing, unready := n.pushed.Missing(); unready && reason == "" {
 		return missing
 	}
 	return reason

@@ -4,78 +4,119 @@
 package server
 
 import (
-	"strings"
+	"cmp"
+	"context"
 	"time"
 
-	"github.com/alecthomas/units"
-	"github.com/prometheus/common/model"
-	promruntime "github.com/prometheus/prometheus/util/runtime"
-
+	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/retention"
+	"github.com/deucaliondb/deucalion/server/reload"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 )
-
-const (
-	defaultRetention = imports.DefaultRetention
-	maxRetention     = 100 * 365 * 24 * time.Hour
-)
-
-// retentionLimits determine when samples are deleted. 0 disables a limit.
-type retentionLimits struct {
-	time time.Duration
-	size int64 // total size of the blocks, in bytes
-}
-
-func (r retentionLimits) String() string {
-	var parts []string
-	if r.time != 0 {
-		parts = append(parts, model.Duration(r.time).String())
-	}
-	if r.size != 0 {
-		parts = append(parts, units.Base2Bytes(r.size).String())
-	}
-	return strings.Join(parts, " or ")
-}
 
 // retention returns the limits that apply if the configuration file sets none.
-func (c StorageConfig) retention() retentionLimits {
-	r := retentionLimits{time: c.RetentionTime, size: c.RetentionSize}
-	noLimitSet := r.time == 0 && r.size == 0
+func (c StorageConfig) retention() reload.Retention {
+	r := reload.Retention{Time: c.RetentionTime, Size: c.RetentionSize}
+	noLimitSet := r.Time == 0 && r.Size == 0
 	if noLimitSet {
-		r.time = defaultRetention
+		r.Time = imports.DefaultRetention
 	}
-	if r.time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
-		r.time = maxRetention
+	if r.Time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
+		r.Time = reload.MaxRetention
 	}
 	return r
 }
 
-// retention returns the limits in the configuration file, which default to those of the flags (see
-// configDefaults). A percentage refers to the file system that holds dir.
-func (c *configuration) retention(dir string) retentionLimits {
-	r := c.file.StorageConfig.TSDBConfig.Retention
-	out := retentionLimits{time: c.retentionTime(), size: int64(r.Size)}
-	if r.Percentage > 0 {
-		total := promruntime.FsSize(dir)
-		if total > 0 {
-			out.size = int64(float64(total) * r.Percentage / 100)
+func (s *Server) retentionChoice() imports.Choice {
+	c, flags := s.reloader.Config(), s.cfg.Storage
+	isSet := c.SetsRetention || flags.RetentionTime != 0
+	return imports.Choice{
+		Chosen:  isSet && c.RetentionTime() == imports.DefaultRetention,
+		Pending: c.Absent && !isSet && flags.RetentionSize == 0 && flags.RetentionPolicyFile == "",
+	}
+}
+
+// localRetentionLimits returns the node's local retention. A rule that keeps series for longer extends
+// the retention time, unless object storage keeps them.
+func (s *Server) localRetentionLimits(c *reload.Config) reload.Retention {
+	limits := c.Retention(s.cfg.DataDir)
+	if s.cfg.LongTerm.ConfigFile == "" {
+		limits.Time = c.Policy.Policy.Extend(limits.Time)
+	}
+	return limits
+}
+
+// retentionInEffect returns the cluster's retention times and size limit. This node's own values
+// stand in until the leader has replicated any.
+func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
+	times := repl.FSM.RetentionState().Times
+	age, size := repl.Cluster.Settings.RetentionLimits()
+	if !times.Known() {
+		times.Local = cmp.Or(age, expiry.Forever)
+		settings := s.localSettings()
+		if settings.Bucket {
+			times.Bucket = cmp.Or(settings.BucketRetention, expiry.Forever)
 		}
 	}
-	return out
+	return times, size
 }
 
-func (s *Server) retentionChoice() imports.Choice {
-	c, flags := s.reloader.config(), s.cfg.Storage
-	isSet := c.setsRetention || flags.RetentionTime != 0
-	return imports.Choice{
-		Chosen:  isSet && c.retentionTime() == defaultRetention,
-		Pending: c.absent && !isSet && flags.RetentionSize == 0 && flags.RetentionPolicyFile == "",
-	}
+// localLimits returns the limits that are in effect for local storage.
+func (s *Server) localLimits(repl *Replication) reload.Retention {
+	age, size := repl.Cluster.Settings.RetentionLimits()
+	return reload.Retention{Time: age, Size: size}
 }
 
-func (c *configuration) retentionTime() time.Duration {
-	age := time.Duration(c.file.StorageConfig.TSDBConfig.Retention.Time)
-	if age < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
-		return maxRetention
+// defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or
+// in object storage.
+func (s *Server) defaultRetention(repl *Replication) time.Duration {
+	p := repl.FSM.RetentionPolicy()
+	if p.HasDefault() {
+		return p.DefaultRetention()
 	}
-	return age
+	times, _ := s.retentionInEffect(repl)
+	return times.Longest()
+}
+
+// formatLimits returns the limits that apply in addition to a policy.
+func formatLimits(t expiry.Times, size int64) expiry.Limits {
+	l := expiry.Limits{SizeBytes: size}
+	if t.Bucket != 0 {
+		l.Nodes, l.Bucket = expiry.FormatRetention(t.Local), expiry.FormatRetention(t.Bucket)
+	}
+	return l
+}
+
+// previewPolicy returns the effect that the rules of a policy file would have now.
+func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules expiry.Policy) (*expiry.Preview, error) {
+	times, size := s.retentionInEffect(repl)
+	if times.Bucket != 0 {
+		if repl.FSM.RetentionPolicy().HasDefault() { // The policy that is being replaced has extended the time.
+			times.Bucket = s.cfg.LongTerm.Retention
+		}
+		times.Bucket = cmp.Or(rules.Extend(times.Bucket), expiry.Forever)
+	}
+	result, err := s.longTerm.Retention.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention(repl)}), times.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	result.Limits = formatLimits(times, size)
+	return result, nil
+}
+
+// retentionOptions returns the API's view of the retention policy.
+func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
+	votes, policy := repl.Cluster.Settings.CachedRetentionVotes, repl.FSM.RetentionPolicy
+	return api.RetentionOptions{
+		Own:      func() (string, time.Duration) { return s.reloader.Config().Policy.Vote, s.defaultRetention(repl) },
+		Paused:   func() bool { return retention.IsPaused(policy(), votes()) },
+		NoQuorum: func() bool { return !retention.HasQuorum(votes()) },
+		Preview: func(ctx context.Context, rules expiry.Policy) (*expiry.Preview, error) {
+			return s.previewPolicy(ctx, repl, rules)
+		},
+		Limits: func() expiry.Limits { return formatLimits(s.retentionInEffect(repl)) },
+		Choice: s.retentionChoice,
+		Hidden: s.longTerm.Retention.HiddenSamples,
+	}
 }

@@ -8,10 +8,8 @@
 // Run one Server per process, because the Prometheus libraries keep the tracer provider and some
 // metrics in global variables.
 //
-// To see how the components fit together, read start.go. The larger groups of files are:
-//
-//	node*.go              the components that the simulation shares with Server
-//	pushed*.go            this node's part in a push
+// This package only connects the components. To see how they fit together, read start.go. The
+// simulation shares the part in node*.go.
 package server
 
 import (
@@ -36,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
@@ -46,9 +45,7 @@ type Server struct {
 	parser        parser.Parser
 	features      features.Collector           // served at /api/v1/features
 	notifications *notifications.Notifications // served at /api/v1/notifications
-	reloader      *reloader
-	pushed        *pushedConfig
-	roles         *rolesFile
+	reloader      *reload.Reloader
 	files         *config.NodeFilesReporter // nil unless the node has an argument file
 
 	// The components, in the order in which start creates them.
@@ -90,30 +87,23 @@ func New(cfg Config) (*Server, error) {
 		serveErr:       make(chan error, 1),
 		fatal:          make(chan error, 1),
 	}
-	loader := newConfigLoader(&cfg)
-	initial, bundleErr, err := loader.loadInitial(cfg.DataDir)
-	if err != nil {
+	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)
+	var err error
+	if s.reloader, err = reload.New(cfg.ReloadOptions(), s.notifications, cfg.Registry); err != nil {
 		return nil, err
-	}
-	if s.roles, err = openRolesFile(cfg.Web, s.logger, cfg.Registry); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrRolesFile, err)
 	}
 	if cfg.Web.ConfigFile != "" { // "deucalion init" puts it beside the other files.
 		s.files = config.NewNodeFilesReporter(filepath.Dir(cfg.Web.ConfigFile))
 	}
 	cfg.Registry.MustRegister(s.files)
 	registerProcessMetrics(cfg.Registry)
-	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)
-	s.reloader = newReloader(loader, initial, s.notifications, s.logger, cfg.Registry)
-	s.reloader.reloadRoles = s.roles.reload
-	s.pushed = newPushedConfig(cfg.DataDir, s.reloader, bundleErr, s.logger, cfg.Registry)
 	return s, nil
 }
 
 // RuntimeConfig returns the runtime section of the current configuration file. Its LogLevel is
 // empty if the file does not set one. Safe for concurrent use.
 func (s *Server) RuntimeConfig() promconfig.RuntimeConfig {
-	return s.reloader.config().runtime()
+	return s.reloader.Config().Runtime()
 }
 
 // Start starts all components and returns once the API is being served. Until then, /-/healthy

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
@@ -56,15 +57,15 @@ func (s *Server) start() (err error) {
 	}
 	// A reload can block on any component below, and only returns when that component stops. So the
 	// shutdown waits for a reload after stopping those components, and before closing the state.
-	env.Shutdown.DeferTimeout(ReloadTimeout, s.reloader.wait)
+	env.Shutdown.DeferTimeout(reload.WaitTimeout, s.reloader.Wait)
 
 	// Replication.
 	defer progress.Begin(starting, "Opening the Raft log and joining the cluster", 0, progress.Percent).End()
 	if s.replication, err = StartReplication(env, state, s.replicationOptions(state.FSM)); err != nil {
 		return err
 	}
-	s.reloader.setCluster(s.replication.Cluster)
-	s.roles.start(env, s.replication.Cluster.Reporter)
+	s.reloader.SetCluster(s.replication.Cluster)
+	s.startRoles(env)
 	if s.files != nil {
 		protocol.NodeFilesField.Publish(s.replication.Cluster.Reporter, s.files.Status)
 	}
@@ -124,15 +125,15 @@ func (s *Server) start() (err error) {
 
 	// All components exist now, so apply the configuration file and start serving.
 	if cfg.ApplyRuntime != nil {
-		s.reloader.add(runtimeSubscriber(cfg.ApplyRuntime))
+		s.reloader.Add(reload.RuntimeSubscriber(cfg.ApplyRuntime))
 	}
-	if err := s.pushed.applyInitial(); err != nil {
+	if err := s.reloader.Pushed.ApplyInitial(); err != nil {
 		return err
 	}
 	KeepBallast(env)
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
-	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
-	env.Shutdown.DeferFunc(s.pushed.startFollowing())
+	env.Shutdown.DeferFunc(s.reloader.StartWatching(s.reloadRequests))
+	env.Shutdown.DeferFunc(s.reloader.Pushed.StartFollowing(replaceableNotification(s.notifications)))
 	front.Finish(s.balancers.ObserveRequests(handler))
 	s.logger.Info("Serving the HTTP API")
 	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
@@ -168,7 +169,7 @@ type shared struct {
 	features        Features
 	featureRegistry features.Collector
 	parser          parser.Parser
-	reloader        *reloader
+	reloader        *reload.Reloader
 }
 
 func (s *Server) shared() shared {

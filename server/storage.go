@@ -9,15 +9,17 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // openState opens the local state and subscribes it to configuration changes.
-func openState(env Env, cfg *Config, r *reloader) (*State, error) {
+func openState(env Env, cfg *Config, r *reload.Reloader) (*State, error) {
 	state, err := OpenState(env, cfg.Storage.Options, cfg.Features.has("st-storage"))
 	if err != nil {
 		return nil, err
 	}
-	r.subscribe("db_storage", func(c *config.Config) error {
+	r.Subscribe("db_storage", func(c *config.Config) error {
 		state.FSM.Storage().SetFloatEncoding(floatEncoding(c, cfg.Features))
 		return nil
 	})
@@ -40,15 +42,15 @@ func floatEncoding(c *config.Config, f Features) chunkenc.Encoding {
 }
 
 // openLongTerm opens the long-term storage that cfg describes, which may be none.
-func openLongTerm(env Env, cfg LongTermConfig, repl *Replication, r *reloader) (*LongTerm, error) {
+func openLongTerm(env Env, cfg LongTermConfig, repl *Replication, r *reload.Reloader) (*LongTerm, error) {
 	o := LongTermOptions{
 		CacheBytes: cfg.CacheBytes,
-		FileLabels: func() labels.Labels { return r.config().labels },
+		FileLabels: func() labels.Labels { return r.Config().Labels },
 
-		LabelsLater: r.config().absent,
+		LabelsLater: r.Config().Absent,
 	}
 	if cfg.ConfigFile != "" {
-		b, err := loadBucketFile(cfg.ConfigFile, r, env.ComponentLogger("history"))
+		b, err := reload.LoadBucketFile(cfg.ConfigFile, r, env.ComponentLogger("history"))
 		if err != nil {
 			return nil, err
 		}

@@ -11,15 +11,16 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/configcheck"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
 // configuration file. It calls applied after each configuration, which may have replaced the global
 // tracer provider.
-func startTracing(env Env, r *reloader, applied func()) {
+func startTracing(env Env, r *reload.Reloader, applied func()) {
 	logger := env.ComponentLogger("tracing")
 	m := tracing.NewManager(logger)
-	r.add(subscriber{name: "tracing", partial: true, prepare: checked(configcheck.Tracing, func(c *config.Config) error {
+	r.Add(reload.Subscriber{Name: "tracing", Partial: true, Prepare: reload.Checked(configcheck.Tracing, func(c *config.Config) error {
 		defer applied()
 		err := m.ApplyConfig(c)
 		if err == nil {

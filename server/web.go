@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/server/startup"
@@ -76,7 +77,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c := cfg.Web.API
 	c.FSM, c.Cluster = repl.FSM, api.ClusterOf(repl.Cluster, s.guard.Check)
 	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
-	c.PrometheusConfig = func() config.Config { return *s.reloader.config().file }
+	c.PrometheusConfig = func() config.Config { return *s.reloader.Config().File }
 	c.Features = s.features
 	c.Logger, c.Registerer = env.ComponentLogger("web"), env.Registerer
 	c.Gatherer = aliasGatherer{cfg.Registry}
@@ -108,8 +109,8 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Status.BuildInfo = apiBuildInfo()
 	c.Status.Retention = func() string { return s.localLimits(repl).String() }
 	c.Retention = s.retentionOptions(repl)
-	c.Status.LastReload = s.reloader.lastReload
-	c.Status.NoConfiguration = s.pushed.missing
+	c.Status.LastReload = s.reloader.LastReload
+	c.Status.NoConfiguration = s.reloader.Pushed.Missing
 	c.Status.ObserveCheck = s.balancers.ObserveCheck
 	c.Status.Notifications = s.notifications
 	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.Maintenance.DiskWarning
@@ -122,7 +123,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine
 	c.Admin.Stored, c.Admin.Erase = s.longTerm.Stored, repl.Cluster.Maintenance.Erase
-	c.Admin.PushedConfig = s.pushed.service
+	c.Admin.PushedConfig = s.reloader.Pushed.Service()
 	c.Admin.Backups = startBackupSchedule(env, repl, cfg.BackupInterval, cfg.BackupSelfContained)
 	c.Admin.ChangesFull = func() bool {
 		return (s.longTerm.HasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
@@ -134,15 +135,24 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.RuleGroups.Store.Logger = s.logger
 	c.RuleGroups.Files = s.monitoring.ruler.FileGroups
 	c.Access = s.accessOptions()
-	c.Lifecycle.Reload = s.reloader.reload
+	c.Lifecycle.Reload = s.reloader.Reload
 	c.Lifecycle.Quit = func() { close(s.quit) }
 	return api.New(c)
 }
 
+// startRoles publishes the hash of the roles, and follows changes of their file until shutdown.
+func (s *Server) startRoles(env Env) {
+	if s.cfg.Web.RolesFile != "" {
+		roles := s.reloader.Roles
+		protocol.RolesHashField.Publish(s.replication.Cluster.Reporter, func() string { return roles.Policy().Hash() })
+		env.Shutdown.Go(roles.Watch)
+	}
+}
+
 func (s *Server) accessOptions() api.AccessOptions {
 	o := s.cfg.Web.API.Access
-	if s.roles.path != "" {
-		o.Policy = s.roles.policy.Load
+	if s.cfg.Web.RolesFile != "" {
+		o.Policy = s.reloader.Roles.Policy
 	}
 	return o
 }

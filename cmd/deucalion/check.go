@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/server"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 func checkConfigCommand(stdout, stderr io.Writer) cli.Job {
@@ -40,7 +41,7 @@ func checkConfigCommand(stdout, stderr io.Writer) cli.Job {
 		if err := checkHelmRollback(stderr); err != nil {
 			return err
 		}
-		checker := server.FileChecker{Report: report.add, Lint: report.addLint, SyntaxOnly: *syntaxOnly}
+		checker := reload.FileChecker{Report: report.add, Lint: report.addLint, SyntaxOnly: *syntaxOnly}
 		if err := o.checkFiles(checker, *paths, logger); err != nil {
 			return err
 		}
@@ -61,13 +62,13 @@ func checkRulesCommand(stdout, stderr io.Writer) cli.Job {
 		if cfg.Features, err = server.ParseFeatures(*features, cfg.Logger); err != nil {
 			return err
 		}
-		checker := server.FileChecker{Report: report.add, Lint: report.addLint}
+		checker := reload.FileChecker{Report: report.add, Lint: report.addLint}
 		if len(*paths) == 0 {
 			text, err := readStdin(ctx)
 			if err != nil {
 				return err
 			}
-			checker.CheckRules(cfg, "standard input", text)
+			checker.CheckRules(cfg.ReloadOptions(), "standard input", text)
 		}
 		for _, path := range *paths {
 			text, err := os.ReadFile(path)
@@ -75,7 +76,7 @@ func checkRulesCommand(stdout, stderr io.Writer) cli.Job {
 				report.add("rules", path, err)
 				continue
 			}
-			checker.CheckRules(cfg, path, text)
+			checker.CheckRules(cfg.ReloadOptions(), path, text)
 		}
 		return report.finish(stdout, stderr)
 	}}
@@ -102,7 +103,7 @@ func warningLogger(stderr io.Writer) *slog.Logger {
 }
 
 // checkFiles checks the configuration files at paths, and the files that the flags name.
-func (o *options) checkFiles(checker server.FileChecker, paths []string, logger *slog.Logger) (err error) {
+func (o *options) checkFiles(checker reload.FileChecker, paths []string, logger *slog.Logger) (err error) {
 	cfg := o.server
 	cfg.Logger = logger
 	if cfg.Features, err = server.ParseFeatures(o.featureList, logger); err != nil {
@@ -121,7 +122,7 @@ func (o *options) checkFiles(checker server.FileChecker, paths []string, logger 
 			path = filepath.Join(path, "prometheus.yml")
 		}
 		cfg.File.Path = path
-		checker.Check(cfg)
+		checker.Check(cfg.ReloadOptions(), cfg.Query.Engine.LookbackDelta)
 	}
 	for kind, path := range map[string]string{"cluster key": o.access.keyFile, "cluster TLS": o.access.tlsConfig} {
 		if path != "" {

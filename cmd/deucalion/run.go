@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/server"
+	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // exitRestart is not a real exit code. It makes main re-execute the program in the same process.
@@ -80,7 +81,7 @@ func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		return cli.ExitUsage
 	}
 	srv, err := server.New(cfg)
-	if errors.Is(err, server.ErrRolesFile) {
+	if errors.Is(err, reload.ErrRolesFile) {
 		logger.Error("Error loading the roles", "err", err)
 		return cli.ExitUsage
 	}

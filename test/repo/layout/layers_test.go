@@ -80,6 +80,7 @@ var tiers = []tier{
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{
 		"server/balancer server/configpush server/configcheck server/shutdown server/startup",
+		"server/reload",
 		"server",
 	}},
 	{8, []string{

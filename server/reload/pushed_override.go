@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 )
 
 // Newest implements configpush.Local.
-func (p *pushedConfig) Newest() config.Version {
+func (p *Pushed) Newest() config.Version {
 	history, _ := config.ReadHistory(p.state) // An unreadable history must not block an override.
 	unpacked := p.dir.Version()
 	if unpacked > history.Current().Number {
@@ -22,7 +22,7 @@ func (p *pushedConfig) Newest() config.Version {
 }
 
 // Override implements configpush.Local.
-func (p *pushedConfig) Override(ctx context.Context, version uint64, files config.Bundle) error {
+func (p *Pushed) Override(ctx context.Context, version uint64, files config.Bundle) error {
 	if err := p.awaitStart(ctx); err != nil {
 		return err
 	}
@@ -39,4 +39,4 @@ func (p *pushedConfig) Override(ctx context.Context, version uint64, files confi
 }
 
 // runsOverride reports whether this node runs files that were pushed without a quorum.
-func (p *pushedConfig) runsOverride() bool { return !p.reloader.config().absent && p.dir.IsOverride() }
+func (p *Pushed) runsOverride() bool { return !p.reloader.Config().Absent && p.dir.IsOverride() }

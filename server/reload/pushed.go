@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -33,15 +33,15 @@ const (
 	loadRetryInterval = 30 * time.Second
 )
 
-// pushedConfig keeps this node on the cluster's current pushed configuration. On a node that reads its
+// Pushed keeps this node on the cluster's current pushed configuration. On a node that reads its
 // own files, it only checks the bundles of a push. It implements configpush.Local.
-type pushedConfig struct {
+type Pushed struct {
 	dir      config.Dir
-	reloader *reloader
+	reloader *Reloader
 	logger   *slog.Logger
 	loadErr  error // Why the unpacked bundle could not be loaded at startup, or nil.
 
-	// These are set by join.
+	// These are set by Join.
 	cluster *cluster.Node
 	state   *fsm.FSM
 	service *configpush.Service
@@ -54,28 +54,28 @@ type pushedConfig struct {
 	loading, checking sync.Mutex // They protect the current and the staged files in dir.
 }
 
-func newPushedConfig(dataDir string, r *reloader, loadErr error, logger *slog.Logger, reg prometheus.Registerer) *pushedConfig {
+func newPushedConfig(dataDir string, r *Reloader, loadErr error, logger *slog.Logger, reg prometheus.Registerer) *Pushed {
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_config_pushed_version",
 		Help: "Version of the pushed configuration that this node runs. 0 if it has none, or reads its own files.",
-	}, func() float64 { return float64(r.config().version) })
-	return &pushedConfig{dir: config.DirIn(dataDir), reloader: r, loadErr: loadErr, logger: logger, started: make(chan struct{})}
+	}, func() float64 { return float64(r.Config().Version) })
+	return &Pushed{dir: config.DirIn(dataDir), reloader: r, loadErr: loadErr, logger: logger, started: make(chan struct{})}
 }
 
-// join must be called before c starts.
-func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
+// Join must be called before c starts.
+func (p *Pushed) Join(c *cluster.Node, state *fsm.FSM) {
 	p.cluster, p.state = c, state
 	p.service = configpush.NewService(c, state, p, p.logger)
-	c.Settings.SetAbstention(func() bool { return p.reloader.config().absent })
+	c.Settings.SetAbstention(func() bool { return p.reloader.Config().Absent })
 	protocol.PushedConfigField.PublishOptional(c.Reporter, func() (config.NodeStatus, bool) {
-		status := config.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
+		status := config.NodeStatus{Version: p.reloader.Config().Version, Override: p.runsOverride()}
 		if failure := p.failure.Load(); failure != nil {
 			status.Error = *failure
 		}
 		return status, !p.UsesFiles()
 	})
 	c.Health.AddHealthCheck(health.NoConfiguration, func() health.Result {
-		reason, unready := p.missing()
+		reason, unready := p.Missing()
 		switch {
 		case reason == "":
 			return health.OK()
@@ -86,9 +86,12 @@ func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	})
 }
 
-// missing says why this node has no configuration and whether that makes it unready, or returns "".
-func (p *pushedConfig) missing() (reason string, unready bool) {
-	if !p.reloader.config().absent {
+// Service returns the service that carries out pushes. It must be called after Join.
+func (p *Pushed) Service() *configpush.Service { return p.service }
+
+// Missing says why this node has no configuration and whether that makes it unready, or returns "".
+func (p *Pushed) Missing() (reason string, unready bool) {
+	if !p.reloader.Config().Absent {
 		return "", false
 	}
 	caughtUp := p.cluster.HasCaughtUp() // Read first, so that the state below is not an earlier one.
@@ -123,33 +126,33 @@ func (a absence) describe() (reason string, unready bool) {
 	return "the cluster has no configuration yet; run deucalion config push", false
 }
 
-// startFollowing loads each new version in the background, until the returned function is called.
-func (p *pushedConfig) startFollowing() (stop func()) {
+// StartFollowing loads each new version in the background, until the returned function is called.
+// notify receives the notice for users while the node has no configuration, and "" otherwise.
+func (p *Pushed) StartFollowing(notify func(notice string)) (stop func()) {
 	close(p.started)
 	ctx, cancel := context.WithCancel(context.Background())
 	if !p.UsesFiles() {
-		p.reloader.watching.Go(func() { p.follow(ctx) })
+		p.reloader.watching.Go(func() { p.follow(ctx, notify) })
 	}
 	return cancel
 }
 
-func (p *pushedConfig) follow(ctx context.Context) {
+func (p *Pushed) follow(ctx context.Context, notify func(notice string)) {
 	// The log that a node replays can hold versions that were rolled back.
 	for !p.cluster.HasCaughtUp() && ctx.Err() == nil {
 		timeutil.Sleep(ctx, catchUpPollInterval)
 	}
-	notify := replaceableNotification(p.reloader.notifications)
 	for ctx.Err() == nil {
 		changed := p.state.Changed(kv.PushedConfig.Prefix())
 		var retry <-chan time.Time
-		before := p.reloader.config().version
+		before := p.reloader.Config().Version
 		if err := p.load(ctx, true); err != nil { // load logs the error.
 			retry = time.After(loadRetryInterval)
-		} else if p.reloader.config().version != before {
+		} else if p.reloader.Config().Version != before {
 			_ = p.Settle() // Settle logs the error, and the leader also counts the votes by itself.
 		}
 		notice := ""
-		if reason, _ := p.missing(); reason != "" {
+		if reason, _ := p.Missing(); reason != "" {
 			notice = "Nothing is scraped or evaluated here, because " + reason + "."
 		}
 		notify(notice)
@@ -161,7 +164,7 @@ func (p *pushedConfig) follow(ctx context.Context) {
 	}
 }
 
-func (p *pushedConfig) awaitStart(ctx context.Context) error {
+func (p *Pushed) awaitStart(ctx context.Context) error {
 	select {
 	case <-p.started:
 	case <-ctx.Done():
@@ -174,17 +177,17 @@ func (p *pushedConfig) awaitStart(ctx context.Context) error {
 }
 
 // UsesFiles implements configpush.Local.
-func (p *pushedConfig) UsesFiles() bool { return p.reloader.loader.pushed == "" }
+func (p *Pushed) UsesFiles() bool { return p.reloader.loader.pushed == "" }
 
 // Settle implements configpush.Local.
-func (p *pushedConfig) Settle() error { return p.reloader.publishSettings() }
+func (p *Pushed) Settle() error { return p.reloader.publishSettings() }
 
 // Load implements configpush.Local.
-func (p *pushedConfig) Load(ctx context.Context) error { return p.load(ctx, false) }
+func (p *Pushed) Load(ctx context.Context) error { return p.load(ctx, false) }
 
 // load loads the current version. With keepOverride, it spares an override of that version, which is
 // the operator's later word.
-func (p *pushedConfig) load(ctx context.Context, keepOverride bool) error {
+func (p *Pushed) load(ctx context.Context, keepOverride bool) error {
 	if err := p.awaitStart(ctx); err != nil {
 		return err
 	}
@@ -202,14 +205,14 @@ func (p *pushedConfig) load(ctx context.Context, keepOverride bool) error {
 	return p.record(p.reloader.switchTo(history.Current()))
 }
 
-func (p *pushedConfig) prune() {
+func (p *Pushed) prune() {
 	if err := p.dir.Prune(); err != nil {
 		p.logger.Warn("Failed to remove an old version of the pushed configuration", "err", err)
 	}
 }
 
 // record keeps the result of loading the current version for the node's status, and returns it.
-func (p *pushedConfig) record(err error) error {
+func (p *Pushed) record(err error) error {
 	if err == nil {
 		p.failure.Store(nil)
 		return nil
@@ -220,7 +223,7 @@ func (p *pushedConfig) record(err error) error {
 }
 
 // switchTo unpacks a version and reloads it, unless this node already runs it.
-func (r *reloader) switchTo(version config.Stored) error {
+func (r *Reloader) switchTo(version config.Stored) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	files, err := version.Files()
@@ -228,7 +231,7 @@ func (r *reloader) switchTo(version config.Stored) error {
 		return r.failLocked(err)
 	}
 	dir := r.loader.pushed
-	if r.config().version == version.Number && dir.Holds(version.Number, files) {
+	if r.Config().Version == version.Number && dir.Holds(version.Number, files) {
 		return nil
 	}
 	unpacked := false

@@ -1,14 +1,14 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
-	"cmp"
 	"fmt"
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/prometheus/common/model"
 
@@ -33,34 +33,35 @@ type FileChecker struct {
 	warn func(path, message string) // See configcheck.Checker.Warn.
 }
 
-// CheckRules checks the text of a rule file with the features of cfg.
-func (c FileChecker) CheckRules(cfg Config, path string, text []byte) {
-	checker := configcheck.Checker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
+// CheckRules checks the text of a rule file with the parser of o.
+func (c FileChecker) CheckRules(o Options, path string, text []byte) {
+	checker := configcheck.Checker{Parser: o.Parser, Logger: o.Logger, Lint: c.Lint}
 	c.Report("rules", path, textfile.ExplainYAML(text, checker.Rules(path, text, model.UTF8Validation)))
 }
 
-// Check loads the files that cfg names, and the files that those refer to. It logs warnings.
-func (c FileChecker) Check(cfg Config) {
-	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
-	loader := newConfigLoader(&cfg)
+// Check loads the files that o names, and the files that those refer to. It logs warnings.
+// lookback is the lookback delta of queries.
+func (c FileChecker) Check(o Options, lookback time.Duration) {
+	o.Logger = redact.Logger(o.Logger)
+	loader := newConfigLoader(o)
 	if !loader.usesDefaults() {
-		c.checkConfiguration(loader, model.Duration(cfg.Query.Engine.LookbackDelta))
+		c.checkConfiguration(loader, model.Duration(lookback))
 	}
-	if path := cfg.Web.ConfigFile; path != "" {
+	if path := o.WebConfigFile; path != "" {
 		c.Report("web", path, web.CheckWebConfig(path))
 	}
-	if path := cfg.Web.RolesFile; path != "" {
-		_, err := openRolesFile(cfg.Web, cfg.Logger, nil)
+	if path := o.RolesFile; path != "" {
+		_, err := openRolesFile(o, nil)
 		c.Report("roles", path, err)
 	}
-	if path := cfg.Storage.RetentionPolicyFile; path != "" {
-		_, err := loader.loadPolicy(cfg.Storage.retention().time)
+	if path := o.PolicyFile; path != "" {
+		_, err := loader.loadPolicy(o.Retention.Time)
 		c.Report("retention policy", path, err)
 	}
-	if path := cfg.LongTerm.ConfigFile; path != "" {
+	if path := o.BucketFile; path != "" {
 		text, err := os.ReadFile(path)
 		if err == nil {
-			err = bucket.CheckConfig(text, cfg.Logger)
+			err = bucket.CheckConfig(text, o.Logger)
 		}
 		c.Report("bucket", path, err)
 	}
@@ -74,13 +75,13 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 			reportOwn(fmt.Errorf("the configuration cannot be read: %v", cause))
 		}
 	}()
-	var parsed configuration
+	var parsed Config
 	err := l.loadFile(l.file.Path, &parsed)
 	reportOwn(err)
 	if err != nil {
 		return
 	}
-	file := parsed.file
+	file := parsed.File
 	warnIgnored(file, l.logger)
 	valid := true
 	var used []string
@@ -111,7 +112,7 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 		reportOwn(err)
 		return
 	}
-	for _, job := range loaded.jobs {
+	for _, job := range loaded.Jobs {
 		if lookback > 0 && job.ScrapeInterval >= lookback {
 			c.Lint("too-long-scrape-interval", "configuration", l.file.Path, fmt.Sprintf(
 				"job %q has a scrape interval of %s, so queries will show gaps; keep it below --query.lookback-delta, which is %s",

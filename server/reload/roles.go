@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -17,16 +17,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/api/web"
-	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
-// ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.
+// ErrRolesFile is wrapped by the error of New if Options.RolesFile cannot be loaded.
 var ErrRolesFile = errors.New("invalid roles file")
 
-// rolesFile holds the policy from --web.roles.file. A file that cannot be loaded leaves the previous
+// RolesFile holds the policy from --web.roles.file. A file that cannot be loaded leaves the previous
 // policy in effect. Safe for concurrent use.
-type rolesFile struct {
+type RolesFile struct {
 	path      string // "" if roles are not enforced
 	webConfig string // path of the file that defines the users and the client CA
 	logger    *slog.Logger
@@ -43,10 +41,10 @@ type rolesFile struct {
 // fileState is the result of reading a file, in comparable form.
 type fileState struct{ text, err string }
 
-// openRolesFile loads the roles file, if cfg names one.
-func openRolesFile(cfg WebConfig, logger *slog.Logger, reg prometheus.Registerer) (*rolesFile, error) {
-	f := &rolesFile{
-		path: cfg.RolesFile, webConfig: cfg.ConfigFile, logger: logger,
+// openRolesFile loads the roles file, if o names one.
+func openRolesFile(o Options, reg prometheus.Registerer) (*RolesFile, error) {
+	f := &RolesFile{
+		path: o.RolesFile, webConfig: o.WebConfigFile, logger: o.Logger,
 		lastSuccessful: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "deucalion_web_roles_last_reload_successful",
 			Help: "Whether the last attempt to load --web.roles.file was successful. If not, the previous roles stay in effect.",
@@ -64,7 +62,7 @@ func openRolesFile(cfg WebConfig, logger *slog.Logger, reg prometheus.Registerer
 	return f, f.apply(f.read())
 }
 
-func (f *rolesFile) read() fileState {
+func (f *RolesFile) read() fileState {
 	text, err := os.ReadFile(f.path)
 	if err != nil {
 		return fileState{err: err.Error()}
@@ -73,7 +71,7 @@ func (f *rolesFile) read() fileState {
 }
 
 // apply makes state the policy in effect, if it is valid.
-func (f *rolesFile) apply(state fileState) error {
+func (f *RolesFile) apply(state fileState) error {
 	f.loaded = state
 	if state.err != "" {
 		return fmt.Errorf("--web.roles.file: %s", state.err)
@@ -95,7 +93,7 @@ func (f *rolesFile) apply(state fileState) error {
 }
 
 // reload loads the file now.
-func (f *rolesFile) reload() error {
+func (f *RolesFile) reload() error {
 	if f.path == "" {
 		return nil
 	}
@@ -104,7 +102,7 @@ func (f *rolesFile) reload() error {
 	return f.reloadLocked(f.read())
 }
 
-func (f *rolesFile) reloadLocked(state fileState) error {
+func (f *RolesFile) reloadLocked(state fileState) error {
 	err := f.apply(state)
 	if err != nil {
 		f.lastSuccessful.Set(0)
@@ -114,7 +112,7 @@ func (f *rolesFile) reloadLocked(state fileState) error {
 }
 
 // poll reloads the file if it has changed and is stable.
-func (f *rolesFile) poll() {
+func (f *RolesFile) poll() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	state := f.read()
@@ -123,21 +121,16 @@ func (f *rolesFile) poll() {
 	}
 }
 
-// start publishes the hash of the roles, and follows changes of the file until shutdown.
-func (f *rolesFile) start(env Env, status attribute.FieldPublisher) {
-	if f.path != "" {
-		protocol.RolesHashField.Publish(status, func() string { return f.policy.Load().Hash() })
-		env.Shutdown.Go(f.watch)
-	}
-}
+// Policy returns the policy in effect, or nil if roles are not enforced.
+func (f *RolesFile) Policy() *web.Policy { return f.policy.Load() }
 
-// watch polls the file until ctx is done.
-func (f *rolesFile) watch(ctx context.Context) {
+// Watch polls the file until ctx is done.
+func (f *RolesFile) Watch(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(filePollInterval): // A ticker can fire twice in a row after a stall.
+		case <-time.After(FilePollInterval): // A ticker can fire twice in a row after a stall.
 			f.poll()
 		}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"errors"
@@ -15,12 +15,12 @@ import (
 	"github.com/deucaliondb/deucalion/server/configcheck"
 )
 
-// scrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
-func scrapeSubscriber(apply applyFunc, options []common.HTTPClientOption) subscriber {
-	return subscriber{name: "scrape", monitors: true, partial: true, prepare: func(c, previous *configuration) (applyFunc, error) {
+// ScrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
+func ScrapeSubscriber(apply ApplyFunc, options []common.HTTPClientOption) Subscriber {
+	return Subscriber{Name: "scrape", Monitors: true, Partial: true, Prepare: func(c, previous *Config) (ApplyFunc, error) {
 		return func(file *config.Config) error {
 			loaded := *file
-			loaded.ScrapeConfigs, loaded.ScrapeConfigFiles = c.jobs, nil
+			loaded.ScrapeConfigs, loaded.ScrapeConfigFiles = c.Jobs, nil
 			return apply(&loaded)
 		}, checkJobs(c, previous, options)
 	}}
@@ -31,18 +31,18 @@ func scrapeSubscriber(apply applyFunc, options []common.HTTPClientOption) subscr
 // Only the HTTP clients of the jobs that a reload adds or changes are checked. A node that lacks a
 // job's CA file leaves the targets to other nodes, so the file must block neither a start nor
 // changes of other jobs.
-func checkJobs(c, previous *configuration, options []common.HTTPClientOption) error {
+func checkJobs(c, previous *Config, options []common.HTTPClientOption) error {
 	// A client under the job's name would leave connection metrics behind if the reload fails.
 	const clientName = "deucalion_config_check"
 	defer libmetrics.DeleteDialers(func(name string) bool { return name == clientName })
 	before := map[string]*config.ScrapeConfig{}
 	if previous != nil {
-		for _, job := range previous.jobs {
+		for _, job := range previous.Jobs {
 			before[job.JobName] = job
 		}
 	}
 	var errs []error
-	for _, job := range c.jobs {
+	for _, job := range c.Jobs {
 		err := configcheck.LogFile(job.ScrapeFailureLogFile)
 		if err == nil && previous != nil && !reflect.DeepEqual(before[job.JobName], job) {
 			_, err = common.NewClientFromConfig(job.HTTPClientConfig, clientName, options...)
@@ -54,9 +54,9 @@ func checkJobs(c, previous *configuration, options []common.HTTPClientOption) er
 	return errors.Join(errs...)
 }
 
-// runtimeSubscriber returns the subscriber that passes the runtime section to apply.
-func runtimeSubscriber(apply func(config.RuntimeConfig) error) subscriber {
-	return subscriber{name: "runtime", partial: true, prepare: func(c, _ *configuration) (applyFunc, error) {
-		return func(*config.Config) error { return apply(c.runtime()) }, nil
+// RuntimeSubscriber returns the subscriber that passes the runtime section to apply.
+func RuntimeSubscriber(apply func(config.RuntimeConfig) error) Subscriber {
+	return Subscriber{Name: "runtime", Partial: true, Prepare: func(c, _ *Config) (ApplyFunc, error) {
+		return func(*config.Config) error { return apply(c.Runtime()) }, nil
 	}}
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"errors"
@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// filePollInterval is the time between the polls that decide whether a file is stable.
-	filePollInterval = time.Second
+	// FilePollInterval is the time between the polls that decide whether a file is stable.
+	FilePollInterval = time.Second
 	// rolesStablePolls and configStablePolls are the numbers of polls that must confirm a change. A
 	// revocation is urgent, and half a roles file does less harm than half a retention policy.
 	rolesStablePolls  = 1
@@ -51,7 +51,7 @@ type configState struct {
 
 // autoReloader reloads the configuration when its files have changed and are stable.
 type autoReloader struct {
-	reloader  *reloader
+	reloader  *Reloader
 	interval  time.Duration
 	stability stability[configState]
 	postponed int // consecutive polls that found a change, but could not reload
@@ -73,7 +73,7 @@ func (a *autoReloader) poll() time.Duration {
 	if a.postponed%maxUnstablePolls == 0 {
 		_ = a.reloader.fail(errUnstable) // fail logs the error.
 	}
-	return filePollInterval
+	return FilePollInterval
 }
 
 // reload reports false if it gave up because the files left state while they were being loaded.
@@ -84,7 +84,7 @@ func (a *autoReloader) reload(state configState) bool {
 }
 
 func (a *autoReloader) read() configState {
-	loader, file := a.reloader.loader, a.reloader.config().file
+	loader, file := a.reloader.loader, a.reloader.Config().File
 	sum, paths := loader.checksum(), []string{loader.file.Path, loader.policy.path, loader.bucket}
 	for _, pattern := range slices.Concat(file.RuleFiles, file.ScrapeConfigFiles) {
 		matches, _ := filepath.Glob(pattern) // The pattern was validated when it was loaded.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"fmt"
@@ -9,9 +9,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
-// applyInitial applies the configuration of a starting node. A node whose bundle fails starts without
+// ApplyInitial applies the configuration of a starting node. A node whose bundle fails starts without
 // one, because a push can only repair a node that runs.
-func (p *pushedConfig) applyInitial() error {
+func (p *Pushed) ApplyInitial() error {
 	r, loadErr := p.reloader, p.loadErr
 	err := r.applyInitial()
 	switch {
@@ -19,7 +19,7 @@ func (p *pushedConfig) applyInitial() error {
 		return p.dir.Retire(r.loader.file.Path)
 	case p.UsesFiles():
 		return err
-	case err != nil && !r.config().absent:
+	case err != nil && !r.Config().Absent:
 		none, noneErr := r.loader.loadAbsent()
 		if noneErr != nil {
 			return noneErr
@@ -35,7 +35,7 @@ func (p *pushedConfig) applyInitial() error {
 
 // loadInitial loads the configuration with which a node starts. If a bundle cannot be loaded, it
 // returns the absent configuration, and the cause as bundleErr.
-func (l configLoader) loadInitial(dataDir string) (c *configuration, bundleErr, err error) {
+func (l configLoader) loadInitial(dataDir string) (c *Config, bundleErr, err error) {
 	if l.pushed != "" {
 		if c, bundleErr = l.load(); bundleErr != nil {
 			c, err = l.loadAbsent()
@@ -54,7 +54,7 @@ func (l configLoader) loadInitial(dataDir string) (c *configuration, bundleErr, 
 }
 
 // loadAbsent returns the configuration of a node without a bundle.
-func (l configLoader) loadAbsent() (*configuration, error) {
+func (l configLoader) loadAbsent() (*Config, error) {
 	l.file.Path = ""
 	return l.load()
 }

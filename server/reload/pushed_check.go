@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 )
 
 // Check implements configpush.Local.
-func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v configpush.Verdict) {
+func (p *Pushed) Check(ctx context.Context, b config.Bundle) (v configpush.Verdict) {
 	select {
 	case <-p.started:
 	case <-ctx.Done():
@@ -43,7 +43,7 @@ func (p *pushedConfig) Check(ctx context.Context, b config.Bundle) (v configpush
 
 // checkStaged checks the bundle in dir as "deucalion check config" does, and then runs a reload up to
 // the point at which it would change something.
-func (r *reloader) checkStaged(dir string) (v configpush.Verdict) {
+func (r *Reloader) checkStaged(dir string) (v configpush.Verdict) {
 	loader := r.loader
 	loader.file = FileConfig{Path: filepath.Join(dir, config.MainFile)}
 	loader.pushed, loader.logger = config.Dir(filepath.Dir(dir)), slog.New(slog.DiscardHandler)
@@ -101,14 +101,14 @@ func messageLogger(w io.Writer) *slog.Logger {
 }
 
 // rehearse returns the error with which the components would reject the files of loader.
-func (r *reloader) rehearse(loader configLoader) error {
+func (r *Reloader) rehearse(loader configLoader) error {
 	c, err := loader.reload()
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err = r.prepareLocked(r.withClusterLabels(c), r.config())
+	_, err = r.prepareLocked(r.withClusterLabels(c), r.Config())
 	return err
 }
 

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"os"
@@ -40,14 +40,14 @@ func TestAutoReloadWaitsForStableFiles(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(dir, "c.yml"), AutoReload: true})
 	r.loader.policy.path = filepath.Join(dir, "policy.yml")
 	auto, whileLoading := &autoReloader{reloader: r, interval: time.Minute}, func() {}
-	r.add(subscriber{prepare: checked(func(*config.Config) error { whileLoading(); return nil }, func(*config.Config) error { return nil })})
-	require.NoError(t, r.reload())
+	r.Add(Subscriber{Prepare: Checked(func(*config.Config) error { whileLoading(); return nil }, func(*config.Config) error { return nil })})
+	require.NoError(t, r.Reload())
 
 	for name := range files {
-		before := r.config()
+		before := r.Config()
 		write(name, "half")
 		for range configStablePolls {
-			require.Equal(t, filePollInterval, auto.poll())
+			require.Equal(t, FilePollInterval, auto.poll())
 		}
 		whileLoading = func() { write(name, "more") }
 		auto.poll()
@@ -57,12 +57,12 @@ func TestAutoReloadWaitsForStableFiles(t *testing.T) {
 			write(name, "half")
 			auto.poll()
 		}
-		require.Same(t, before, r.config(), name)
+		require.Same(t, before, r.Config(), name)
 		require.False(t, r.status.Load().ok, "endless writes are reported")
 
 		write(name, "complete")
 		settle(auto)
-		require.NotSame(t, before, r.config(), name)
+		require.NotSame(t, before, r.Config(), name)
 		require.True(t, r.status.Load().ok)
 	}
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"bytes"
@@ -17,9 +17,9 @@ import (
 
 func TestRolesFileReload(t *testing.T) {
 	var log bytes.Buffer
-	cfg := WebConfig{RolesFile: filepath.Join(t.TempDir(), "roles.yml")}
-	open := func() (*rolesFile, error) {
-		return openRolesFile(cfg, slog.New(slog.NewTextHandler(&log, nil)), prometheus.NewRegistry())
+	cfg := Options{RolesFile: filepath.Join(t.TempDir(), "roles.yml"), Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	open := func() (*RolesFile, error) {
+		return openRolesFile(cfg, prometheus.NewRegistry())
 	}
 	write := func(text string) { require.NoError(t, os.WriteFile(cfg.RolesFile, []byte(text), 0o600)) }
 	_, err := open()

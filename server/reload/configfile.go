@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"crypto/sha256"
@@ -40,39 +40,39 @@ import (
 // Prometheus, this server stores exemplars without a feature flag.
 const defaultMaxExemplars = fsm.DefaultMaxExemplars
 
-// defaultWindow applies if the configuration has no out_of_order_time_window. Unlike Prometheus, a
+// DefaultWindow applies if the configuration has no out_of_order_time_window. Unlike Prometheus, a
 // cluster needs a window, because the requests that wait for a new leader overtake each other. One
 // hour is how far a sample may lag in any case, so it delays no upload.
-const defaultWindow = time.Hour
+const DefaultWindow = time.Hour
 
 // noLevel is a placeholder default for runtime.log_level. It shows that the file does not set a
 // level.
 const noLevel promconfig.LogLevel = "unset"
 
-// configuration is the result of loading the configuration file once. It is immutable.
-type configuration struct {
-	// file is the parsed file. Once the configuration has been applied, its external labels are
+// Config is the result of loading the configuration file once. It is immutable.
+type Config struct {
+	// File is the parsed file. Once the configuration has been applied, its external labels are
 	// those that are in effect in the cluster.
-	file     *promconfig.Config
-	jobs     []*promconfig.ScrapeConfig // includes those in scrape_config_files.
-	labels   labels.Labels              // external labels in this node's file.
-	policy   policyFile
-	logLevel string // runtime.log_level, or "" if the file does not set it.
-	// setsWindow reports whether the file sets out_of_order_time_window. If not, file has defaultWindow.
-	setsWindow bool
-	// setsRetention reports whether the file sets storage.tsdb.retention.time.
-	setsRetention bool
-	// hash identifies the content of the file and of the files that it refers to. It should be the
+	File     *promconfig.Config
+	Jobs     []*promconfig.ScrapeConfig // includes those in scrape_config_files.
+	Labels   labels.Labels              // external labels in this node's file.
+	Policy   PolicyFile
+	LogLevel string // runtime.log_level, or "" if the file does not set it.
+	// SetsWindow reports whether the file sets out_of_order_time_window. If not, File has DefaultWindow.
+	SetsWindow bool
+	// SetsRetention reports whether the file sets storage.tsdb.retention.time.
+	SetsRetention bool
+	// Hash identifies the content of the file and of the files that it refers to. It should be the
 	// same on all nodes.
-	hash string
-	// sum is the checksum that detects changes of the files. It is "" unless automatic reloads are
+	Hash string
+	// Sum is the checksum that detects changes of the files. It is "" unless automatic reloads are
 	// enabled.
-	sum string
-	// version is the number of the pushed configuration, or 0.
-	version uint64
-	// absent is set while a node with pushed configuration has none. file then holds the defaults,
+	Sum string
+	// Version is the number of the pushed configuration, or 0.
+	Version uint64
+	// Absent is set while a node with pushed configuration has none. File then holds the defaults,
 	// with which the node neither monitors nor votes.
-	absent bool
+	Absent bool
 }
 
 // configLoader reads the configuration file.
@@ -82,19 +82,20 @@ type configLoader struct {
 	policy   policyLoader
 	bucket   string // path of the bucket file, or ""
 	defaults prompatch.ConfigDefaults
-	features Features
 	parser   parser.Parser
 	logger   *slog.Logger
+
+	startTimestamps bool
 }
 
-func newConfigLoader(cfg *Config) configLoader {
+func newConfigLoader(o Options) configLoader {
 	l := configLoader{
-		file: cfg.File, defaults: configDefaults(cfg), features: cfg.Features, parser: cfg.Features.parser(), logger: cfg.Logger,
-		policy: policyLoader{path: cfg.Storage.RetentionPolicyFile, longTerm: cfg.LongTerm},
-		bucket: cfg.LongTerm.ConfigFile,
+		file: o.File, defaults: configDefaults(o), startTimestamps: o.StartTimestamps, parser: o.Parser, logger: o.Logger,
+		policy: policyLoader{path: o.PolicyFile, hasBucket: o.BucketFile != "", bucketRetention: o.BucketRetention},
+		bucket: o.BucketFile,
 	}
-	if cfg.File.Pushed {
-		l.pushed = config.DirIn(cfg.DataDir)
+	if o.File.Pushed {
+		l.pushed = config.DirIn(o.DataDir)
 		l.file.Path, l.file.Optional = filepath.Join(l.pushed.Current(), config.MainFile), true
 	}
 	return l
@@ -116,7 +117,7 @@ func (l configLoader) usesDefaults() bool {
 
 // load reads and validates the configuration file and all files that it refers to. Passwords are
 // redacted from the returned error.
-func (l configLoader) load() (*configuration, error) {
+func (l configLoader) load() (*Config, error) {
 	return l.loadWith(func(c *promconfig.Config) error {
 		return rules.ParseFiles(c.RuleFiles, c.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger)
 	})
@@ -124,11 +125,11 @@ func (l configLoader) load() (*configuration, error) {
 
 // reload is like load, but leaves the validation of the rule files to the running ruler, which parses
 // only those that have changed.
-func (l configLoader) reload() (*configuration, error) {
+func (l configLoader) reload() (*Config, error) {
 	return l.loadWith(func(*promconfig.Config) error { return nil })
 }
 
-func (l configLoader) loadWith(checkRules func(*promconfig.Config) error) (_ *configuration, err error) {
+func (l configLoader) loadWith(checkRules func(*promconfig.Config) error) (_ *Config, err error) {
 	defer func() {
 		// The parser can panic, for example on a label larger than 16 MiB. A reload reaches every
 		// node, so it must not crash the process.
@@ -141,60 +142,60 @@ func (l configLoader) loadWith(checkRules func(*promconfig.Config) error) (_ *co
 	if l.usesDefaults() {
 		path = "" // Use the built-in defaults.
 	}
-	c := &configuration{absent: l.pushed != "" && path == ""}
-	if l.pushed != "" && !c.absent {
-		c.version = l.pushed.Version()
+	c := &Config{Absent: l.pushed != "" && path == ""}
+	if l.pushed != "" && !c.Absent {
+		c.Version = l.pushed.Version()
 	}
 	if l.file.AutoReload {
 		// Compute the checksum first, so that a change during the load is detected later.
-		c.sum = l.checksum()
+		c.Sum = l.checksum()
 	}
 	if path == "" {
-		c.file, err = l.defaults.Load("", l.logger)
+		c.File, err = l.defaults.Load("", l.logger)
 	} else {
 		err = l.loadFile(path, c)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if !c.setsWindow {
-		tsdb := c.file.StorageConfig.TSDBConfig
-		tsdb.OutOfOrderTimeWindowFlag, tsdb.OutOfOrderTimeWindow = model.Duration(defaultWindow), defaultWindow.Milliseconds()
+	if !c.SetsWindow {
+		tsdb := c.File.StorageConfig.TSDBConfig
+		tsdb.OutOfOrderTimeWindowFlag, tsdb.OutOfOrderTimeWindow = model.Duration(DefaultWindow), DefaultWindow.Milliseconds()
 	}
-	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
-		return nil, fmt.Errorf("scrape config files: %w", explainJobFiles(c.file.ScrapeConfigFiles, err))
+	if c.Jobs, err = c.File.GetScrapeConfigs(); err != nil {
+		return nil, fmt.Errorf("scrape config files: %w", explainJobFiles(c.File.ScrapeConfigFiles, err))
 	}
-	if err := checkRules(c.file); err != nil {
+	if err := checkRules(c.File); err != nil {
 		return nil, fmt.Errorf("rule files: %w", err)
 	}
-	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == promconfig.FloatChunkEncodingXOR {
+	if l.startTimestamps && c.File.StorageConfig.TSDBConfig.ChunkEncoding.Floats == promconfig.FloatChunkEncodingXOR {
 		return nil, errors.New(`storage.tsdb.chunk_encoding.floats: "xor" chunks do not store start timestamps, which --enable-feature=st-storage asks for; use "xor2", or leave the setting out`)
 	}
-	if c.policy, err = l.loadPolicy(c.retentionTime()); err != nil {
+	if c.Policy, err = l.loadPolicy(c.RetentionTime()); err != nil {
 		return nil, err
 	}
-	warnIgnored(c.file, l.logger)
-	if c.file.Runtime.LogLevel == noLevel {
-		c.file.Runtime.LogLevel = "info" // This is Prometheus's default, and the API shows it.
+	warnIgnored(c.File, l.logger)
+	if c.File.Runtime.LogLevel == noLevel {
+		c.File.Runtime.LogLevel = "info" // This is Prometheus's default, and the API shows it.
 	} else {
-		c.logLevel = string(c.file.Runtime.LogLevel)
+		c.LogLevel = string(c.File.Runtime.LogLevel)
 	}
-	c.labels = c.file.GlobalConfig.ExternalLabels
-	if c.labels.ByteSize() > storage.MaxLabelBytes {
+	c.Labels = c.File.GlobalConfig.ExternalLabels
+	if c.Labels.ByteSize() > storage.MaxLabelBytes {
 		return nil, fmt.Errorf("external_labels are too long: more than %d bytes", storage.MaxLabelBytes)
 	}
 	// A node with its own files checks this only when it starts, which a bundle must never prevent.
-	if l.pushed != "" && !c.absent && l.bucket != "" && c.labels.IsEmpty() {
+	if l.pushed != "" && !c.Absent && l.bucket != "" && c.Labels.IsEmpty() {
 		return nil, shipper.ErrNoLabels
 	}
-	c.hash, err = hashFiles(path, slices.Concat(c.file.RuleFiles, c.file.ScrapeConfigFiles), c.labels)
+	c.Hash, err = hashFiles(path, slices.Concat(c.File.RuleFiles, c.File.ScrapeConfigFiles), c.Labels)
 	return c, err
 }
 
 // loadPolicy loads the retention policy file and logs its warnings.
-func (l configLoader) loadPolicy(local time.Duration) (policyFile, error) {
+func (l configLoader) loadPolicy(local time.Duration) (PolicyFile, error) {
 	policy, err := l.policy.load(local)
-	for _, warning := range policy.warnings {
+	for _, warning := range policy.Warnings {
 		l.logger.Warn("The retention may be shorter than intended", "file", l.policy.path, "reason", warning)
 	}
 	return policy, err
@@ -202,7 +203,7 @@ func (l configLoader) loadPolicy(local time.Duration) (policyFile, error) {
 
 // loadFile parses the configuration file itself into c. It also notes which keys the file sets, because
 // Prometheus does not tell a default value from a missing key.
-func (l configLoader) loadFile(path string, c *configuration) error {
+func (l configLoader) loadFile(path string, c *Config) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -225,7 +226,7 @@ func (l configLoader) loadFile(path string, c *configuration) error {
 	if warning := expiry.MonthsWarning(written.Storage.TSDB.Retention.Time); warning != "" {
 		l.logger.Warn("The retention may be shorter than intended", "setting", "storage.tsdb.retention.time", "reason", warning)
 	}
-	c.file, c.setsWindow, c.setsRetention = file, written.Storage.TSDB.Window != nil, written.Storage.TSDB.Retention.Time != ""
+	c.File, c.SetsWindow, c.SetsRetention = file, written.Storage.TSDB.Window != nil, written.Storage.TSDB.Retention.Time != ""
 	return nil
 }
 
@@ -287,20 +288,20 @@ func hashFiles(path string, patterns []string, external labels.Labels) (string, 
 	return hex.EncodeToString(h.Sum(nil))[:16], nil
 }
 
-// settings returns the replicated settings that the configuration file determines.
-func (c *configuration) settings() entry.Settings {
-	s := entry.Settings{MaxExemplars: defaultMaxExemplars, ExternalLabels: c.labels}
-	s.OutOfOrderWindow = time.Duration(c.file.StorageConfig.TSDBConfig.OutOfOrderTimeWindow) * time.Millisecond
-	if exemplars := c.file.StorageConfig.ExemplarsConfig; exemplars != nil {
+// Settings returns the replicated settings that the configuration file determines.
+func (c *Config) Settings() entry.Settings {
+	s := entry.Settings{MaxExemplars: defaultMaxExemplars, ExternalLabels: c.Labels}
+	s.OutOfOrderWindow = time.Duration(c.File.StorageConfig.TSDBConfig.OutOfOrderTimeWindow) * time.Millisecond
+	if exemplars := c.File.StorageConfig.ExemplarsConfig; exemplars != nil {
 		s.MaxExemplars = max(exemplars.MaxExemplars, 0)
 	}
 	return s
 }
 
-// runtime returns the runtime section. Its LogLevel is empty if the file does not set one.
-func (c *configuration) runtime() promconfig.RuntimeConfig {
-	section := c.file.Runtime
-	section.LogLevel = promconfig.LogLevel(c.logLevel)
+// Runtime returns the runtime section. Its LogLevel is empty if the file does not set one.
+func (c *Config) Runtime() promconfig.RuntimeConfig {
+	section := c.File.Runtime
+	section.LogLevel = promconfig.LogLevel(c.LogLevel)
 	return section
 }
 
@@ -316,16 +317,15 @@ func warnIgnored(c *promconfig.Config, logger *slog.Logger) {
 }
 
 // configDefaults returns the values of the settings that the configuration file leaves out.
-func configDefaults(cfg *Config) prompatch.ConfigDefaults {
-	retention := cfg.Storage.retention()
+func configDefaults(o Options) prompatch.ConfigDefaults {
 	d := prompatch.ConfigDefaults{
 		LogLevel:           noLevel,
-		Retention:          promconfig.TSDBRetentionConfig{Time: model.Duration(retention.time), Size: units.Base2Bytes(retention.size)},
-		ExtraScrapeMetrics: cfg.Features.has("extra-scrape-metrics"),
-		PreferProtobuf:     cfg.Features.has("created-timestamp-zero-ingestion") || cfg.Features.has("st-storage"),
+		Retention:          promconfig.TSDBRetentionConfig{Time: model.Duration(o.Retention.Time), Size: units.Base2Bytes(o.Retention.Size)},
+		ExtraScrapeMetrics: o.ExtraScrapeMetrics,
+		PreferProtobuf:     o.PreferProtobuf,
 	}
 	if d.PreferProtobuf {
-		cfg.Logger.Info("Changed default scrape_protocols to prefer PrometheusProto format",
+		o.Logger.Info("Changed default scrape_protocols to prefer PrometheusProto format",
 			"global.scrape_protocols", fmt.Sprint(promconfig.DefaultProtoFirstScrapeProtocols))
 	}
 	return d

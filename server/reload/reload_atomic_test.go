@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 
 // reloadHarness is a reloader whose scrape subscriber records the jobs that it is given.
 type reloadHarness struct {
-	*reloader
+	*Reloader
 	t      *testing.T
 	dir    string
 	jobs   []string // the first job of each applied configuration
@@ -28,8 +28,8 @@ func newReloadHarness(t *testing.T, files map[string]string) *reloadHarness {
 	for name, text := range files {
 		h.write(name, text)
 	}
-	h.reloader = newTestReloader(t, FileConfig{Path: filepath.Join(h.dir, "c.yml")})
-	h.add(scrapeSubscriber(func(c *config.Config) error {
+	h.Reloader = newTestReloader(t, FileConfig{Path: filepath.Join(h.dir, "c.yml")})
+	h.Add(ScrapeSubscriber(func(c *config.Config) error {
 		jobs, err := c.GetScrapeConfigs()
 		require.NoError(t, err)
 		if h.jobs = append(h.jobs, jobs[0].JobName); jobs[0].JobName == h.reject {
@@ -53,31 +53,31 @@ func TestReloadThatFailsLateIsUndone(t *testing.T) {
 	h.holdHashes = func() func() {
 		return func() { published = append(published, h.jobs[len(h.jobs)-1]) }
 	}
-	h.subscribe("late", func(*config.Config) error {
-		require.Equal(t, "old", h.config().jobs[0].JobName, "published before it is in effect")
+	h.Subscribe("late", func(*config.Config) error {
+		require.Equal(t, "old", h.Config().Jobs[0].JobName, "published before it is in effect")
 		return lateErr
 	})
 	require.NoError(t, h.applyInitial())
-	before := h.config()
+	before := h.Config()
 
 	h.write("jobs.yml", "scrape_configs: [{job_name: new}]")
 	lateErr = errors.New("the file has just been removed")
-	require.ErrorContains(t, h.reload(), "late: the file has just been removed")
+	require.ErrorContains(t, h.Reload(), "late: the file has just been removed")
 	require.Equal(t, []string{"old", "new", "old"}, h.jobs)
 
 	h.jobs, h.reject, lateErr = nil, "new", nil
-	require.ErrorContains(t, h.reload(), "scrape: failed halfway")
+	require.ErrorContains(t, h.Reload(), "scrape: failed halfway")
 	require.Equal(t, []string{"new", "old"}, h.jobs)
-	require.Same(t, before, h.config())
+	require.Same(t, before, h.Config())
 	require.Equal(t, []string{"old", "old", "old"}, published)
 
 	// New external labels neither bring in the rejected files nor hide the failure.
 	h.jobs = nil
 	h.clusterLabels = func(labels.Labels) labels.Labels { return labels.FromStrings("site", "a") }
-	h.syncExternalLabels()
+	h.SyncExternalLabels()
 	require.Equal(t, []string{"old"}, h.jobs)
-	require.Equal(t, "a", h.config().file.GlobalConfig.ExternalLabels.Get("site"))
-	ok, _ := h.lastReload()
+	require.Equal(t, "a", h.Config().File.GlobalConfig.ExternalLabels.Get("site"))
+	ok, _ := h.LastReload()
 	require.False(t, ok)
 }
 
@@ -86,7 +86,7 @@ func TestInvalidRolesFileFailsTheWholeReload(t *testing.T) {
 	require.NoError(t, h.applyInitial())
 	h.write("c.yml", "scrape_configs: [{job_name: new}]")
 	h.reloadRoles = func() error { return errors.New("invalid roles") }
-	require.ErrorContains(t, h.reload(), "invalid roles")
+	require.ErrorContains(t, h.Reload(), "invalid roles")
 	require.Equal(t, []string{"old"}, h.jobs)
 }
 
@@ -95,8 +95,8 @@ func TestMissingCAFileBlocksOnlyChangesOfItsJob(t *testing.T) {
 	h := newReloadHarness(t, map[string]string{"c.yml": "scrape_configs: [{job_name: old}, " + broken + "}]"})
 	require.NoError(t, h.applyInitial())
 	h.write("c.yml", "scrape_configs: [{job_name: new}, "+broken+"}]")
-	require.NoError(t, h.reload())
+	require.NoError(t, h.Reload())
 	h.write("c.yml", "scrape_configs: [{job_name: newer}, "+broken+", metrics_path: /other}]")
-	require.ErrorContains(t, h.reload(), `job "tls"`)
+	require.ErrorContains(t, h.Reload(), `job "tls"`)
 	require.Equal(t, []string{"old", "new"}, h.jobs)
 }

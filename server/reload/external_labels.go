@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -17,20 +17,22 @@ const (
 	labelSyncInterval = time.Second
 	// settingsTimeout bounds the wait for the leader after a reload. It is longer than an election.
 	settingsTimeout = 10 * time.Second
+
+	labelsDifferNotification = "The external labels in this node's configuration file differ from those of the cluster. See the log for details."
 )
 
 // withClusterLabels returns a copy of c with the external labels that are in effect in the cluster,
 // because Alertmanagers and remote-write endpoints must see the cluster as a single server.
-func (r *reloader) withClusterLabels(c *configuration) *configuration {
-	file := *c.file
-	file.GlobalConfig.ExternalLabels = r.clusterLabels(c.labels)
+func (r *Reloader) withClusterLabels(c *Config) *Config {
+	file := *c.File
+	file.GlobalConfig.ExternalLabels = r.clusterLabels(c.Labels)
 	out := *c
-	out.file = &file
+	out.File = &file
 	return &out
 }
 
 // reportLabels warns if the external labels in this node's file are not those in effect.
-func (r *reloader) reportLabels(own, effective labels.Labels) {
+func (r *Reloader) reportLabels(own, effective labels.Labels) {
 	if labels.Equal(own, effective) {
 		r.notifications.DeleteNotification(labelsDifferNotification)
 		return
@@ -46,14 +48,14 @@ func (r *reloader) reportLabels(own, effective labels.Labels) {
 	})
 }
 
-// syncExternalLabels applies the configuration again if the cluster's external labels have changed.
+// SyncExternalLabels applies the configuration again if the cluster's external labels have changed.
 // A new leader calls it before any leader task, so that it starts with the same labels as its
 // predecessor.
-func (r *reloader) syncExternalLabels() {
+func (r *Reloader) SyncExternalLabels() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.current.Load()
-	if r.steps == nil || labels.Equal(r.clusterLabels(c.labels), c.file.GlobalConfig.ExternalLabels) {
+	if r.steps == nil || labels.Equal(r.clusterLabels(c.Labels), c.File.GlobalConfig.ExternalLabels) {
 		return
 	}
 	r.logger.Info("The external labels of the cluster have changed; applying the configuration again")
@@ -68,7 +70,7 @@ func (r *reloader) syncExternalLabels() {
 // publishSettings waits until the leader has counted this node's new values for the cluster-wide
 // settings. It is not an error if a value has no majority yet, or if there is no quorum, because the
 // next leader counts the values by itself.
-func (r *reloader) publishSettings() error {
+func (r *Reloader) publishSettings() error {
 	const postponed = "Reloaded the configuration without a quorum; the cluster-wide settings do not change until it is restored"
 	if r.isIsland() {
 		r.logger.Warn(postponed)
@@ -86,6 +88,6 @@ func (r *reloader) publishSettings() error {
 		r.logger.Warn("Error applying the cluster-wide settings of the config", "err", err)
 		return err
 	}
-	r.syncExternalLabels()
+	r.SyncExternalLabels()
 	return nil
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
-// loadBucketFile returns the bucket that the file at path describes, and reads the file again on
+// LoadBucketFile returns the bucket that the file at path describes, and reads the file again on
 // each reload.
-func loadBucketFile(path string, r *reloader, logger *slog.Logger) (*bucket.Reloadable, error) {
+func LoadBucketFile(path string, r *Reloader, logger *slog.Logger) (*bucket.Reloadable, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func loadBucketFile(path string, r *reloader, logger *slog.Logger) (*bucket.Relo
 		return b, nil // A pipe can be read only once.
 	}
 	started := false // The reloader serializes the calls below.
-	r.add(subscriber{name: "objstore", prepare: func(_, _ *configuration) (applyFunc, error) {
+	r.Add(Subscriber{Name: "objstore", Prepare: func(_, _ *Config) (ApplyFunc, error) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return nil, err

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package reload
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/notifications"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -22,11 +24,11 @@ import (
 )
 
 // newTestReloader returns a reloader that has loaded file and works without a cluster.
-func newTestReloader(t *testing.T, file FileConfig) *reloader {
+func newTestReloader(t *testing.T, file FileConfig) *Reloader {
 	t.Helper()
-	s, err := New(Config{File: file, Logger: slog.New(slog.DiscardHandler)})
+	o := Options{File: file, DataDir: t.TempDir(), Parser: parser.NewParser(parser.Options{}), Logger: slog.New(slog.DiscardHandler)}
+	r, err := New(o, notifications.NewNotifications(1, nil), nil)
 	require.NoError(t, err)
-	r := s.reloader
 	r.clusterLabels = func(own labels.Labels) labels.Labels { return own }
 	r.applySettings = func(context.Context) error { return nil }
 	r.isIsland = func() bool { return false }
@@ -45,9 +47,9 @@ func TestReloadWithoutLeader(t *testing.T) {
 	}
 	var log strings.Builder
 	r.logger = slog.New(slog.NewTextHandler(&log, nil))
-	require.NoError(t, r.reload())
+	require.NoError(t, r.Reload())
 	require.Regexp(t, "level=WARN .*this node has the new configuration, but", log.String())
-	ok, _ := r.lastReload()
+	ok, _ := r.LastReload()
 	require.True(t, ok)
 }
 
@@ -55,7 +57,7 @@ func TestReasonOfFailedReloadHasNoSecrets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "c.yml")
 	r := newTestReloader(t, FileConfig{Path: path, Optional: true})
 	require.NoError(t, os.WriteFile(path, []byte("scrape_configs:\n- job_name: a\n  basic_auth: hunter2\n"), 0o600))
-	require.Error(t, r.reload())
+	require.Error(t, r.Reload())
 	require.Contains(t, r.status.Load().reason, "line 3: cannot unmarshal !!str into")
 	require.NotContains(t, r.status.Load().reason, "hunter2")
 }
@@ -65,9 +67,9 @@ func TestReloadWithoutQuorumSucceeds(t *testing.T) {
 	waits := 0
 	r.applySettings = func(context.Context) error { waits++; return cluster.ErrNoLeader }
 	r.hasQuorum = func() bool { return false }
-	require.NoError(t, r.reload())
+	require.NoError(t, r.Reload())
 	r.isIsland = func() bool { return true }
-	require.NoError(t, r.reload())
+	require.NoError(t, r.Reload())
 	require.Equal(t, 1, waits, "an island must not wait for a leader")
 }
 
@@ -80,7 +82,7 @@ func TestAutoReloadDetectsChanges(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: file, AutoReload: true})
 	auto := &autoReloader{reloader: r, interval: time.Minute}
 	applied, applyErr := 0, error(nil)
-	r.subscribe("count", func(*config.Config) error { applied++; return applyErr })
+	r.Subscribe("count", func(*config.Config) error { applied++; return applyErr })
 	write("global: {scrape_interval: 12s}") // The file changes during startup.
 	require.NoError(t, r.applyInitial())
 	require.Equal(t, 1, applied)
@@ -90,7 +92,7 @@ func TestAutoReloadDetectsChanges(t *testing.T) {
 	require.Equal(t, 2, applied)
 
 	write("global: {scrape_interval: 13s}")
-	require.NoError(t, r.reload()) // as for SIGHUP or /-/reload
+	require.NoError(t, r.Reload()) // as for SIGHUP or /-/reload
 	require.Equal(t, 3, applied)
 	settle(auto)
 	require.Equal(t, 3, applied, "the file has already been applied")
@@ -119,16 +121,16 @@ func TestAutoReloadDetectsChanges(t *testing.T) {
 func TestStopDuringReload(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
 	reloading, aborted := make(chan struct{}), make(chan struct{})
-	r.subscribe("slow", func(*config.Config) error {
+	r.Subscribe("slow", func(*config.Config) error {
 		close(reloading)
 		<-aborted
 		return nil
 	})
 	requests := make(chan struct{}, 1)
 	var steps shutdown.Stack
-	steps.DeferTimeout(ReloadTimeout, r.wait)
+	steps.DeferTimeout(WaitTimeout, r.Wait)
 	steps.DeferFunc(func() { close(aborted) })
-	steps.DeferFunc(r.startWatching(requests))
+	steps.DeferFunc(r.StartWatching(requests))
 	requests <- struct{}{}
 	<-reloading
 	stopped := make(chan error, 1)
