@@ -123,7 +123,8 @@ func (s *Source) compareCatalog() {
 	facts[factKey{kind: settingsFact, state: fmt.Sprint(s.bucket, s.unknown)}] = storage.AllTimes
 	for _, pair := range [][2]map[factKey]storage.ChangeRange{{facts, s.facts}, {s.facts, facts}} {
 		for fact, r := range pair[0] {
-			if _, unchanged := pair[1][fact]; !unchanged {
+			_, unchanged := pair[1][fact]
+			if !unchanged {
 				s.record(r)
 			}
 		}

@@ -63,7 +63,8 @@ type partKey struct {
 type partCounts map[partKey]hiddenCount
 
 func (v *Previewer) countInputs(s expiry.State) (in countInputs) {
-	if previous := s.Previous(); len(previous) > 0 {
+	previous := s.Previous()
+	if len(previous) > 0 {
 		in = countInputs{len(previous), previous[len(previous)-1].Until, s.Policy.Hash(), s.Times, v.fsm.Settings().BucketRetention}
 	}
 	return in
@@ -76,7 +77,8 @@ func (v *Previewer) HiddenSamples() *expiry.Hidden {
 	if s.Grace == nil {
 		return nil
 	}
-	if count := v.hidden.Load(); count != nil && count.of == v.countInputs(s) {
+	count := v.hidden.Load()
+	if count != nil && count.of == v.countInputs(s) {
 		return count.Hidden
 	}
 	h := v.newHiddenCounter(s).Result()
@@ -120,7 +122,8 @@ func (v *Previewer) Run(ctx context.Context) {
 			v.logger.Warn("Failed to count the samples that a change of the retention hides, will retry", "err", err)
 			h.Incomplete, pause = err.Error(), min(pause, failedRecount)
 		}
-		if samples, removedFrom := h.Total(); samples > 0 && logged != inputs {
+		samples, removedFrom := h.Total()
+		if samples > 0 && logged != inputs {
 			logged = inputs
 			from, to := h.Range()
 			v.logger.Warn("A change of the retention hides samples; revert it on all nodes to get them back",
@@ -140,7 +143,8 @@ func (v *Previewer) registerHiddenMetrics(reg prometheus.Registerer) (failures p
 		if h == nil {
 			return 0
 		}
-		if samples, _ := h.Total(); samples > 0 || h.Incomplete == "" {
+		samples, _ := h.Total()
+		if samples > 0 || h.Incomplete == "" {
 			return float64(samples)
 		}
 		return math.NaN()

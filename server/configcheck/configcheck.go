@@ -129,7 +129,8 @@ func RemoteStorage(cfg *promconfig.Config) error {
 
 // Tracing returns an error if the files in the tracing section cannot be loaded.
 func Tracing(c *promconfig.Config) (err error) {
-	if t := c.TracingConfig; t.Endpoint != "" && !t.Insecure {
+	t := c.TracingConfig
+	if t.Endpoint != "" && !t.Insecure {
 		_, err = common.NewTLSConfig(&t.TLSConfig)
 	}
 	return err

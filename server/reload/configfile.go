@@ -133,7 +133,8 @@ func (l configLoader) loadWith(checkRules func(*promconfig.Config) error) (_ *Co
 	defer func() {
 		// The parser can panic, for example on a label larger than 16 MiB. A reload reaches every
 		// node, so it must not crash the process.
-		if cause := recover(); cause != nil {
+		cause := recover()
+		if cause != nil {
 			err = fmt.Errorf("the configuration cannot be read: %v", cause)
 		}
 		err = redact.Error(err)
@@ -223,7 +224,8 @@ func (l configLoader) loadFile(path string, c *Config) error {
 		}
 	}
 	_ = yaml.Unmarshal(text, &written) // Prometheus has accepted the same text.
-	if warning := expiry.MonthsWarning(written.Storage.TSDB.Retention.Time); warning != "" {
+	warning := expiry.MonthsWarning(written.Storage.TSDB.Retention.Time)
+	if warning != "" {
 		l.logger.Warn("The retention may be shorter than intended", "setting", "storage.tsdb.retention.time", "reason", warning)
 	}
 	c.File, c.SetsWindow, c.SetsRetention = file, written.Storage.TSDB.Window != nil, written.Storage.TSDB.Retention.Time != ""
@@ -292,7 +294,8 @@ func hashFiles(path string, patterns []string, external labels.Labels) (string, 
 func (c *Config) Settings() entry.Settings {
 	s := entry.Settings{MaxExemplars: defaultMaxExemplars, ExternalLabels: c.Labels}
 	s.OutOfOrderWindow = time.Duration(c.File.StorageConfig.TSDBConfig.OutOfOrderTimeWindow) * time.Millisecond
-	if exemplars := c.File.StorageConfig.ExemplarsConfig; exemplars != nil {
+	exemplars := c.File.StorageConfig.ExemplarsConfig
+	if exemplars != nil {
 		s.MaxExemplars = max(exemplars.MaxExemplars, 0)
 	}
 	return s
