@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -355,9 +356,9 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	if len(e.Known.Exemplars)+len(e.Fresh.Exemplars) == 0 {
 		return
 	}
-	batch := make([]hashedExemplar, 0, prefetchBatch)
+	batch := make([]exemplars.Hashed, 0, exemplars.BatchSize)
 	flush := func() {
-		rejected := a.f.Ring.addAll(batch, window)
+		rejected := a.f.Ring.AddAll(batch, window)
 		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar from
 		// the other replica.
 		if a.sender.Replica == 0 {
@@ -366,8 +367,8 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 		batch = batch[:0]
 	}
 	add := func(ls labels.Labels, x record.RefExemplar) {
-		batch = append(batch, hashExemplar(ls, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}))
-		if len(batch) == prefetchBatch {
+		batch = append(batch, exemplars.Hash(ls, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}))
+		if len(batch) == exemplars.BatchSize {
 			flush()
 		}
 	}

@@ -44,7 +44,7 @@ func TestDeletesOfEarlierLevelsCanBeErased(t *testing.T) {
 	const secret = "jane.doe@example"
 	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelErasure - 1, MaxExemplars: 10}))
-	require.True(t, f.Ring.Add(labels.FromStrings("user", secret), exemplar.Exemplar{Ts: base}))
+	require.True(t, addExemplar(f, labels.FromStrings("user", secret), exemplar.Exemplar{Ts: base}))
 	l.apply(t, deleteWhere("user", secret))
 	require.Equal(t, 1, f.Ring.View().Len(), "a released level keeps its rules")
 

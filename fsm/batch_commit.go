@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -226,8 +227,8 @@ func (b *Batch) normalise(e *entry.Append) {
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
 	})
-	SortExemplars(e.Known.Exemplars)
-	SortExemplars(e.Fresh.Exemplars)
+	exemplars.Sort(e.Known.Exemplars)
+	exemplars.Sort(e.Fresh.Exemplars)
 }
 
 // labelsByID returns the labels of all series that the batch refers to by ID. It keeps the result,

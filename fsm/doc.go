@@ -17,7 +17,6 @@
 //	apply*.go      apply the entries
 //	batch*.go      build and commit the entries of a write
 //	digest*.go     hash the state, so that nodes can check their consistency
-//	exemplars*.go  store the exemplars
 //	families*.go   store the metadata of metric families
 //	limit*.go      enforce the series limit
 //	refusals*.go   record the samples of recent entries that were not stored

@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
@@ -58,7 +59,7 @@ type FSM struct {
 	// read are atomic or have their own locks.
 
 	// Ring holds the exemplars.
-	Ring       *Ring
+	Ring       *exemplars.Ring
 	store      *storage.Store                    // Samples.
 	table      atomic.Pointer[seriestable.Table] // Series table.
 	metadata   metadataMap
@@ -152,7 +153,7 @@ func Open(o Options, from string) (*FSM, error) {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
 
-	f.Ring = NewRing(o.Registerer)
+	f.Ring = exemplars.NewRing(o.Registerer)
 	f.table.Store(seriestable.New(f.sums, o.hashClasses))
 	f.ownSegments = newOwnSegments(nil)
 	f.LimitSeries(SeriesLimit{})

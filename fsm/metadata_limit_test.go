@@ -137,7 +137,7 @@ func TestStreamedTablesEqualLists(t *testing.T) {
 		for i := range 40 {
 			family := fmt.Sprintf("%0*d", 1+i%7*400, i%(9+int(generation)))
 			writeMetadata(t, f, l, generation*61, family, fmt.Sprintf("%0*d", i%3*9000, (i+int(generation))%4))
-			f.Ring.Add(name(family), exemplarAt(base+generation*100+int64(i), i))
+			addExemplar(f, name(family), exemplarAt(base+generation*100+int64(i), i))
 		}
 		l.apply(t, entry.EncodeCutoff(base-1))
 	}
@@ -186,7 +186,7 @@ func TestMetadataBytesAreMeasured(t *testing.T) {
 
 func addTraces(f *FSM, series, n int) {
 	for i := range n {
-		f.Ring.Add(labels.FromStrings("__name__", "http_request_duration_seconds_bucket", "pod", fmt.Sprintf("%0100d", i%series)),
+		addExemplar(f, labels.FromStrings("__name__", "http_request_duration_seconds_bucket", "pod", fmt.Sprintf("%0100d", i%series)),
 			exemplar.Exemplar{Labels: labels.FromStrings("trace_id", fmt.Sprintf("%032x", i)), Ts: int64(i), HasTs: true})
 	}
 	f.recountExemplarLabels()

@@ -101,7 +101,7 @@ func TestTooManyExemplars(t *testing.T) {
 	f, l := newSingleNode(t)
 	for _, n := range []int64{1 << 40, math.MaxInt64} {
 		l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: n}))
-		f.Ring.Add(name("x"), exemplarAt(base, 1))
+		addExemplar(f, name("x"), exemplarAt(base, 1))
 		require.Equal(t, n, f.Settings().MaxExemplars)
 		want := exemplarDump(t, f)
 		require.NotEmpty(t, want)

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -108,12 +109,12 @@ func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, st
 // streamedTables receives the exemplars and metadata of a snapshot in their final form, so that a
 // restore needs no intermediate copy of them.
 type streamedTables struct {
-	exemplars                  *RingBuilder
+	exemplars                  *exemplars.RingBuilder
 	oldMetadata, youngMetadata *familyGeneration
 }
 
 func newStreamedTables() *streamedTables {
-	return &streamedTables{NewRingBuilder(), &familyGeneration{}, &familyGeneration{}}
+	return &streamedTables{exemplars.NewRingBuilder(), &familyGeneration{}, &familyGeneration{}}
 }
 
 // nextGeneration starts a generation of metadata and returns the function that fills it.

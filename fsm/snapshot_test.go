@@ -81,7 +81,7 @@ func TestRestoreIsAtomicForReaders(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: n}))
 	var ms []entry.Metadata
 	for i := range n {
-		f.Ring.Add(name("x"), exemplarAt(base+int64(i), i))
+		addExemplar(f, name("x"), exemplarAt(base+int64(i), i))
 		ms = append(ms, entry.Metadata{Family: fmt.Sprint("family", i), Metadata: metadata.Metadata{Help: "h"}})
 	}
 	f.metadata.merge(ms)

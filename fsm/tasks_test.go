@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage"
@@ -26,6 +27,11 @@ import (
 
 func exemplarAt(ts int64, i int) exemplar.Exemplar {
 	return exemplar.Exemplar{Labels: labels.FromStrings("trace", fmt.Sprint(i)), Ts: ts, Value: 1}
+}
+
+// addExemplar stores an exemplar without a log entry, and reports whether the ring has accepted it.
+func addExemplar(f *FSM, ls labels.Labels, x exemplar.Exemplar) bool {
+	return f.Ring.AddAll([]exemplars.Hashed{exemplars.Hash(ls, x)}, 0) == 0
 }
 
 func waitTask(t *testing.T, f *FSM, id string) error {

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -80,7 +81,7 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 	}
 	for _, e := range o.Exemplars {
 		e.Labels = e.Labels.WithoutEmpty()
-		if fsm.HasValidExemplarLabels(e) { // Remote write sends every exemplar in the log.
+		if exemplars.HasValidLabels(e) { // Remote write sends every exemplar in the log.
 			b.batch.Exemplar(e)
 		}
 	}

@@ -43,7 +43,7 @@ var tiers = []tier{
 		"fsm/entry fsm/fairshare fsm/kv",
 		"fsm/dedup fsm/deny fsm/usersnapshot",
 		"fsm/snapshot",
-		"fsm/seriestable",
+		"fsm/exemplars fsm/seriestable",
 		"fsm",
 	}},
 	{3, []string{

@@ -1,10 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
-
-// The code in exemplars*.go stores the exemplars of the replicated state in a ring buffer. The
-// state machine adds them in log order, so all nodes hold the same exemplars.
+// Package exemplars stores the exemplars of the replicated state in a ring buffer. The state
+// machine adds them in log order, so all nodes hold the same exemplars.
+package exemplars
 
 import (
 	"runtime"
@@ -24,6 +23,10 @@ import (
 // maxRing caps the size of the ring regardless of the settings. It is part of the rules for
 // applying a log entry, so it must never change.
 const maxRing = 10_000_000
+
+// BatchSize is the most exemplars that one call of Ring.AddAll takes. Their index entries fit into
+// the first-level cache.
+const BatchSize = 64
 
 // Ring holds the newest exemplars, with deterministic admission rules. The methods that modify it
 // must be called from the apply goroutine. All others are safe for concurrent use.
@@ -86,7 +89,7 @@ type RingBuilder struct{ contents contents }
 // NewRingBuilder returns an empty RingBuilder.
 func NewRingBuilder() *RingBuilder { return &RingBuilder{newContents()} }
 
-// Add appends an exemplar. Exemplars must be added in the order of ExemplarView.All.
+// Add appends an exemplar. Exemplars must be added in the order of View.All.
 func (b *RingBuilder) Add(x snapshot.Exemplar) {
 	h := hashOf(x.Series)
 	b.contents.push(x.Series, h, x.Exemplar, exemplarHash(h, x.Exemplar))
@@ -118,22 +121,23 @@ func (e *Ring) Resize(size int64) {
 	})
 }
 
-// hashedExemplar is an exemplar with its keys in the indexes of a Ring.
-type hashedExemplar struct {
+// Hashed is an exemplar with its keys in the indexes of a Ring.
+type Hashed struct {
 	series           labels.Labels
 	x                exemplar.Exemplar
 	seriesHash, hash uint64
 }
 
-func hashExemplar(ls labels.Labels, x exemplar.Exemplar) hashedExemplar {
+// Hash prepares the exemplar x of the series ls for Ring.AddAll.
+func Hash(ls labels.Labels, x exemplar.Exemplar) Hashed {
 	seriesHash := hashOf(ls)
-	return hashedExemplar{ls, x, seriesHash, exemplarHash(seriesHash, x)}
+	return Hashed{ls, x, seriesHash, exemplarHash(seriesHash, x)}
 }
 
-// prefetch loads the index entries that adding up to prefetchBatch exemplars will touch into the CPU
+// prefetch loads the index entries that adding up to BatchSize exemplars will touch into the CPU
 // cache. The loads of one loop do not depend on each other, so the CPU can overlap their cache misses.
-func (e *Ring) prefetch(xs []hashedExemplar) {
-	hashes := make([]uint64, 0, 2*prefetchBatch)
+func (e *Ring) prefetch(xs []Hashed) {
+	hashes := make([]uint64, 0, 2*BatchSize)
 	for i := range xs {
 		hashes = append(hashes, xs[i].hash)
 	}
@@ -142,7 +146,7 @@ func (e *Ring) prefetch(xs []hashedExemplar) {
 		hashes = append(hashes, exemplarHash(evicted.series.hash, evicted.exemplar()))
 	}
 	sum := int64(e.contents.hashes.prefetch(hashes))
-	var series [prefetchBatch]*exemplarSeries
+	var series [BatchSize]*exemplarSeries
 	for i := range xs {
 		series[i] = e.contents.series[xs[i].seriesHash]
 	}
@@ -154,8 +158,8 @@ func (e *Ring) prefetch(xs []hashedExemplar) {
 	runtime.KeepAlive(sum)
 }
 
-// addAll stores up to prefetchBatch exemplars in order, and returns the number of rejected ones.
-func (e *Ring) addAll(xs []hashedExemplar, window time.Duration) (rejected int) {
+// AddAll stores up to BatchSize exemplars in order, and returns the number of rejected ones.
+func (e *Ring) AddAll(xs []Hashed, window time.Duration) (rejected int) {
 	e.prefetch(xs)
 	added := 0
 	e.update(func() {
@@ -179,8 +183,8 @@ func (e *Ring) addAll(xs []hashedExemplar, window time.Duration) (rejected int) 
 
 // admits returns false if an exemplar is too far behind the newest one of its series for the
 // out-of-order window, if its labels are invalid or too long, or if the ring has no capacity.
-func (e *Ring) admits(h *hashedExemplar, window time.Duration) bool {
-	if e.size == 0 || !HasValidExemplarLabels(h.x) {
+func (e *Ring) admits(h *Hashed, window time.Duration) bool {
+	if e.size == 0 || !HasValidLabels(h.x) {
 		return false
 	}
 	s := e.contents.series[h.seriesHash]
@@ -193,7 +197,7 @@ func (e *Ring) admits(h *hashedExemplar, window time.Duration) bool {
 
 // Delete removes the exemplars in the closed range [mint, maxt] from the series that match.
 func (e *Ring) Delete(mint, maxt int64, matches func(labels.Labels) bool) {
-	old := e.contents.ExemplarView
+	old := e.contents.View
 	matching := map[*exemplarSeries]bool{} // Matching costs more than a lookup.
 	isDeleted := func(x *slot) bool {
 		if x.ts < mint || x.ts > maxt {
@@ -244,7 +248,7 @@ func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
 }
 
 // View returns the current exemplars without copying them.
-func (e *Ring) View() ExemplarView {
+func (e *Ring) View() View {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	return e.contents.view()

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package exemplars
 
 import (
 	"fmt"
@@ -113,5 +113,5 @@ func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWit
 
 // AddWithin adds one exemplar as a log entry would.
 func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
-	return e.addAll([]hashedExemplar{hashExemplar(ls, x)}, window) == 0
+	return e.AddAll([]Hashed{Hash(ls, x)}, window) == 0
 }

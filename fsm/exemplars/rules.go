@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package exemplars
 
 import (
 	"unicode/utf8"
@@ -18,8 +18,8 @@ import (
 // maxExemplarRunes limits the total length of an exemplar's label names and values.
 const maxExemplarRunes = 128
 
-// HasValidExemplarLabels reports whether the labels of x may be stored.
-func HasValidExemplarLabels(x exemplar.Exemplar) bool {
+// HasValidLabels reports whether the labels of x may be stored.
+func HasValidLabels(x exemplar.Exemplar) bool {
 	if _, twice := x.Labels.HasDuplicateLabelNames(); twice {
 		return false
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package exemplars
 
 import (
 	"cmp"
@@ -21,9 +21,9 @@ func compare(a, b exemplar.Exemplar) int {
 	return cmp.Compare(hashOf(a.Labels), hashOf(b.Labels))
 }
 
-// SortExemplars sorts the exemplars of each series, so that those of one request cannot cause each
+// Sort sorts the exemplars of each series, so that those of one request cannot cause each
 // other to be rejected. Each series keeps its positions in xs, which decide the order of eviction.
-func SortExemplars(xs []record.RefExemplar) {
+func Sort(xs []record.RefExemplar) {
 	if slices.IsSortedFunc(xs, compareRecords) {
 		return
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package exemplars
 
 import (
 	"context"
@@ -32,7 +32,7 @@ type exemplarQuerier struct {
 }
 
 // Select returns the exemplars in [start, end] of the series that match any of the selectors,
-// sorted by series and then by time. It scans a ExemplarView, so it does not block the apply goroutine.
+// sorted by series and then by time. It scans a View, so it does not block the apply goroutine.
 //
 // It reserves the memory for the response from the read in the querier's context.
 func (q exemplarQuerier) Select(start, end int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package exemplars
 
 import (
 	"encoding/binary"
@@ -38,7 +38,7 @@ func (s *slot) exemplar() exemplar.Exemplar {
 
 type page [pageSlots]slot
 
-// exemplarSeries is a series that has exemplars. An ExemplarView reads only labels, which never
+// exemplarSeries is a series that has exemplars. A View reads only labels, which never
 // changes.
 type exemplarSeries struct {
 	labels labels.Labels
@@ -79,20 +79,20 @@ func (s *exemplarSeries) evict(x *slot) {
 	}
 }
 
-// ExemplarView is an immutable sequence of exemplars. It implements snapshot.ExemplarSource.
-type ExemplarView struct {
+// View is an immutable sequence of exemplars. It implements snapshot.ExemplarSource.
+type View struct {
 	pages []*page
 	first int // Index of the oldest exemplar in pages[0].
 	len   int
 }
 
-func (v ExemplarView) at(i int) *slot { return &v.pages[(v.first+i)/pageSlots][(v.first+i)%pageSlots] }
+func (v View) at(i int) *slot { return &v.pages[(v.first+i)/pageSlots][(v.first+i)%pageSlots] }
 
 // Len returns the number of exemplars.
-func (v ExemplarView) Len() int { return v.len }
+func (v View) Len() int { return v.len }
 
 // All returns the exemplars in the order in which they were added.
-func (v ExemplarView) All() iter.Seq[snapshot.Exemplar] {
+func (v View) All() iter.Seq[snapshot.Exemplar] {
 	return func(yield func(snapshot.Exemplar) bool) {
 		for i := range v.len {
 			if s := v.at(i); !yield(snapshot.Exemplar{Series: s.series.labels, Exemplar: s.exemplar()}) {
@@ -105,7 +105,7 @@ func (v ExemplarView) All() iter.Seq[snapshot.Exemplar] {
 // contents is a queue of exemplars with its indexes. Memory is allocated page by page, so a large
 // capacity costs nothing until it is used.
 type contents struct {
-	ExemplarView
+	View
 	// hashes detects duplicates, because a client that retries a request resends all exemplars.
 	hashes     hashSet
 	series     map[uint64]*exemplarSeries // Keyed by hashOf.
@@ -198,4 +198,4 @@ func compacted(m map[uint64]*exemplarSeries) map[uint64]*exemplarSeries {
 	return out
 }
 
-func (c *contents) view() ExemplarView { return ExemplarView{slices.Clone(c.pages), c.first, c.len} }
+func (c *contents) view() View { return View{slices.Clone(c.pages), c.first, c.len} }
