@@ -10,16 +10,16 @@
 // nodes, but never affects query results.
 //
 // Package entry defines the format of log entries, and package snapshot the format of snapshots.
+// Packages exemplars and families store the exemplars and the metadata of metric families.
 // DESIGN.md explains the reasons behind the design.
 //
 // # Groups of files
 //
-//	apply*.go      apply the entries
-//	batch*.go      build and commit the entries of a write
-//	digest*.go     hash the state, so that nodes can check their consistency
-//	families*.go   store the metadata of metric families
-//	limit*.go      enforce the series limit
-//	refusals*.go   record the samples of recent entries that were not stored
+//	apply*.go     apply the entries
+//	batch*.go     build and commit the entries of a write
+//	digest*.go    hash the state, so that nodes can check their consistency
+//	limit*.go     enforce the series limit
+//	refusals*.go  record the samples of recent entries that were not stored
 //
 // # Series IDs
 //

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/metadata"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/families"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -37,7 +38,7 @@ type metadataMap struct {
 
 	// mu protects the fields below.
 	mu         sync.RWMutex
-	old, young *familyGeneration
+	old, young *families.Generation
 }
 
 // wants reports whether writing m to the log would add it to the young generation. It is safe for
@@ -76,12 +77,12 @@ func (x *metadataMap) expire(now int64) {
 		x.since = now
 	}
 	if now != storage.NoTime && now-x.since >= metadataTTL {
-		x.reset(now, x.young, &familyGeneration{})
+		x.reset(now, x.young, &families.Generation{})
 	}
 }
 
 // reset atomically replaces the contents. It must be called from the apply goroutine.
-func (x *metadataMap) reset(since int64, old, young *familyGeneration) {
+func (x *metadataMap) reset(since int64, old, young *families.Generation) {
 	x.since = since
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -90,10 +91,10 @@ func (x *metadataMap) reset(since int64, old, young *familyGeneration) {
 	x.changedLocked()
 }
 
-func (x *metadataMap) view() FamilyView {
+func (x *metadataMap) view() families.View {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return NewFamilyView(x.old, x.young)
+	return families.NewView(x.old, x.young)
 }
 
 // MetricMetadata returns a copy of AllMetadata, which needs several times as much memory as the
@@ -112,7 +113,7 @@ func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
 	x := &f.metadata
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return familyOf(x.old, x.young, family)
+	return families.Lookup(x.old, x.young, family)
 }
 
 // SeriesMetadata returns the newest metadata of the family that a metric name belongs to.
@@ -161,7 +162,7 @@ var familySuffixes = []struct {
 func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if list := familyOf(x.old, x.young, metric); len(list) > 0 {
+	if list := families.Lookup(x.old, x.young, metric); len(list) > 0 {
 		return list[len(list)-1], true
 	}
 	for _, f := range familySuffixes {
@@ -169,7 +170,7 @@ func (x *metadataMap) lookup(metric string) (metadata.Metadata, bool) {
 		if !ok {
 			continue
 		}
-		for _, m := range slices.Backward(familyOf(x.old, x.young, family)) {
+		for _, m := range slices.Backward(families.Lookup(x.old, x.young, family)) {
 			if slices.Contains(f.types, m.Type) {
 				return m, true
 			}

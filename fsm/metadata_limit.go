@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/families"
 	"github.com/deucaliondb/deucalion/internal/memory"
 )
 
@@ -102,7 +103,7 @@ func (b *Batch) limitMetadata() (done func()) {
 	var example string
 	dropped := map[string]int{}
 	b.entry.Metadata = slices.DeleteFunc(b.entry.Metadata, func(m entry.Metadata) bool {
-		cost := familyCost(m)
+		cost := families.Cost(m)
 		if used := f.metadata.youngBytes.Load() + l.pending.Add(cost); used > budget/openDivisor {
 			source, hasSeries := f.metadataSource(m.Family, jobs())
 			if !hasSeries || used > budget &&

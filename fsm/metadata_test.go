@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/families"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -43,7 +44,7 @@ func TestMetadataExpires(t *testing.T) {
 		l.apply(t, entry.EncodeCutoff(base-1))
 	}
 	expire(0)
-	help := strings.Repeat("x", MaxMetadataText/1000)
+	help := strings.Repeat("x", families.MaxMetadataText/1000)
 	n := 0
 	for ; writeMetadata(t, f, l, 0, fmt.Sprint("family", n), help); n++ {
 	}
@@ -55,8 +56,8 @@ func TestMetadataExpires(t *testing.T) {
 	live := func(at int64) {
 		require.True(t, writeMetadata(t, f, l, at, "family0", help), "metadata must be written once per period")
 		require.False(t, writeMetadata(t, f, l, at, "family0", help))
-		for i := range 2 * MaxPerFamily {
-			require.Equal(t, i < MaxPerFamily, writeMetadata(t, f, l, at, "conflicting", fmt.Sprint(i)))
+		for i := range 2 * families.MaxPerFamily {
+			require.Equal(t, i < families.MaxPerFamily, writeMetadata(t, f, l, at, "conflicting", fmt.Sprint(i)))
 		}
 	}
 	expire(61)
@@ -66,7 +67,7 @@ func TestMetadataExpires(t *testing.T) {
 	expire(125)
 	for _, f := range []*FSM{f, newFSM(t, persist(t, f))} {
 		require.Len(t, f.MetricMetadata(), 3)
-		require.Len(t, f.MetricMetadata()["conflicting"], MaxPerFamily)
+		require.Len(t, f.MetricMetadata()["conflicting"], families.MaxPerFamily)
 	}
 	live(126)
 	expire(190)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/exemplars"
+	"github.com/deucaliondb/deucalion/fsm/families"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -110,15 +111,15 @@ func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, st
 // restore needs no intermediate copy of them.
 type streamedTables struct {
 	exemplars                  *exemplars.RingBuilder
-	oldMetadata, youngMetadata *familyGeneration
+	oldMetadata, youngMetadata *families.Generation
 }
 
 func newStreamedTables() *streamedTables {
-	return &streamedTables{exemplars.NewRingBuilder(), &familyGeneration{}, &familyGeneration{}}
+	return &streamedTables{exemplars.NewRingBuilder(), &families.Generation{}, &families.Generation{}}
 }
 
 // nextGeneration starts a generation of metadata and returns the function that fills it.
 func (s *streamedTables) nextGeneration() func(entry.Metadata) {
-	s.oldMetadata, s.youngMetadata = s.youngMetadata, &familyGeneration{}
+	s.oldMetadata, s.youngMetadata = s.youngMetadata, &families.Generation{}
 	return func(m entry.Metadata) { s.youngMetadata.Add(m) }
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/dedup"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/families"
 	"github.com/deucaliondb/deucalion/fsm/seriestable"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -500,7 +501,7 @@ func compareExemplars(a, b exemplar.Exemplar) int {
 }
 
 func (m *twinModel) addMetadata(x entry.Metadata) {
-	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < MaxPerFamily {
+	if l := m.young[x.Family]; !slices.Contains(l, x.Metadata) && len(l) < families.MaxPerFamily {
 		m.young[x.Family] = append(slices.Clone(l), x.Metadata)
 	}
 }

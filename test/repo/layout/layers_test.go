@@ -41,7 +41,7 @@ var tiers = []tier{
 	}},
 	{2, []string{
 		"fsm/entry fsm/fairshare fsm/kv",
-		"fsm/dedup fsm/deny fsm/usersnapshot",
+		"fsm/dedup fsm/deny fsm/families fsm/usersnapshot",
 		"fsm/snapshot",
 		"fsm/exemplars fsm/seriestable",
 		"fsm",

@@ -1,10 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
-
-// The code in families*.go stores the type, unit and help text of metric families compactly, with
-// snapshots that copy almost nothing.
+// Package families stores the type, unit and help text of metric families compactly, with snapshots
+// that copy almost nothing.
+package families
 
 import (
 	"slices"
@@ -28,9 +27,9 @@ const (
 // recordBytes is the average overhead of the two records that metadata needs at most.
 const recordBytes = 28
 
-// familyGeneration holds the metadata that was written during one period. The zero value is empty.
+// Generation holds the metadata that was written during one period. The zero value is empty.
 // Add must not be called concurrently with any other method.
-type familyGeneration struct {
+type Generation struct {
 	// descriptions holds each distinct combination of type, unit and help text once, because
 	// generated families usually share one.
 	descriptions multimap
@@ -40,14 +39,14 @@ type familyGeneration struct {
 
 func textSize(m entry.Metadata) int { return len(m.Family) + len(m.Type) + len(m.Unit) + len(m.Help) }
 
-// familyCost returns the memory that m needs if it shares nothing with other metadata.
-func familyCost(m entry.Metadata) int64 { return int64(textSize(m)) + recordBytes }
+// Cost returns the memory that m needs if it shares nothing with other metadata.
+func Cost(m entry.Metadata) int64 { return int64(textSize(m)) + recordBytes }
 
 // Bytes returns the memory that g holds.
-func (g *familyGeneration) Bytes() int64 { return g.descriptions.bytes() + g.names.bytes() }
+func (g *Generation) Bytes() int64 { return g.descriptions.bytes() + g.names.bytes() }
 
 // Accepts reports whether m is new and within the limits.
-func (g *familyGeneration) Accepts(m entry.Metadata) bool {
+func (g *Generation) Accepts(m entry.Metadata) bool {
 	n := 0
 	for _, p := range g.names.find(m.Family) {
 		if n++; description(g.descriptions.chunks, p) == m.Metadata {
@@ -58,7 +57,7 @@ func (g *familyGeneration) Accepts(m entry.Metadata) bool {
 }
 
 // Add adds m if g accepts it, and reports whether it did.
-func (g *familyGeneration) Add(m entry.Metadata) bool {
+func (g *Generation) Add(m entry.Metadata) bool {
 	if !g.Accepts(m) {
 		return false
 	}
@@ -67,7 +66,7 @@ func (g *familyGeneration) Add(m entry.Metadata) bool {
 	return true
 }
 
-func (g *familyGeneration) intern(m metadata.Metadata) position {
+func (g *Generation) intern(m metadata.Metadata) position {
 	key := string(entry.AppendString(entry.AppendString(nil, string(m.Type)), m.Unit)) + m.Help
 	for p := range g.descriptions.find(key) {
 		return p
@@ -81,9 +80,9 @@ func description(c recordChunks, p position) metadata.Metadata {
 	return metadata.Metadata{Type: model.MetricType(typ), Unit: unit, Help: help}
 }
 
-// familyOf returns the distinct metadata of a family in both generations, newest last.
-func familyOf(old, young *familyGeneration, family string) (list []metadata.Metadata) {
-	for _, g := range []*familyGeneration{old, young} {
+// Lookup returns the distinct metadata of a family in both generations, newest last.
+func Lookup(old, young *Generation, family string) (list []metadata.Metadata) {
+	for _, g := range []*Generation{old, young} {
 		for _, p := range g.names.find(family) {
 			list = appendNewest(list, description(g.descriptions.chunks, p))
 		}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fsm
+package families
 
 import (
 	"cmp"
@@ -14,12 +14,12 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// FamilyView is an immutable snapshot of two generations. It implements snapshot.MetadataSource.
-type FamilyView struct{ old, young frozen }
+// View is an immutable snapshot of two generations. It implements snapshot.MetadataSource.
+type View struct{ old, young frozen }
 
-// NewFamilyView returns a snapshot of the generations. It shares their text.
-func NewFamilyView(old, young *familyGeneration) FamilyView {
-	return FamilyView{old.freeze(), young.freeze()}
+// NewView returns a snapshot of the generations. It shares their text.
+func NewView(old, young *Generation) View {
+	return View{old.freeze(), young.freeze()}
 }
 
 type frozen struct {
@@ -27,7 +27,7 @@ type frozen struct {
 	len                 int
 }
 
-func (g *familyGeneration) freeze() frozen {
+func (g *Generation) freeze() frozen {
 	return frozen{slices.Clone(g.descriptions.chunks), slices.Clone(g.names.chunks), g.names.len}
 }
 
@@ -54,14 +54,14 @@ func (f frozen) sorted() []position {
 }
 
 // Len returns the number of records in both generations.
-func (v FamilyView) Len() int { return v.old.len + v.young.len }
+func (v View) Len() int { return v.old.len + v.young.len }
 
 // Lists returns the metadata of each generation. The metadata of a family is ordered by age.
-func (v FamilyView) Lists() (old, young iter.Seq[entry.Metadata]) { return v.old.all, v.young.all }
+func (v View) Lists() (old, young iter.Seq[entry.Metadata]) { return v.old.all, v.young.all }
 
 // Sorted returns the families in the order of their names, each with its distinct metadata, newest
 // last. The sequence holds 4 bytes per record and can be iterated repeatedly.
-func (v FamilyView) Sorted() iter.Seq2[string, []metadata.Metadata] {
+func (v View) Sorted() iter.Seq2[string, []metadata.Metadata] {
 	sortedOld, sortedYoung := v.old.sorted(), v.young.sorted()
 	return func(yield func(string, []metadata.Metadata) bool) {
 		for old, young := sortedOld, sortedYoung; len(old)+len(young) > 0; {
