@@ -42,14 +42,14 @@ func horizon(maxT, cutoff int64, window time.Duration) int64 {
 // storage.NoTime.
 func (f *FSM) admit(gap *storage.Gap, ref *storage.Ref, ls labels.Labels, lastT int64, x storage.Sample) (r Reason, effect bool, err error) {
 	switch {
-	case x.T < f.minValidTime:
+	case x.T < f.replicated.minValidTime:
 		return TooOld, false, nil
-	case x.T > max(lastT, f.storedTo): // No stored sample can have this timestamp.
+	case x.T > max(lastT, f.replicated.storedTo): // No stored sample can have this timestamp.
 		return Accepted, true, nil
-	case f.store.Expiry().Removable().Hides(ls, x.T):
+	case f.replicated.store.Expiry().Removable().Hides(ls, x.T):
 		return Accepted, false, nil
 	}
-	old, found, err := f.store.LookupWith(gap, ref, ls, x.T)
+	old, found, err := f.replicated.store.LookupWith(gap, ref, ls, x.T)
 	switch {
 	case err != nil:
 		return Invalid, false, err
@@ -58,7 +58,7 @@ func (f *FSM) admit(gap *storage.Gap, ref *storage.Ref, ls labels.Labels, lastT 
 	case found:
 		return Duplicate, false, nil
 	}
-	if x.T <= lastT && f.settings.Load().OutOfOrderWindow == 0 {
+	if x.T <= lastT && f.replicated.settings.Load().OutOfOrderWindow == 0 {
 		return OutOfOrder, false, nil
 	}
 	return Accepted, true, nil
@@ -67,5 +67,5 @@ func (f *FSM) admit(gap *storage.Gap, ref *storage.Ref, ls labels.Labels, lastT 
 // lowestValidTime returns the lowest timestamp that this node's state admits. On a node that is
 // behind the log, the actual limit may be higher, or lower after a change of settings.
 func (f *FSM) lowestValidTime() int64 {
-	return horizon(f.maxT.Load(), f.store.Cutoff(), f.settings.Load().OutOfOrderWindow)
+	return horizon(f.replicated.maxT.Load(), f.replicated.store.Cutoff(), f.replicated.settings.Load().OutOfOrderWindow)
 }

@@ -11,15 +11,17 @@ import (
 )
 
 // Applied returns the index and term of the last published entry.
-func (f *FSM) Applied() (index, term uint64) { return f.applied.index.Load(), f.applied.term.Load() }
+func (f *FSM) Applied() (index, term uint64) {
+	return f.local.applied.index.Load(), f.local.applied.term.Load()
+}
 
 // Publish makes the entries up to index visible to Applied and Wait. It must be called from the
 // apply goroutine, after it has applied a batch of entries.
-func (f *FSM) Publish(index, term uint64) { f.applied.publish(index, term) }
+func (f *FSM) Publish(index, term uint64) { f.local.applied.publish(index, term) }
 
 // Wait blocks until index or a later one is published. It returns the context's error if ctx is
 // done first, or ErrClosed if the FSM is closed first.
-func (f *FSM) Wait(ctx context.Context, index uint64) error { return f.applied.wait(ctx, index) }
+func (f *FSM) Wait(ctx context.Context, index uint64) error { return f.local.applied.wait(ctx, index) }
 
 // appliedIndex tracks the last published entry and the goroutines that wait for later ones.
 type appliedIndex struct {

@@ -14,7 +14,7 @@ import (
 const maxRequestIDs = 1024
 
 // ApplyTime returns the total time that Apply has taken since the FSM was opened.
-func (f *FSM) ApplyTime() time.Duration { return time.Duration(f.applyTime.Load()) }
+func (f *FSM) ApplyTime() time.Duration { return time.Duration(f.local.applyTime.Load()) }
 
 // Apply applies one log entry. It must be called from the apply goroutine, in log order.
 //
@@ -25,15 +25,15 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	if err := f.Err(); err != nil {
 		return Result{Index: index, Err: err.Error()}
 	}
-	defer func(start time.Time) { f.applyTime.Add(int64(time.Since(start))) }(time.Now())
+	defer func(start time.Time) { f.local.applyTime.Add(int64(time.Since(start))) }(time.Now())
 	k, p, err := entry.Open(b)
 	if err != nil {
 		return f.fail(index, err)
 	}
 	f.metrics.entries.WithLabelValues(k.String()).Inc()
-	f.store.SetPosition(index)
+	f.replicated.store.SetPosition(index)
 	r := Result{Index: index}
-	x, err := f.decoder.decode(k, p, &f.decodeBuf)
+	x, err := f.decoder.decode(k, p, &f.scratch.decodeBuf)
 	if err != nil {
 		return f.fail(index, err)
 	}
@@ -75,10 +75,10 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		err = f.applySettings(x)
 	case entry.Digest:
 		if !f.predatesStart(index, term) {
-			f.digests.start(index, x)
+			f.local.digests.start(index, x)
 		}
 	case entry.Shipped:
-		f.positions.advance(x)
+		f.replicated.positions.advance(x)
 	case entry.Import:
 		if x.Term != 0 && x.Term != term || f.mayUndoDelete(x) {
 			r.Late = true
@@ -89,13 +89,13 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	if err != nil {
 		return f.fail(index, err)
 	}
-	f.terms.add(index, term, b)
+	f.replicated.terms.add(index, term, b)
 	positions := make([]uint32, len(r.Refused))
 	for i, x := range r.Refused {
 		positions[i] = x.Pos
 	}
-	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated, r.skipped)
-	f.releases.add(index, &r.dedup)
+	f.local.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated, r.skipped)
+	f.local.releases.add(index, &r.dedup)
 	f.releaseOutcomes(index)
 	return r
 }

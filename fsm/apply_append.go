@@ -73,12 +73,12 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.defineSeries(e, r)
 		return nil
 	}
-	a := &appendOp{f: f, legacy: f.legacy(), result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
+	a := &appendOp{f: f, legacy: f.legacy(), result: r, owner: f.replicated.table.Load().Owner(e.Claim.Owner)}
 	defer func() { clear(a.fresh) }() // The buffer must not keep labels alive.
 	byPairs := e.Replica != "" && a.legacy.electsPerSeries
 	plain, known := e.OnlyKnownFloats() && !byPairs, false
 	if plain {
-		known = hasAllSeries(f.table.Load(), e.Known.Floats)
+		known = hasAllSeries(f.replicated.table.Load(), e.Known.Floats)
 	} else {
 		a.known, known = f.resolve(&e.Known)
 	}
@@ -100,8 +100,8 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	if !a.legacy.dropsLoneMarkers {
 		a.recordLoneMarkers()
 	}
-	f.metadata.merge(e.Metadata)
-	f.values.put(e.Claim.Values)
+	f.replicated.metadata.merge(e.Metadata)
+	f.replicated.values.put(e.Claim.Values)
 	f.takeSlot(e.Claim.Slot)
 	f.trackLocalTimestamps(e)
 	if e.Replica != "" {
@@ -113,17 +113,17 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		f.metrics.rejected.WithLabelValues(x.Reason.String()).Inc()
 	}
 	f.metrics.samples.Add(float64(int(a.pos) - len(r.Refused) - len(r.skipped) - len(a.dedup.deduplicated) + a.dedup.released))
-	f.store.SetLiveSeries(f.SeriesCount())
-	return f.store.MaybeFreeze()
+	f.replicated.store.SetLiveSeries(f.SeriesCount())
+	return f.replicated.store.MaybeFreeze()
 }
 
 // storeSamples applies and commits the samples of the entry. plain selects applyFloats.
 func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
-	a.app = a.f.store.Appender()
+	a.app = a.f.replicated.store.Appender()
 	if e.Replica != "" {
 		a.registerSender(e)
 	}
-	elections, maxT := &a.f.table.Load().Elections, a.f.maxT.Load()
+	elections, maxT := &a.f.replicated.table.Load().Elections, a.f.replicated.maxT.Load()
 	electing := e.Replica != "" || !elections.IsEmpty()
 	if electing {
 		elections.Lock()
@@ -138,8 +138,8 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 	if err == nil && electing && !a.legacy.electsPerSeries {
 		err = a.sweepElections(maxT)
 	}
-	if a.f.maxT.Load() > maxT {
-		a.f.minValidTime = a.f.lowestValidTime()
+	if a.f.replicated.maxT.Load() > maxT {
+		a.f.replicated.minValidTime = a.f.lowestValidTime()
 	}
 	if err != nil {
 		a.app.Rollback()
@@ -149,7 +149,7 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 		return fmt.Errorf("commit: %w", err)
 	}
 	if a.tookOver {
-		a.f.takeovers.Add(1)
+		a.f.local.takeovers.Add(1)
 	}
 	return nil
 }
@@ -157,8 +157,8 @@ func (a *appendOp) storeSamples(e *entry.Append, plain bool) (err error) {
 // resolve returns the series of each sample in s, by position. ok is false if a series ID is no
 // longer in the table. The result is valid until the next call.
 func (f *FSM) resolve(s *entry.Samples) (out []*seriestable.Series, ok bool) {
-	out = slices.Grow(f.resolveBuf, s.Len())
-	t := f.table.Load()
+	out = slices.Grow(f.scratch.resolveBuf, s.Len())
+	t := f.replicated.table.Load()
 	for ref := range s.All() {
 		x := t.ByID(uint64(ref))
 		if x == nil {
@@ -170,7 +170,7 @@ func (f *FSM) resolve(s *entry.Samples) (out []*seriestable.Series, ok bool) {
 		x.After[0].Load()
 		out = append(out, x)
 	}
-	f.resolveBuf = entry.Reuse(out)
+	f.scratch.resolveBuf = entry.Reuse(out)
 	return out, true
 }
 
@@ -187,9 +187,9 @@ type pendingSample struct {
 // followed by a float stale marker, and because the entry lists each type separately, the marker
 // would otherwise be applied first.
 func (a *appendOp) applySamples(e *entry.Append) error {
-	t := a.f.table.Load()
-	a.fresh = slices.Grow(a.f.freshBuf, len(e.Series))
-	a.f.freshBuf = entry.Reuse(a.fresh)
+	t := a.f.replicated.table.Load()
+	a.fresh = slices.Grow(a.f.scratch.freshBuf, len(e.Series))
+	a.f.scratch.freshBuf = entry.Reuse(a.fresh)
 	for _, s := range e.Series {
 		a.fresh = append(a.fresh, freshSeries{Hashed: t.HashLabels(s.Labels), invalid: !storage.Storable(s.Labels)})
 	}
@@ -237,7 +237,7 @@ func (a *appendOp) applySample(u pendingSample) error {
 	if s == nil {
 		if u.fresh.s == nil {
 			// The entry may list the same labels twice.
-			u.fresh.s = a.f.table.Load().ByHashed(u.fresh.Hashed)
+			u.fresh.s = a.f.replicated.table.Load().ByHashed(u.fresh.Hashed)
 		}
 		s = u.fresh.s
 	}
@@ -296,7 +296,7 @@ func (a *appendOp) admit(u pendingSample, s *seriestable.Series) error {
 		return nil
 	}
 	if s == nil {
-		s = a.f.table.Load().AddHashed(u.fresh.Hashed)
+		s = a.f.replicated.table.Load().AddHashed(u.fresh.Hashed)
 		if u.fresh.s = s; u.x.IsStale() {
 			a.addLoneMarker(s, u.x.T)
 		}
@@ -324,32 +324,32 @@ func (a *appendOp) storeSample(s *seriestable.Series, lastT int64, x storage.Sam
 	a.updatePair(s, lastT, x, by)
 	s.LastT().Store(x.T)
 	if k := kindOf(x); k != kind {
-		a.f.table.Load().SetKind(s, k)
+		a.f.replicated.table.Load().SetKind(s, k)
 	}
 	owner := a.owner
 	if x.IsStale() {
 		owner = nil
 	}
 	if s.Owner() != owner {
-		a.f.table.Load().SetOwner(s, owner)
+		a.f.replicated.table.Load().SetOwner(s, owner)
 	}
 	a.advanceMaxTime(x.T)
 }
 
 // advanceMaxTime raises maxT for a sample that was stored at t.
 func (a *appendOp) advanceMaxTime(t int64) {
-	if t <= a.f.maxT.Load() {
+	if t <= a.f.replicated.maxT.Load() {
 		return
 	}
-	a.f.maxT.Store(t)
+	a.f.replicated.maxT.Store(t)
 	if a.legacy.splitsWrites {
-		a.f.minValidTime = a.f.lowestValidTime()
+		a.f.replicated.minValidTime = a.f.lowestValidTime()
 	}
 }
 
 // applyExemplars adds the entry's exemplars to the ring buffer and counts the rejected ones.
 func (a *appendOp) applyExemplars(e *entry.Append) {
-	window := a.f.settings.Load().OutOfOrderWindow
+	window := a.f.replicated.settings.Load().OutOfOrderWindow
 	if a.legacy.lacksExemplarWindow {
 		window = 0
 	}
@@ -358,7 +358,7 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	}
 	batch := make([]exemplars.Hashed, 0, exemplars.BatchSize)
 	flush := func() {
-		rejected := a.f.Ring.AddAll(batch, window)
+		rejected := a.f.replicated.exemplars.AddAll(batch, window)
 		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar from
 		// the other replica.
 		if a.sender.Replica == 0 {
@@ -374,7 +374,7 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	}
 	for _, x := range e.Known.Exemplars {
 		ls := labels.EmptyLabels()
-		if s := a.f.table.Load().ByID(uint64(x.Ref)); s != nil {
+		if s := a.f.replicated.table.Load().ByID(uint64(x.Ref)); s != nil {
 			ls = s.Labels
 		}
 		add(ls, x)

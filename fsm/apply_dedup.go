@@ -28,20 +28,20 @@ type dedupResult struct {
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
 func (f *FSM) Replicas() []dedup.ReplicaInfo {
-	all, _ := f.table.Load().Senders.List()
+	all, _ := f.replicated.table.Load().Senders.List()
 	return slices.DeleteFunc(all, func(k dedup.ReplicaInfo) bool { return k.Newest == storage.NoTime })
 }
 
 // registerSender records which HA replica sent the entry.
 func (a *appendOp) registerSender(e *entry.Append) {
 	_, newest := e.TimeRange()
-	a.sender = a.f.table.Load().Senders.Observe(e.Replica, newest)
-	a.forgottenTo, a.sentTo = a.f.forgottenTo(), a.f.table.Load().Senders.Newest()
+	a.sender = a.f.replicated.table.Load().Senders.Observe(e.Replica, newest)
+	a.forgottenTo, a.sentTo = a.f.forgottenTo(), a.f.replicated.table.Load().Senders.Newest()
 }
 
 // recordExtra records that a sample from an earlier entry was stored.
 func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
-	if a.dedup.released++; a.f.releases.wanted.Load() {
+	if a.dedup.released++; a.f.local.releases.wanted.Load() {
 		a.dedup.extras = append(a.dedup.extras, ExtraSample{Series: id, Sample: x})
 	}
 }
@@ -53,7 +53,7 @@ func (a *appendOp) recordStandby(replica string) {
 	if !a.legacy.electsPerSeries {
 		n = a.dedup.secondary
 	}
-	a.f.table.Load().Senders.SetStandby(replica, 2*n > int(a.pos))
+	a.f.replicated.table.Load().Senders.SetStandby(replica, 2*n > int(a.pos))
 }
 
 // deduplicateForgotten reports whether a replica's sample is dropped because the other replica had
@@ -61,7 +61,7 @@ func (a *appendOp) recordStandby(replica string) {
 func (a *appendOp) deduplicateForgotten(u pendingSample, s *seriestable.Series) (bool, error) {
 	var ls labels.Labels
 	switch {
-	case u.x.T < a.f.minValidTime, s != nil && u.x.T <= s.LastT().Load():
+	case u.x.T < a.f.replicated.minValidTime, s != nil && u.x.T <= s.LastT().Load():
 		return false, nil
 	case s != nil:
 		ls = s.Labels
@@ -80,7 +80,7 @@ func (a *appendOp) updatePair(s *seriestable.Series, lastT int64, x storage.Samp
 	if !a.legacy.electsPerSeries && by != 0 {
 		return // The election has released the sample.
 	}
-	a.f.table.Load().Leave(s)
+	a.f.replicated.table.Load().Leave(s)
 	p := s.Pair(by != 0)
 	if p == nil || by == 0 && p.Last == 0 {
 		return
@@ -91,17 +91,17 @@ func (a *appendOp) updatePair(s *seriestable.Series, lastT int64, x storage.Samp
 	} else {
 		p.Stored(x, by, lastT)
 	}
-	a.f.table.Load().Senders.MoveSeries(before, p.Holder)
+	a.f.replicated.table.Load().Senders.MoveSeries(before, p.Holder)
 }
 
 // dropStandbySamples discards the standby samples that a delete covers, so that they cannot be
 // stored later to fill a gap.
 func (f *FSM) dropStandbySamples(d storage.Deletion) {
-	elections := &f.table.Load().Elections
+	elections := &f.replicated.table.Load().Elections
 	elections.Lock()
 	elections.Delete(d)
 	elections.Unlock()
-	f.table.Load().ChangePairs(func(ls labels.Labels, p *dedup.Pair) bool {
+	f.replicated.table.Load().ChangePairs(func(ls labels.Labels, p *dedup.Pair) bool {
 		return p.Spare.By != 0 && d.Mint <= p.Spare.T && p.Spare.T <= d.Maxt && d.Matches(ls)
 	}, func(p *dedup.Pair) { p.Spare = dedup.StandbySample{} })
 }

@@ -17,26 +17,26 @@ import (
 const freezeAfterDropDivisor = 8
 
 // Erasures returns the number of entries since Open that have removed samples, mainly deletes.
-func (f *FSM) Erasures() uint64 { return f.erasures.Load() }
+func (f *FSM) Erasures() uint64 { return f.local.erasures.Load() }
 
 func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	if d.ID != "" {
-		isNew := f.requestIDs.add(d.ID, struct{}{}, maxRequestIDs)
+		isNew := f.replicated.requestIDs.add(d.ID, struct{}{}, maxRequestIDs)
 		if !isNew {
 			return nil // The request was retried after a lost response.
 		}
 	}
-	f.deletes.add(index, payload)
+	f.replicated.deletes.add(index, payload)
 	f.recordChange(index, payload)
 	// Increment the counter after the delete, so that a reader who sees the new count cannot find
 	// the deleted samples.
-	defer f.erasures.Add(1)
+	defer f.local.erasures.Add(1)
 	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}.Indexed()
 	edit := Edit{Index: index, Range: entry.TimeRange{Mint: d.Mint, Maxt: d.Maxt}, DeletedAt: time.Now()}
-	if err := f.store.DeleteMatching(x); err != nil {
+	if err := f.replicated.store.DeleteMatching(x); err != nil {
 		return err
 	}
-	f.edits.add(edit)
+	f.local.edits.add(edit)
 	f.dropStandbySamples(x)
 	if !f.legacy().keepsEmptiedSeries {
 		f.dropEmptiedSeries(x)
@@ -50,9 +50,9 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 // dropOtherLabels drops the state outside the series table that holds the labels of deleted series:
 // exemplars, and series that only a standby replica has sent.
 func (f *FSM) dropOtherLabels(d storage.Deletion) {
-	f.Ring.Delete(d.Mint, d.Maxt, d.Matches)
+	f.replicated.exemplars.Delete(d.Mint, d.Maxt, d.Matches)
 	f.recountExemplarLabels()
-	elections := &f.table.Load().Elections
+	elections := &f.replicated.table.Load().Elections
 	elections.Lock()
 	defer elections.Unlock()
 	elections.RemoveEmptied(d.Matches)
@@ -61,11 +61,11 @@ func (f *FSM) dropOtherLabels(d storage.Deletion) {
 // dropEmptiedSeries drops the series that a delete has left without samples at or above
 // minValidTime.
 func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
-	sparesOlderSamples := d.Mint > f.minValidTime
+	sparesOlderSamples := d.Mint > f.replicated.minValidTime
 	if sparesOlderSamples {
 		return
 	}
-	t := f.table.Load()
+	t := f.replicated.table.Load()
 	isEmptied := func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) }
 	n := t.Drop(isEmptied)
 	f.afterSeriesDropped(n)
@@ -73,10 +73,10 @@ func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
 }
 
 func (f *FSM) freezeAfterDrop(dropped int) {
-	f.droppedSinceFreeze += int64(dropped)
-	if f.droppedSinceFreeze > f.SeriesCount()/freezeAfterDropDivisor {
-		f.droppedSinceFreeze = 0
-		f.store.Freeze() // Flushing the memtable frees the memory of the dropped series.
+	f.scratch.droppedSinceFreeze += int64(dropped)
+	if f.scratch.droppedSinceFreeze > f.SeriesCount()/freezeAfterDropDivisor {
+		f.scratch.droppedSinceFreeze = 0
+		f.replicated.store.Freeze() // Flushing the memtable frees the memory of the dropped series.
 	}
 }
 
@@ -90,8 +90,8 @@ func (f *FSM) afterSeriesDropped(dropped int) {
 	// dropped series, so admission no longer needs their IDs or newest timestamps. If a wider
 	// out-of-order window later lowers minValidTime, storedTo records how far their samples may
 	// reach.
-	f.storedTo = max(f.storedTo, f.minValidTime-1)
-	f.store.ForgetRefs()
+	f.replicated.storedTo = max(f.replicated.storedTo, f.replicated.minValidTime-1)
+	f.replicated.store.ForgetRefs()
 	f.recountExemplarLabels()
 	f.pruneScrapedTargets()
 	f.prunePushed()

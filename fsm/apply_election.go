@@ -19,10 +19,10 @@ import (
 
 // elect deduplicates a valid sample from an HA replica. s is nil for a new series.
 func (a *appendOp) elect(u pendingSample, s *seriestable.Series) error {
-	t := a.f.table.Load()
+	t := a.f.replicated.table.Load()
 	var m *dedup.Member
 	switch {
-	case u.x.T < a.f.minValidTime && (s == nil || u.x.T > s.LastT().Load()):
+	case u.x.T < a.f.replicated.minValidTime && (s == nil || u.x.T > s.LastT().Load()):
 		return a.admit(u, s) // Reject it now, so that the response reports it.
 	case s != nil:
 		m = t.Join(s)
@@ -42,7 +42,7 @@ func (a *appendOp) observe(m *dedup.Member, x storage.Sample) (dedup.Verdict, []
 	if m.HasLowerReplica(a.sender.Replica) {
 		a.dedup.secondary++
 	}
-	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load(), a.sentTo)
+	return a.f.replicated.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.replicated.maxT.Load(), a.sentTo)
 }
 
 // prefetchBatch is the number of samples whose deduplication state fits into the first-level cache.
@@ -54,7 +54,7 @@ func (a *appendOp) prefetchMembers(xs []record.RefSample) {
 	for i := range xs {
 		id := uint64(xs[i].Ref)
 		if !a.page.Has(id) {
-			a.page = a.f.table.Load().Page(id)
+			a.page = a.f.replicated.table.Load().Page(id)
 		}
 		slots[i] = a.page.Slot(id)
 	}
@@ -63,11 +63,11 @@ func (a *appendOp) prefetchMembers(xs []record.RefSample) {
 
 // tryElectedFloat is like tryFloat for a sample from an HA replica.
 func (a *appendOp) tryElectedFloat(p *seriestable.Page, id uint64, x *record.RefSample) (done bool, err error) {
-	if x.T < a.f.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
+	if x.T < a.f.replicated.minValidTime || x.T <= a.forgottenTo || !storage.ValidTime(x.T) {
 		return false, nil
 	}
 	if slot := p.Slot(id); x.ST == 0 {
-		if step := slot.Observe(x.T, x.V, a.sender.Replica, a.f.maxT.Load(), a.sentTo); step != dedup.Unsteady {
+		if step := slot.Observe(x.T, x.V, a.sender.Replica, a.f.replicated.maxT.Load(), a.sentTo); step != dedup.Unsteady {
 			return true, a.carryOutStep(slot, step, x.T)
 		}
 	}
@@ -145,10 +145,10 @@ func (a *appendOp) carryOut(u pendingSample, m *dedup.Member, verdict dedup.Verd
 	case verdict == dedup.Admit:
 		var marked bool
 		if marked, err = a.meetsMarker(m, u.x); err == nil && !marked {
-			return a.admit(u, a.f.table.Load().ByID(m.ID))
+			return a.admit(u, a.f.replicated.table.Load().ByID(m.ID))
 		}
 	default:
-		done, err = a.storeLate(u, a.f.table.Load().ByID(m.ID), verdict)
+		done, err = a.storeLate(u, a.f.replicated.table.Load().ByID(m.ID), verdict)
 	}
 	if !done {
 		a.dedup.deduplicated = append(a.dedup.deduplicated, u.pos)
@@ -174,13 +174,13 @@ func (a *appendOp) isReleased(id uint64, t int64) bool {
 // meetsMarker reports whether a stale marker is stored at the time of x. The election writes such
 // markers itself, so a conflict with one is not the fault of the sender.
 func (a *appendOp) meetsMarker(m *dedup.Member, x storage.Sample) (bool, error) {
-	old, found, err := a.f.store.Lookup(nil, m.Labels, x.T)
+	old, found, err := a.f.replicated.store.Lookup(nil, m.Labels, x.T)
 	return found && old.IsStale(), err
 }
 
 // storeRelease stores a released sample, and creates its series if necessary.
 func (a *appendOp) storeRelease(r *dedup.Release) (_ Reason, stored bool, err error) {
-	t, m := a.f.table.Load(), r.Member
+	t, m := a.f.replicated.table.Load(), r.Member
 	if m.ID == 0 {
 		return a.storeFirstRelease(r)
 	}
@@ -197,7 +197,7 @@ func (a *appendOp) storeRelease(r *dedup.Release) (_ Reason, stored bool, err er
 // storeNewest stores a released sample of an existing series.
 func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from dedup.Replica) (_ Reason, stored bool, err error) {
 	if !a.page.Has(id) {
-		a.page = a.f.table.Load().Page(id)
+		a.page = a.f.replicated.table.Load().Page(id)
 	}
 	p := a.page
 	if x.H == nil && x.FH == nil && a.isSimpleAppend(p, id, &record.RefSample{ST: x.ST, T: x.T, V: x.V}) && a.app.Float(*p.Ref(id), x.T, x.V) {
@@ -216,7 +216,7 @@ func (a *appendOp) storeNewest(id uint64, x *storage.Sample, from dedup.Replica)
 
 // storeFirstRelease is storeRelease for a member that has no series yet.
 func (a *appendOp) storeFirstRelease(r *dedup.Release) (_ Reason, stored bool, err error) {
-	t, m := a.f.table.Load(), r.Member
+	t, m := a.f.replicated.table.Load(), r.Member
 	// A stale marker must not create a series, and a series that another writer has created
 	// meanwhile is left to that writer.
 	if r.IsStale() || t.ByLabels(m.Labels) != nil {
@@ -251,7 +251,7 @@ func (a *appendOp) storeLate(u pendingSample, s *seriestable.Series, verdict ded
 	if verdict == dedup.FinishScrape && (effect || reason == OutOfOrder) {
 		// The series may have been taken from a standby while this queue was stuck.
 		every := m.Interval()
-		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)
+		before, after, err := a.f.replicated.store.Around(s.Labels, u.x.T, every)
 		covered := before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10
 		if err != nil || covered && (m.WasElectedAt(a.sender.Replica, before) || m.WasElectedAt(a.sender.Replica, after)) {
 			return false, err
@@ -276,7 +276,7 @@ func (a *appendOp) storeLate(u pendingSample, s *seriestable.Series, verdict ded
 // storable says whether the sample may be stored out of order.
 func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bool) (bool, error) {
 	every := s.Member().Interval()
-	before, after, err := a.f.store.Around(s.Labels, x.T, every*3/2)
+	before, after, err := a.f.replicated.store.Around(s.Labels, x.T, every*3/2)
 	if t, ok := a.filledTo[s.ID]; ok && t < x.T && t >= x.T-every*3/2 {
 		before = max(before, t)
 	}
@@ -299,7 +299,7 @@ func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bo
 		} else if ended {
 			continue
 		}
-		if before, after, err := a.f.store.Around(other.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
+		if before, after, err := a.f.replicated.store.Around(other.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
 			return false, err
 		}
 	}
@@ -309,7 +309,7 @@ func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bo
 	// A counter must not go back because the replicas read it at different times. A fall to less
 	// than half is a reset.
 	if !a.legacy.laxElections && (!hasBefore || !hasAfter) { // The gap is longer than one sample.
-		farBefore, farAfter, err := a.f.store.Around(s.Labels, x.T, dedup.CounterHorizon(every))
+		farBefore, farAfter, err := a.f.replicated.store.Around(s.Labels, x.T, dedup.CounterHorizon(every))
 		if err != nil {
 			return false, err
 		}
@@ -319,7 +319,7 @@ func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bo
 		if t == storage.NoTime || t == math.MaxInt64 {
 			continue
 		}
-		neighbor, _, err := a.f.store.Lookup(s.Ref(), s.Labels, t)
+		neighbor, _, err := a.f.replicated.store.Lookup(s.Ref(), s.Labels, t)
 		earlier, later := dedup.Magnitude(neighbor), dedup.Magnitude(x)
 		if t == after {
 			earlier, later = later, earlier
@@ -334,12 +334,12 @@ func (a *appendOp) fillsGap(s *seriestable.Series, x storage.Sample, storable bo
 // sweepElections stores the samples that idle families still hold, if the entry has advanced the
 // newest timestamp far enough from maxTBefore.
 func (a *appendOp) sweepElections(maxTBefore int64) error {
-	clock := a.f.maxT.Load()
+	clock := a.f.replicated.maxT.Load()
 	if !dedup.IsSweepDue(maxTBefore, clock) {
 		return nil
 	}
 	a.owner = nil // The samples are not those of the entry.
-	return a.f.table.Load().Elections.Sweep(clock, func(released []dedup.Release) error {
+	return a.f.replicated.table.Load().Elections.Sweep(clock, func(released []dedup.Release) error {
 		for i := range released {
 			_, stored, err := a.storeRelease(&released[i])
 			if err != nil {

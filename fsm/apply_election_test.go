@@ -466,7 +466,7 @@ func TestElectionIsDeterministic(t *testing.T) {
 			})
 			l.apply(t, entry.EncodeForget(entry.Forget{Before: now + 3600_000}))
 		}
-		require.Zero(t, f.table.Load().PairBytes(), "seed %d", seed)
+		require.Zero(t, f.replicated.table.Load().PairBytes(), "seed %d", seed)
 		for _, r := range f.Replicas() {
 			require.Zero(t, r.Held, "seed %d", seed)
 		}
@@ -528,7 +528,7 @@ func TestFillingAGapDoesNotResetANativeHistogram(t *testing.T) {
 				send("a", 30+15*int64(i), 1000+100*i)
 			}
 			send("b", 20, c.count)
-			_, found, err := f.store.Lookup(nil, scriptSeries["x"], base+20_000)
+			_, found, err := f.replicated.store.Lookup(nil, scriptSeries["x"], base+20_000)
 			require.NoError(t, err)
 			require.Equal(t, c.stored, found)
 		})

@@ -15,9 +15,9 @@ func (f *FSM) applyErase(index uint64, x entry.Erase) {
 	through := min(x.Through, index)
 	erased, _, _ := kv.ErasedDeletes.Get(f)
 	if through > erased {
-		f.deletes.forget(through)
+		f.replicated.deletes.forget(through)
 		kv.ErasedDeletes.Set(&changes, through)
 	}
 	kv.LastErasure.Set(&changes, index)
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }

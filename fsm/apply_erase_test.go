@@ -46,11 +46,11 @@ func TestDeletesOfEarlierLevelsCanBeErased(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelErasure - 1, MaxExemplars: 10}))
 	require.True(t, addExemplar(f, labels.FromStrings("user", secret), exemplar.Exemplar{Ts: base}))
 	l.apply(t, deleteWhere("user", secret))
-	require.Equal(t, 1, f.Ring.View().Len(), "a released level keeps its rules")
+	require.Equal(t, 1, f.replicated.exemplars.View().Len(), "a released level keeps its rules")
 
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelErasure, MaxExemplars: 10}))
 	l.apply(t, deleteWhere("user", ".+"))
-	require.Zero(t, f.Ring.View().Len())
+	require.Zero(t, f.replicated.exemplars.View().Len())
 	last := f.LastDelete()
 	l.apply(t, entry.EncodeErase(entry.Erase{}))
 	require.True(t, snapshotHas(t, f, secret))

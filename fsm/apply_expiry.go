@@ -22,7 +22,7 @@ const policyCleanupPrefix = "retention-policy-"
 func (f *FSM) RetentionPolicy() expiry.Policy { return f.RetentionState().Policy }
 
 // RetentionState returns the retention settings that are in effect, and their undo window.
-func (f *FSM) RetentionState() expiry.State { return f.store.Expiry().State() }
+func (f *FSM) RetentionState() expiry.State { return f.replicated.store.Expiry().State() }
 
 // applyRetention applies x, unless the undo window that it continues has ended.
 func (f *FSM) applyRetention(index uint64, x entry.Retention, payload []byte) error {
@@ -35,8 +35,8 @@ func (f *FSM) applyRetention(index uint64, x entry.Retention, payload []byte) er
 
 // applyExpiry replaces the retention policy and its cutoffs. payload is the encoding of s.
 func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
-	defer f.erasures.Add(1)
-	old := f.store.Expiry()
+	defer f.local.erasures.Add(1)
+	old := f.replicated.store.Expiry()
 	// Each node purges the removable samples on its own schedule, so a policy that keeps more would
 	// reveal different leftovers on each.
 	relaxed := !s.Removable().Covers(old.Removable().Policy())
@@ -61,8 +61,8 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	if rulesChanged {
 		kv.PurgedBefore.Delete(&changes)
 	}
-	f.values.apply(changes)
-	f.store.SetExpiry(storage.NewExpiryOf(s))
+	f.replicated.values.apply(changes)
+	f.replicated.store.SetExpiry(storage.NewExpiryOf(s))
 	if relaxed { // No rule will free the space of the deleted samples any more.
 		f.applyCleanup(index, fmt.Sprint(policyCleanupPrefix, index))
 	}
@@ -101,7 +101,7 @@ func (f *FSM) endUndoWindow(index uint64, next expiry.State) error {
 
 // applyPurge deletes the expired local samples before a time, and starts to free their space.
 func (f *FSM) applyPurge(index uint64, before int64) error {
-	defer f.erasures.Add(1)
+	defer f.local.erasures.Add(1)
 	inUndoWindow := f.RetentionState().Grace != nil
 	if inUndoWindow {
 		// The bucket keeps the hidden samples, so queries must read them from there after a revert.
@@ -114,7 +114,7 @@ func (f *FSM) applyPurge(index uint64, before int64) error {
 	var changes kv.Changes // FinishedPurge relies on the cleanup having started by now.
 	kv.LastPurge.Set(&changes, index)
 	kv.PurgedBefore.Set(&changes, before)
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (f *FSM) applyPurge(index uint64, before int64) error {
 // while this node is rewriting blocks for the retention policy.
 func (f *FSM) FinishedPurge() (index uint64, ok bool) {
 	index, ok, _ = kv.LastPurge.Get(f)
-	return index, ok && !slices.ContainsFunc(f.tasks.pendingCleanups(), isPolicyCleanup)
+	return index, ok && !slices.ContainsFunc(f.local.tasks.pendingCleanups(), isPolicyCleanup)
 }
 
 func isPolicyCleanup(id string) bool { return strings.HasPrefix(id, policyCleanupPrefix) }
@@ -149,8 +149,8 @@ func (f *FSM) deleteExpired(index uint64, e *storage.Expiry, before int64) error
 		if err != nil {
 			return err
 		}
-		f.deletes.add(index, payload)
-		if err := f.store.DeleteMatching(d); err != nil {
+		f.replicated.deletes.add(index, payload)
+		if err := f.replicated.store.DeleteMatching(d); err != nil {
 			return err
 		}
 	}

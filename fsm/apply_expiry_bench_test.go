@@ -35,10 +35,10 @@ func BenchmarkQueryUnderPolicy(b *testing.B) {
 			}
 		})
 	}
-	f.store.Freeze()
+	f.replicated.store.Freeze()
 	for more := true; more; {
 		var err error
-		more, err = f.store.FlushOne()
+		more, err = f.replicated.store.FlushOne()
 		require.NoError(b, err)
 	}
 	for _, rules := range []int{0, 3, 100} {

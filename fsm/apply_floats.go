@@ -37,11 +37,11 @@ func hasAllSeries(t *seriestable.Table, xs []record.RefSample) bool {
 
 // applyFloats applies float samples whose series are all in the table.
 func (a *appendOp) applyFloats(xs []record.RefSample) error {
-	t := a.f.table.Load()
+	t := a.f.replicated.table.Load()
 	usual := a.tryFloat
 	if a.sender.Replica != 0 {
-		a.f.positionBuf = slices.Grow(a.f.positionBuf[:0], len(xs))
-		usual, a.dedup.deduplicated = a.tryElectedFloat, a.f.positionBuf
+		a.f.scratch.positionBuf = slices.Grow(a.f.scratch.positionBuf[:0], len(xs))
+		usual, a.dedup.deduplicated = a.tryElectedFloat, a.f.scratch.positionBuf
 	}
 	var p *seriestable.Page
 	for i := range xs {
@@ -81,6 +81,6 @@ func (a *appendOp) tryFloat(p *seriestable.Page, id uint64, x *record.RefSample)
 // isSimpleAppend reports whether x would be admitted as the newest sample of a float series without
 // changing the type or owner of the series.
 func (a *appendOp) isSimpleAppend(p *seriestable.Page, id uint64, x *record.RefSample) bool {
-	return x.T > max(p.LastT(id).Load(), a.f.storedTo) && x.T >= a.f.minValidTime && storage.ValidTime(x.T) &&
+	return x.T > max(p.LastT(id).Load(), a.f.replicated.storedTo) && x.T >= a.f.replicated.minValidTime && storage.ValidTime(x.T) &&
 		x.ST == 0 && !value.IsStaleNaN(x.V) && p.Kind(id) == seriestable.Float && p.Owner(id) == a.owner
 }

@@ -16,8 +16,8 @@ import (
 
 // applyForget drops idle series, even though samples for them may still be admitted.
 func (f *FSM) applyForget(x entry.Forget) {
-	t, newest := f.table.Load(), storage.NoTime
-	recent := horizon(f.maxT.Load(), storage.NoTime, 0)
+	t, newest := f.replicated.table.Load(), storage.NoTime
+	recent := horizon(f.replicated.maxT.Load(), storage.NoTime, 0)
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool {
 		if !x.Matches(ls, lastT) {
 			return false
@@ -34,10 +34,10 @@ func (f *FSM) applyForget(x entry.Forget) {
 		return
 	}
 	// Active series are newer than this, so their samples still need no lookup.
-	f.storedTo = max(f.storedTo, newest)
+	f.replicated.storedTo = max(f.replicated.storedTo, newest)
 	f.setForgottenTo(max(f.forgottenTo(), newest))
 	f.afterSeriesDropped(n)
-	if f.store.ActiveMinTime() <= newest { // Otherwise the series have already been flushed.
+	if f.replicated.store.ActiveMinTime() <= newest { // Otherwise the series have already been flushed.
 		f.freezeAfterDrop(n)
 	}
 }
@@ -53,23 +53,23 @@ func (f *FSM) forgottenTo() int64 {
 func (f *FSM) setForgottenTo(t int64) {
 	var changes kv.Changes
 	kv.ForgottenTo.Set(&changes, t)
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }
 
 // HasIdleSeries reports whether the newest sample of any series is older than before, in
 // milliseconds.
-func (f *FSM) HasIdleSeries(before int64) bool { return f.table.Load().HasIdle(before) }
+func (f *FSM) HasIdleSeries(before int64) bool { return f.replicated.table.Load().HasIdle(before) }
 
 // DeferForget returns a function that narrows x so that it spares the series that were created after
 // this call. They look idle if they have only old samples, but remote write may not have read them yet.
 func (f *FSM) DeferForget(x entry.Forget) func() entry.Forget {
 	var newestID uint64
-	for s := range f.table.Load().Newest(0) {
+	for s := range f.replicated.table.Load().Newest(0) {
 		newestID = s.ID
 		break
 	}
 	return func() entry.Forget {
-		for s := range f.table.Load().Newest(newestID) {
+		for s := range f.replicated.table.Load().Newest(newestID) {
 			lastT := s.LastT().Load()
 			if x.Matches(s.Labels, lastT) {
 				x.Before = lastT
@@ -82,12 +82,12 @@ func (f *FSM) DeferForget(x entry.Forget) func() entry.Forget {
 // SeriesLevelAfter estimates the SeriesLevel after x is applied. It reads the whole series table.
 func (f *FSM) SeriesLevelAfter(x entry.Forget) float64 {
 	var left seriesSize
-	for s := range f.table.Load().Newest(0) {
+	for s := range f.replicated.table.Load().Newest(0) {
 		if !x.Matches(s.Labels, s.LastT().Load()) {
 			left = left.plus(sizeOf(s.Labels))
 		}
 	}
-	return f.limiter.limit.Load().usage(left)
+	return f.local.limiter.limit.Load().usage(left)
 }
 
 // neighborReach is how far coveredByStored looks for stored samples, in milliseconds. It is one and
@@ -98,17 +98,17 @@ const neighborReach = int64(7*time.Minute+30*time.Second) / int64(time.Milliseco
 // redundant. It deduplicates the backlog of an HA replica for a forgotten series, whose
 // deduplication state is gone, and infers the scrape interval from the neighboring samples.
 func (f *FSM) coveredByStored(ls labels.Labels, t int64) (bool, error) {
-	before, after, err := f.store.Around(ls, t, neighborReach)
+	before, after, err := f.replicated.store.Around(ls, t, neighborReach)
 	if err != nil || after > t+neighborReach {
 		return false, err
 	}
-	_, next, err := f.store.Around(ls, after+1, neighborReach)
+	_, next, err := f.replicated.store.Around(ls, after+1, neighborReach)
 	if err != nil {
 		return false, err
 	}
 	previous := storage.NoTime
 	if before != storage.NoTime {
-		if previous, _, err = f.store.Around(ls, before, neighborReach); err != nil {
+		if previous, _, err = f.replicated.store.Around(ls, before, neighborReach); err != nil {
 			return false, err
 		}
 	}

@@ -25,7 +25,7 @@ func TestLateSamplesOfForgottenSeries(t *testing.T) {
 	l.apply(t, entry.EncodeForget(entry.Forget{Before: base + 60*minute}))
 	require.False(t, f.HasIdleSeries(base+60*minute))
 	require.EqualValues(t, 1, f.SeriesCount())
-	require.Equal(t, base+2000, f.storedTo, "samples of active series must not need a lookup")
+	require.Equal(t, base+2000, f.replicated.storedTo, "samples of active series must not need a lookup")
 
 	require.Empty(t, put(t, f, l, name("ended"), base, 1).Refused)
 	require.Equal(t, map[Reason]int{Duplicate: 1}, put(t, f, l, name("ended"), base+2000, 9).Refused)

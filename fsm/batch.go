@@ -63,7 +63,7 @@ type Batch struct {
 	corruption      error  // The error of a lookup that has met a corrupt block.
 	keepStarts      bool   // Start timestamps are stored.
 	markMissing     bool   // See MarkMissingSeries.
-	erasuresAtStart uint64 // Value of FSM.erasures when the batch was created.
+	erasuresAtStart uint64 // Value of localState.erasures when the batch was created.
 	behind          bool   // New series were dropped that the cluster may already have.
 	verdict         Reason // Result of the last Add or Reject.
 	tally
@@ -76,8 +76,8 @@ const maxPooledSeries = 2048
 
 // NewBatch returns an empty batch. It drops the samples that the current deny rules match.
 func (f *FSM) NewBatch() *Batch {
-	b := f.batches.Get().(*Batch)
-	b.f, b.erasuresAtStart = f, f.erasures.Load()
+	b := f.local.batches.Get().(*Batch)
+	b.f, b.erasuresAtStart = f, f.local.erasures.Load()
 	b.keepStarts = f.opts.StartTimestamps
 	b.denial.begin(f.DenyRules())
 	return b
@@ -86,7 +86,7 @@ func (f *FSM) NewBatch() *Batch {
 // Release returns the batch to a pool. The batch must not be used afterwards.
 func (b *Batch) Release() {
 	if b.reservation != nil {
-		b.f.limiter.pending.releaseAt(b.reservation, b.out.Index)
+		b.f.local.limiter.pending.releaseAt(b.reservation, b.out.Index)
 	}
 	if len(b.entry.Series) > maxPooledSeries {
 		b.entry.Series, b.entry.Fresh, b.fresh = nil, entry.Samples{}, nil
@@ -102,7 +102,7 @@ func (b *Batch) Release() {
 		entry: b.entry, known: entry.Reuse(b.known), symbols: entry.Reuse(b.symbols), lastFamily: b.lastFamily[:0], fresh: b.fresh,
 		localVerdicts: entry.Reuse(b.localVerdicts), tally: tally{synthetic: entry.Reuse(b.synthetic), repeats: entry.Reuse(b.repeats)},
 	}
-	f.batches.Put(b)
+	f.local.batches.Put(b)
 }
 
 // Add adds a sample to the current series. The batch takes ownership of a histogram.
@@ -124,7 +124,7 @@ func (b *Batch) Add(x storage.Sample) {
 // SetReplica sets the HA replica that sent all samples of the batch. See package dedup.
 func (b *Batch) SetReplica(name string) {
 	b.entry.Replica, b.predictor = name, 0
-	if b.f.table.Load().Senders.IsStandby(name) {
+	if b.f.replicated.table.Load().Senders.IsStandby(name) {
 		b.predictor = 1
 	}
 }
@@ -143,13 +143,13 @@ func (b *Batch) Exemplar(e exemplar.Exemplar) {
 		b.out.Denied.Exemplars++
 		return
 	}
-	if b.curInvalid || b.f.settings.Load().MaxExemplars == 0 || b.overLimit() {
+	if b.curInvalid || b.f.replicated.settings.Load().MaxExemplars == 0 || b.overLimit() {
 		b.out.RefusedExemplars++
 		return
 	}
 	b.out.Exemplars++
 	e.Labels = e.Labels.WithoutEmpty()
-	if b.cur != nil && b.f.Ring.IsNewest(b.cur.Labels, e) {
+	if b.cur != nil && b.f.replicated.exemplars.IsNewest(b.cur.Labels, e) {
 		return // Targets expose their newest exemplar again at every scrape.
 	}
 	s, ref := b.target()

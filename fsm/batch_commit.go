@@ -176,7 +176,7 @@ func (b *Batch) mayAliasSeries() bool {
 	if len(b.known) == 0 || len(b.entry.Series) == 0 {
 		return false
 	}
-	t := b.f.table.Load()
+	t := b.f.replicated.table.Load()
 	for key, i := range b.fresh {
 		if t.ByHash(key.hash, b.entry.Series[i].Labels) != nil {
 			return true

@@ -12,12 +12,12 @@ import (
 )
 
 // DenyRules returns the deny rules that are in force on this node.
-func (f *FSM) DenyRules() *deny.Set { return f.denyRules.Current() }
+func (f *FSM) DenyRules() *deny.Set { return f.local.denyRules.Current() }
 
 // MatchesAllSeries reports whether the series table has series, and all of them match a selector.
 func (f *FSM) MatchesAllSeries(selector labels.Selector) bool {
 	found := false
-	for s := range f.table.Load().Newest(0) {
+	for s := range f.replicated.table.Load().Newest(0) {
 		if !selector.Matches(s.Labels) {
 			return false
 		}

@@ -167,7 +167,7 @@ func TestBatchRejectedExemplars(t *testing.T) {
 	})
 	require.Equal(t, 1, out.Exemplars)
 	require.Equal(t, 2, out.RefusedExemplars)
-	ex := f.Ring.Copy()
+	ex := f.replicated.exemplars.Copy()
 	require.Len(t, ex, 5)
 
 	l.apply(t, entry.EncodeSettings(entry.Settings{MaxExemplars: 2}))
@@ -228,7 +228,7 @@ func TestRetryWhileADeleteIsApplied(t *testing.T) {
 		x := name(fmt.Sprint("x", i))
 		put(t, leader, l, x, base, 1)
 		l.catchUp(follower)
-		erased := follower.erasures.Load()
+		erased := follower.local.erasures.Load()
 		l.apply(t, entry.EncodeDelete(entry.Delete{
 			ID: x.String(), Selectors: selectMetric(x.Get(model.MetricNameLabel)),
 			Mint: base, Maxt: base,
@@ -237,7 +237,7 @@ func TestRetryWhileADeleteIsApplied(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { l.catchUp(follower) })
 		b := follower.NewBatch()
-		for end := time.Now().Add(deadline); follower.erasures.Load() == erased && time.Now().Before(end); {
+		for end := time.Now().Add(deadline); follower.local.erasures.Load() == erased && time.Now().Before(end); {
 			runtime.Gosched() // Wait until the follower applies the delete.
 		}
 		b.Series(x)

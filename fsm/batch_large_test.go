@@ -77,7 +77,7 @@ func TestLargeBatchIsOneEntry(t *testing.T) {
 	// Each series has two labels, which also contain "=".
 	require.Equal(t, 2*series*each, strings.Count(dump(t, f), "="+"")-2*series, "all samples must be stored")
 	require.Len(t, f.MetricMetadata()["m"], 2)
-	require.EqualValues(t, series, f.table.Load().N.Load())
+	require.EqualValues(t, series, f.replicated.table.Load().N.Load())
 }
 
 // Repeated samples in a request must not make the commit disproportionately slow.

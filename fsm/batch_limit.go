@@ -86,14 +86,14 @@ func (b *Batch) releaseCommitted(n int, index uint64) {
 	}
 	var part *reservation
 	b.f.withShares(func(s *shareTracker) { part = s.cut(b.reservation, size) })
-	b.f.limiter.pending.releaseAt(part, index)
+	b.f.local.limiter.pending.releaseAt(part, index)
 }
 
 // recordRejection records that the current series has lost a sample to the series limit.
 func (b *Batch) recordRejection() {
 	r := &b.rejection
 	if r.cause == fairshare.None {
-		r.Blame, r.cause, r.size = r.current, b.curCause, b.f.tableSize().plus(b.f.limiter.pending.size())
+		r.Blame, r.cause, r.size = r.current, b.curCause, b.f.tableSize().plus(b.f.local.limiter.pending.size())
 	}
 	// A victim must not keep the offender listed, because the leader frees the series of an offender
 	// only after it has left the list.
@@ -103,7 +103,7 @@ func (b *Batch) recordRejection() {
 	o := offenderOf(r.current, b.curCause)
 	if b.offender == nil || *b.offender != o {
 		b.offender = new(o)
-		b.f.limiter.offenders.add(o)
+		b.f.local.limiter.offenders.add(o)
 	}
 }
 
@@ -143,7 +143,7 @@ func (b *Batch) describeCause() string {
 	}
 	switch cause := b.rejection.cause; {
 	case cause == fairshare.Exhausted:
-		if g := b.f.cardinality.Growth(b.f.table.Load()); g.Metric != "" {
+		if g := b.f.local.cardinality.Growth(b.f.replicated.table.Load()); g.Metric != "" {
 			return growing(g.Metric, g.Label)
 		}
 		return ""
@@ -208,7 +208,7 @@ func (b *Batch) growingLabel() string {
 			break
 		}
 	}
-	for s := range b.f.table.Load().Newest(0) {
+	for s := range b.f.replicated.table.Load().Newest(0) {
 		if !add(s.Labels) {
 			break
 		}

@@ -38,7 +38,7 @@ func (b *Batch) precheck(x storage.Sample) bool {
 		return false // Deduplication happens only when the entry is applied.
 	case x.T < b.f.lowestValidTime():
 		r := TooOld
-		if x.T >= b.f.store.Cutoff() && b.isStored(x) {
+		if x.T >= b.f.replicated.store.Cutoff() && b.isStored(x) {
 			r = Accepted // An exact retry.
 		}
 		b.decideLocally(x, r)
@@ -71,14 +71,14 @@ func (b *Batch) createsSeries(x storage.Sample) bool {
 
 // isStored reports whether this node already stores exactly this sample.
 func (b *Batch) isStored(x storage.Sample) bool {
-	old, found, err := b.f.store.Lookup(nil, b.Labels(), x.T)
+	old, found, err := b.f.replicated.store.Lookup(nil, b.Labels(), x.T)
 	return err == nil && found && old.Same(x)
 }
 
 // precheckOld is precheck for a sample that is not newer than its series' newest sample. If the
 // lookup meets corruption, Commit fails, because the same lookup would stop this node's Apply.
 func (b *Batch) precheckOld(x storage.Sample) bool {
-	old, found, err := b.f.store.LookupWith(&b.gap, nil, b.cur.Labels, x.T)
+	old, found, err := b.f.replicated.store.LookupWith(&b.gap, nil, b.cur.Labels, x.T)
 	switch {
 	case errors.Is(err, durable.ErrCorrupt):
 		b.corruption = err
@@ -89,7 +89,7 @@ func (b *Batch) precheckOld(x storage.Sample) bool {
 	case found:
 		b.decideLocally(x, Duplicate)
 	default:
-		if b.f.settings.Load().OutOfOrderWindow == 0 {
+		if b.f.replicated.settings.Load().OutOfOrderWindow == 0 {
 			// The sample still goes to the log, because another writer may have sent the same one,
 			// which would make this one a retry.
 			b.verdict = OutOfOrder
@@ -129,7 +129,7 @@ func (b *Batch) confirmVerdicts(ctx context.Context, p Proposer) error {
 	if !behind {
 		b.out.Index = index
 	}
-	kept, minValidTime := b.f.erasures.Load() == b.erasuresAtStart, b.f.lowestValidTime()
+	kept, minValidTime := b.f.local.erasures.Load() == b.erasuresAtStart, b.f.lowestValidTime()
 	for _, d := range b.localVerdicts {
 		switch {
 		case d.r == TooManySeries:
@@ -152,14 +152,14 @@ func (b *Batch) deferToLog(d localVerdict) {
 	if d.s != nil {
 		b.entry.Known.Add(chunks.HeadSeriesRef(d.s.ID), d.x)
 	} else {
-		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.addFresh(b.f.table.Load().Hash(d.labels), d.labels)), d.x)
+		b.entry.Fresh.Add(chunks.HeadSeriesRef(b.addFresh(b.f.replicated.table.Load().Hash(d.labels), d.labels)), d.x)
 	}
 }
 
 // confirmOverLimit rejects a sample that exceeded the series limit, unless catching up has shown
 // that the series already exists.
 func (b *Batch) confirmOverLimit(d localVerdict, behind bool) {
-	d.s = b.f.table.Load().ByLabels(d.labels)
+	d.s = b.f.replicated.table.Load().ByLabels(d.labels)
 	switch {
 	case d.s != nil:
 		b.known = append(b.known, d.s)

@@ -22,7 +22,7 @@ func (b *Batch) Series(ls labels.Labels) {
 	ls = ls.WithoutEmpty()
 	s := b.predictNext()
 	if s == nil || !labels.Equal(s.Labels, ls) {
-		t := b.f.table.Load()
+		t := b.f.replicated.table.Load()
 		b.curHash = t.Hash(ls)
 		s = t.ByHash(b.curHash, ls)
 	}
@@ -42,7 +42,7 @@ func (b *Batch) Series(ls labels.Labels) {
 func (b *Batch) SeriesByKey(key []byte) bool {
 	s := b.predictNext()
 	if s == nil || !seriestable.HasKey(s.Labels, key) {
-		if s = b.f.table.Load().ByKey(key); s == nil {
+		if s = b.f.replicated.table.Load().ByKey(key); s == nil {
 			return false
 		}
 	}
@@ -59,7 +59,7 @@ func (b *Batch) SeriesByPrefix(raw []byte) int {
 	if s == nil {
 		return 0
 	}
-	n := s.LeadingKey(b.f.sums.Seed, raw)
+	n := s.LeadingKey(b.f.local.sums.Seed, raw)
 	if n > 0 {
 		b.setKnown(s)
 	}
@@ -69,7 +69,7 @@ func (b *Batch) SeriesByPrefix(raw []byte) int {
 // Symbol adds a label name or value to the symbol table for SeriesBySymbols. Symbols are numbered
 // from 0.
 func (b *Batch) Symbol(text []byte) {
-	b.symbols = append(b.symbols, maphash.Bytes(b.f.sums.Seed, text))
+	b.symbols = append(b.symbols, maphash.Bytes(b.f.local.sums.Seed, text))
 }
 
 // SeriesBySymbols selects the predicted next series (see SeriesByPrefix) if it has the given
@@ -77,7 +77,7 @@ func (b *Batch) Symbol(text []byte) {
 // names and values. A false result does not imply that the series is new.
 func (b *Batch) SeriesBySymbols(packed []byte) bool {
 	s := b.predictNext()
-	if s == nil || s.Sum() == 0 || s.Sum() != b.f.sums.OfPacked(packed, b.symbols) {
+	if s == nil || s.Sum() == 0 || s.Sum() != b.f.local.sums.OfPacked(packed, b.symbols) {
 		return false
 	}
 	b.setKnown(s)
@@ -128,7 +128,7 @@ func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
 		b.fresh = map[freshKey]int{}
 	}
 	b.fresh[key] = i
-	b.f.limiter.pending.add(b.reserve(), sizeOf(ls))
+	b.f.local.limiter.pending.add(b.reserve(), sizeOf(ls))
 	return i
 }
 

@@ -101,7 +101,7 @@ func (b *Batch) seriesIDs(e *entry.Append) entry.SeriesIDs {
 		if ids[index] != 0 {
 			return ids[index]
 		}
-		s := b.f.table.Load().ByLabels(e.Series[index].Labels)
+		s := b.f.replicated.table.Load().ByLabels(e.Series[index].Labels)
 		if s == nil {
 			return 0
 		}

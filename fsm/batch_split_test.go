@@ -199,7 +199,7 @@ func TestLargeScrapeStaysWhole(t *testing.T) {
 	}
 	require.Len(t, values, series)
 	require.True(t, slices.IsSorted(values))
-	require.Zero(t, cap(f.decodeBuf.Known.Floats))
+	require.Zero(t, cap(f.scratch.decodeBuf.Known.Floats))
 }
 
 func TestScrapeIsSplitOnlyBeyondTheMemoryOfANode(t *testing.T) {

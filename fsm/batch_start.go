@@ -52,7 +52,7 @@ func (b *Batch) addStartSamples() {
 	if !b.hasStartSamples() {
 		return
 	}
-	times, t := b.timesOfStartedSeries(), b.f.table.Load()
+	times, t := b.timesOfStartedSeries(), b.f.replicated.table.Load()
 	b.synthetic = slices.DeleteFunc(b.synthetic, func(s syntheticSample) bool {
 		if s.to == nil {
 			return false

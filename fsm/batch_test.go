@@ -173,7 +173,7 @@ func TestBatchUnknownIDs(t *testing.T) {
 	l.catchUp(b)
 	put(t, f, l, name("late"), base+7_200_000, 1)
 	l.apply(t, entry.EncodeCutoff(storage.NoTime)) // Drops the idle series.
-	require.EqualValues(t, 1, f.table.Load().N.Load())
+	require.EqualValues(t, 1, f.replicated.table.Load().N.Load())
 	out := commit(t, b, l, func(b *Batch) {
 		b.Series(name("x"))
 		b.Add(storage.Sample{T: base + 7_200_000, V: 2})
@@ -191,7 +191,7 @@ func TestBatchUnknownIDs(t *testing.T) {
 	require.Equal(t, name("y"), out.RefusedSamples[0].Labels)
 	require.Equal(t, "0=1 7200000=2", floatsOf(t, f, name("x")))
 	require.Equal(t, "7200000=3", floatsOf(t, f, name("new")))
-	ex := f.Ring.Copy()
+	ex := f.replicated.exemplars.Copy()
 	require.Len(t, ex, 1)
 }
 
@@ -211,7 +211,7 @@ func TestBatchUnknownIDAndLabels(t *testing.T) {
 	})
 	require.Equal(t, 2, out.Floats)
 	require.Equal(t, map[Reason]int{Duplicate: 1}, out.Refused)
-	require.EqualValues(t, 2, f.table.Load().N.Load(), "each label set must have only one ID")
+	require.EqualValues(t, 2, f.replicated.table.Load().N.Load(), "each label set must have only one ID")
 	require.Contains(t, floatsOf(t, f, name("x")), "7200001=4")
 }
 
@@ -265,7 +265,7 @@ func TestBatchLabels(t *testing.T) {
 	require.Equal(t, map[Reason]int{Invalid: 8}, out.Refused)
 	require.Len(t, out.RefusedSamples, 8)
 	require.Equal(t, "0=1", floatsOf(t, f, name("x")))
-	require.EqualValues(t, 1, f.table.Load().N.Load())
+	require.EqualValues(t, 1, f.replicated.table.Load().N.Load())
 }
 
 func TestBatchInvalidHistograms(t *testing.T) {
@@ -295,7 +295,7 @@ func TestBatchExemplarsAndMetadata(t *testing.T) {
 	require.Equal(t, 1, commit(t, f, l, fill).Exemplars)
 	require.Equal(t, map[string][]metadata.Metadata{"x": {m}}, f.MetricMetadata())
 	commit(t, f, l, fill)
-	ex := f.Ring.Copy()
+	ex := f.replicated.exemplars.Copy()
 	require.Len(t, ex, 1)
 
 	n := l.len()

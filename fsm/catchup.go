@@ -38,7 +38,7 @@ func (c *catchUpState) update(change func(*snapshot.CatchUpState)) {
 // consistency check. ok is false if there is none. The range only grows when a snapshot is restored,
 // which also closes the channels of Changed.
 func (f *FSM) Unchecked() (_ entry.TimeRange, ok bool) {
-	unchecked := f.catchUp.get().Unchecked
+	unchecked := f.local.catchUp.get().Unchecked
 	if unchecked == nil {
 		return entry.TimeRange{}, false
 	}
@@ -49,7 +49,7 @@ func (f *FSM) Unchecked() (_ entry.TimeRange, ok bool) {
 // is the result of Unchecked from before the check. If it has changed since, the call has no effect,
 // because the check says nothing about a later catch-up.
 func (f *FSM) SetChecked(before entry.TimeRange, from int64) {
-	f.catchUp.update(func(s *snapshot.CatchUpState) {
+	f.local.catchUp.update(func(s *snapshot.CatchUpState) {
 		switch {
 		case s.Unchecked == nil || *s.Unchecked != before:
 		case from <= before.Mint:
@@ -64,6 +64,6 @@ func (f *FSM) SetChecked(before entry.TimeRange, from int64) {
 // index, in the unchecked time range or in the tables.
 func (f *FSM) Differs(index uint64) {
 	err := fmt.Errorf("%w, at log index %d", ErrDiffers, index)
-	f.health.markCorrupt(err)
-	f.health.stop(err)
+	f.local.health.markCorrupt(err)
+	f.local.health.stop(err)
 }

@@ -105,7 +105,7 @@ func TestCatchUpCleans(t *testing.T) {
 	leader, follower, _ := leaderAndFollower(t, 3)
 	dst, _ := catchUp(t, persist(t, leader), openBase(t, persist(t, follower)))
 	require.NoError(t, follower.Restore(dst))
-	require.Empty(t, follower.tasks.results.jobs.known, "no cleanup must run if none was missed")
+	require.Empty(t, follower.local.tasks.results.jobs.known, "no cleanup must run if none was missed")
 }
 
 // A node that has installed a snapshot can save or flush its memtable before it applies an entry.

@@ -9,7 +9,7 @@ import (
 
 // MaxLocalTimestamp returns the newest timestamp that any node has assigned from its own clock, to
 // a scrape or a rule evaluation, or 0 if there is none.
-func (f *FSM) MaxLocalTimestamp() int64 { return f.stampedTo.Load() }
+func (f *FSM) MaxLocalTimestamp() int64 { return f.replicated.stampedTo.Load() }
 
 // trackLocalTimestamps advances stampedTo past the samples of a scrape or rule evaluation.
 func (f *FSM) trackLocalTimestamps(e *entry.Append) {
@@ -21,8 +21,8 @@ func (f *FSM) trackLocalTimestamps(e *entry.Append) {
 			}
 		}
 	}
-	if t > f.stampedTo.Load() {
-		f.stampedTo.Store(t)
+	if t > f.replicated.stampedTo.Load() {
+		f.replicated.stampedTo.Store(t)
 	}
 }
 
@@ -36,9 +36,9 @@ func (f *FSM) applyClockBack(index uint64, t int64) error {
 	if t < 0 {
 		return nil // No leader proposes a negative time, and subtracting from it could overflow.
 	}
-	f.storedTo = max(f.storedTo, f.maxT.Load())
-	f.maxT.Store(min(f.maxT.Load(), t))
-	f.table.Load().LowerTimes(t)
+	f.replicated.storedTo = max(f.replicated.storedTo, f.replicated.maxT.Load())
+	f.replicated.maxT.Store(min(f.replicated.maxT.Load(), t))
+	f.replicated.table.Load().LowerTimes(t)
 	f.lowerScrapeTimes(t)
 	if f.forgottenTo() > t {
 		f.setForgottenTo(t)
@@ -46,7 +46,7 @@ func (f *FSM) applyClockBack(index uint64, t int64) error {
 	if err := f.lowerCutoff(index, t-minHorizon); err != nil {
 		return err
 	}
-	f.minValidTime = f.lowestValidTime()
-	f.stampedTo.Store(min(f.stampedTo.Load(), t))
+	f.replicated.minValidTime = f.lowestValidTime()
+	f.replicated.stampedTo.Store(min(f.replicated.stampedTo.Load(), t))
 	return nil
 }

@@ -14,19 +14,19 @@ import (
 
 // applyCutoff raises the retention cutoff to t, and drops old metadata.
 func (f *FSM) applyCutoff(t int64) {
-	f.store.SetCutoff(t)
-	f.erasures.Add(1)
-	f.minValidTime = f.lowestValidTime()
-	f.metadata.expire(f.maxT.Load())
-	expireSlots(&f.values, f.minValidTime)
+	f.replicated.store.SetCutoff(t)
+	f.local.erasures.Add(1)
+	f.replicated.minValidTime = f.lowestValidTime()
+	f.replicated.metadata.expire(f.replicated.maxT.Load())
+	expireSlots(&f.replicated.values, f.replicated.minValidTime)
 	dropsSeries := f.legacy().cutoffDropsSeries
-	isIdle := func(_ labels.Labels, lastT int64) bool { return dropsSeries && lastT < f.minValidTime }
-	dropped := f.table.Load().Drop(isIdle) // It also compacts the HA elections.
+	isIdle := func(_ labels.Labels, lastT int64) bool { return dropsSeries && lastT < f.replicated.minValidTime }
+	dropped := f.replicated.table.Load().Drop(isIdle) // It also compacts the HA elections.
 	f.afterSeriesDropped(dropped)
 	if dropped == 0 {
 		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.
 	}
-	f.table.Load().Senders.Forget(f.minValidTime)
+	f.replicated.table.Load().Senders.Forget(f.replicated.minValidTime)
 }
 
 // applyGuardedCutoff raises the cutoff, unless the proposer has missed an import.
@@ -43,7 +43,7 @@ func (f *FSM) recordLastImport(index uint64) {
 	if !f.legacy().lacksOwnership {
 		var changes kv.Changes
 		kv.LastImport.Set(&changes, index)
-		f.values.apply(changes)
+		f.replicated.values.apply(changes)
 	}
 }
 
@@ -55,7 +55,7 @@ type cutoffAtIndex struct {
 // CutoffBeforeLowering returns the retention cutoff and the log index just before the latest entry
 // that has lowered the cutoff. The index is 0 if this process has applied no such entry.
 func (f *FSM) CutoffBeforeLowering() (cutoff int64, index uint64) {
-	if c := f.lowered.Load(); c != nil {
+	if c := f.local.lowered.Load(); c != nil {
 		return c.cutoff, c.index
 	}
 	return storage.NoTime, 0
@@ -67,7 +67,7 @@ func (f *FSM) CutoffBeforeLowering() (cutoff int64, index uint64) {
 // range below the old cutoff is deleted first, or every node would reveal different leftovers.
 // The delete is not recorded as a history change, because the bucket keeps those samples.
 func (f *FSM) lowerCutoff(index uint64, t int64) error {
-	old := f.store.Cutoff()
+	old := f.replicated.store.Cutoff()
 	if t >= old {
 		return nil
 	}
@@ -77,16 +77,16 @@ func (f *FSM) lowerCutoff(index uint64, t int64) error {
 		return err
 	}
 	// A node that catches up from a snapshot applies the delete to the blocks that it keeps.
-	f.deletes.add(index, payload)
-	defer f.erasures.Add(1)
-	if err := f.store.Delete(storage.NoTime, old-1, all...); err != nil {
+	f.replicated.deletes.add(index, payload)
+	defer f.local.erasures.Add(1)
+	if err := f.replicated.store.Delete(storage.NoTime, old-1, all...); err != nil {
 		return err
 	}
 	// Readers load the cutoff before HistoryKept. In this order, none of them can conclude that the
 	// nodes have the samples below the old cutoff.
 	f.raiseHistoryKept(old)
-	f.lowered.Store(&cutoffAtIndex{old, index - 1})
-	f.store.LowerCutoff(t)
-	f.minValidTime = f.lowestValidTime()
+	f.local.lowered.Store(&cutoffAtIndex{old, index - 1})
+	f.replicated.store.LowerCutoff(t)
+	f.replicated.minValidTime = f.lowestValidTime()
 	return nil
 }

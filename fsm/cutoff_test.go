@@ -21,7 +21,7 @@ func TestLowerCutoff(t *testing.T) {
 	files := importFiles(t.TempDir())
 	f.SetImportFiles(files)
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelOwnership}))
-	f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}, kv.HistoryKept.Name(): fmt.Append(nil, base)})
+	f.replicated.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}, kv.HistoryKept.Name(): fmt.Append(nil, base)})
 	put(t, f, l, seriesLabels(0), base, 1)
 	put(t, f, l, seriesLabels(0), base+2*minute, 2)
 	l.apply(t, entry.EncodeCutoff(base+minute))

@@ -26,7 +26,7 @@ const definitionBytes = 512 << 10
 
 // defineSeries applies an entry that only creates series.
 func (f *FSM) defineSeries(e *entry.Append, r *Result) {
-	t := f.table.Load()
+	t := f.replicated.table.Load()
 	r.IDs = make([]uint64, len(e.Series))
 	for i, x := range e.Series {
 		if !storage.Storable(x.Labels) {
@@ -41,7 +41,7 @@ func (f *FSM) defineSeries(e *entry.Append, r *Result) {
 		}
 		r.IDs[i] = s.ID
 	}
-	f.store.SetLiveSeries(f.SeriesCount())
+	f.replicated.store.SetLiveSeries(f.SeriesCount())
 }
 
 // needsDefinitions reports whether earlier entries should define the new series of e.

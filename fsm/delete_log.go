@@ -41,7 +41,7 @@ type knownDeletes struct {
 }
 
 // LastDelete returns an upper bound for the log index of the latest delete.
-func (f *FSM) LastDelete() uint64 { return f.deletes.newest.Load() }
+func (f *FSM) LastDelete() uint64 { return f.replicated.deletes.newest.Load() }
 
 // RecentDeletes returns up to 1024 of the latest deletes in log order. The caller must not modify
 // them.
@@ -53,7 +53,7 @@ func (f *FSM) RecentDeletes() []snapshot.Delete {
 // DeletesAfter returns the known deletes with a log index above index, in log order. complete is
 // false if there may have been others, which are no longer known. The caller must not modify them.
 func (f *FSM) DeletesAfter(index uint64) (list []snapshot.Delete, complete bool) {
-	known := f.deletes.shared.Load()
+	known := f.replicated.deletes.shared.Load()
 	if known == nil {
 		return nil, true
 	}
@@ -65,12 +65,12 @@ func (f *FSM) DeletesAfter(index uint64) (list []snapshot.Delete, complete bool)
 // has samples outside the log that may still enter the cluster. The limits of the delete log apply
 // regardless, so the caller must still check the result of DeletesAfter.
 func (f *FSM) HoldDeletes() (release func()) {
-	f.deletes.holds.Add(1)
-	return sync.OnceFunc(func() { f.deletes.holds.Add(-1) })
+	f.replicated.deletes.holds.Add(1)
+	return sync.OnceFunc(func() { f.replicated.deletes.holds.Add(-1) })
 }
 
 // DeletesHeld reports whether a caller of HoldDeletes on this node still needs the deletes.
-func (f *FSM) DeletesHeld() bool { return f.deletes.holds.Load() > 0 }
+func (f *FSM) DeletesHeld() bool { return f.replicated.deletes.holds.Load() > 0 }
 
 func (l *deleteLog) publish() { l.shared.Store(&knownDeletes{l.since, l.list}) }
 

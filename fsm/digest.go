@@ -124,13 +124,13 @@ func (f *FSM) snapshotOfRanges(ranges []entry.TimeRange) (*Snapshot, error) {
 	wanted := func(mint, maxt int64) bool {
 		return slices.ContainsFunc(ranges, func(x entry.TimeRange) bool { return x.Mint <= maxt && mint <= x.Maxt })
 	}
-	return f.snapshotWith(func() *storage.Snapshot { return f.store.PartialSnapshot(wanted) })
+	return f.snapshotWith(func() *storage.Snapshot { return f.replicated.store.PartialSnapshot(wanted) })
 }
 
 // WaitDigest waits for this node's result of a digest. It returns ErrUnknownTask if the entry has
 // not been applied yet, was applied too long ago, or was skipped by restoring a snapshot.
 func (f *FSM) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
-	return f.digests.results.wait(ctx, id)
+	return f.local.digests.results.wait(ctx, id)
 }
 
 // digest hashes the state in the snapshot. The blocks only serve to estimate its progress.

@@ -32,7 +32,7 @@ func storeHour(t testing.TB, f *FSM, hour int64, n int) {
 	rng := rand.New(rand.NewPCG(uint64(hour), 0))
 	for i := range n {
 		var ref storage.Ref
-		a, ls, v := f.store.Appender(), podSeries(i), 1.0
+		a, ls, v := f.replicated.store.Appender(), podSeries(i), 1.0
 		for k := range int64(scrapesPerHour) {
 			switch i % 3 {
 			case 1:
@@ -44,7 +44,7 @@ func storeHour(t testing.TB, f *FSM, hour int64, n int) {
 		}
 		require.NoError(t, a.Commit())
 	}
-	s := f.store.PartialSnapshot(func(_, _ int64) bool { return true })
+	s := f.replicated.store.PartialSnapshot(func(_, _ int64) bool { return true })
 	defer s.Release()
 	require.NoError(t, s.FlushContext(t.Context()))
 }

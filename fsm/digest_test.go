@@ -30,7 +30,7 @@ func (f *FSM) digestNow(mint, maxt int64) (DigestResult, error) {
 		return DigestResult{}, err
 	}
 	defer s.Release()
-	return s.digest(f.background.ctx, entry.Digest{Hurry: true, Ranges: []entry.TimeRange{{Mint: mint, Maxt: maxt}}}, nil)
+	return s.digest(f.local.background.ctx, entry.Digest{Hurry: true, Ranges: []entry.TimeRange{{Mint: mint, Maxt: maxt}}}, nil)
 }
 
 func digestOf(t testing.TB, f *FSM) DigestResult {
@@ -84,7 +84,7 @@ func TestDigestOfEmptyBuckets(t *testing.T) {
 	}
 	plain, frozen := newFSM(t, ""), newFSM(t, "")
 	applyAll(t, plain, log, nil)
-	applyAll(t, frozen, log, func(int) { frozen.store.Freeze() })
+	applyAll(t, frozen, log, func(int) { frozen.replicated.store.Freeze() })
 	require.Equal(t, digestOf(t, plain), digestOf(t, frozen))
 }
 
@@ -166,8 +166,8 @@ func TestDigestEntry(t *testing.T) {
 	require.ErrorIs(t, err, ErrUnknownTask)
 
 	// Only one throttled digest runs at a time. Simulate one that is still running.
-	running, abandoned := f.digests.results.begin("slow", maxDigestResults), false
-	f.digests.throttled.Store(&digestRun{running, func() { abandoned = true }})
+	running, abandoned := f.local.digests.results.begin("slow", maxDigestResults), false
+	f.local.digests.throttled.Store(&digestRun{running, func() { abandoned = true }})
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "b"}))
 	b := waitDigest(t, f, "b")
 	require.True(t, b.Busy)
@@ -193,7 +193,7 @@ func TestDigestEntry(t *testing.T) {
 	g := newFSM(t, "")
 	g.SetReplayEnd(uint64(l.len()), 1)
 	l.catchUp(g)
-	require.Empty(t, g.digests.results.jobs.known)
+	require.Empty(t, g.local.digests.results.jobs.known)
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "new", Ranges: whole}))
 	l.catchUp(g)
 	want, got := waitDigest(t, f, "new"), waitDigest(t, g, "new")

@@ -27,10 +27,10 @@ type Edit struct {
 // EditsSince returns edits that cover all deletes and imports after a log index. Retention does not
 // count as an edit.
 func (f *FSM) EditsSince(index uint64) []Edit {
-	f.edits.mu.Lock()
-	defer f.edits.mu.Unlock()
+	f.local.edits.mu.Lock()
+	defer f.local.edits.mu.Unlock()
 	var out []Edit
-	for _, e := range f.edits.list {
+	for _, e := range f.local.edits.list {
 		if e.Index > index {
 			out = append(out, e)
 		}
@@ -58,8 +58,8 @@ func (l *editLog) add(e Edit) {
 // restoreEdits replaces the edits with one that stands for all edits in a restored snapshot.
 func (f *FSM) restoreEdits() {
 	lastImport, _, _ := kv.LastImport.Get(f)
-	newest := max(lastImport, f.deletes.newest.Load())
-	f.edits.mu.Lock()
-	defer f.edits.mu.Unlock()
-	f.edits.list = []Edit{{Index: newest, Range: entry.TimeRange{Mint: math.MinInt64, Maxt: math.MaxInt64}}}
+	newest := max(lastImport, f.replicated.deletes.newest.Load())
+	f.local.edits.mu.Lock()
+	defer f.local.edits.mu.Unlock()
+	f.local.edits.list = []Edit{{Index: newest, Range: entry.TimeRange{Mint: math.MinInt64, Maxt: math.MaxInt64}}}
 }

@@ -25,14 +25,17 @@ func (f *FSM) ExemplarCapacity() int64 {
 	if p.Limit() == memory.Unlimited {
 		return 0
 	}
-	allowance, each := p.Allowance(memory.Exemplars), f.Ring.BytesPerExemplar()
+	allowance, each := p.Allowance(memory.Exemplars), f.replicated.exemplars.BytesPerExemplar()
 	n := allowance / 2 / each
 	n &^= 1<<max(0, bits.Len64(uint64(n))-4) - 1 // Round down, so that the result rarely changes.
 	return max(1, n, min(DefaultMaxExemplars, max(allowance, memory.ExemplarReserve(p.Limit()))/each))
 }
 
+// ExemplarBytes returns the memory that the exemplars occupy.
+func (f *FSM) ExemplarBytes() int64 { return f.replicated.exemplars.Bytes() }
+
 // recountExemplarLabels must be called after series have been removed from the series table.
 func (f *FSM) recountExemplarLabels() {
-	t := f.table.Load()
-	f.Ring.RecountLabels(func(ls labels.Labels) bool { return t.ByLabels(ls) != nil })
+	t := f.replicated.table.Load()
+	f.replicated.exemplars.RecountLabels(func(ls labels.Labels) bool { return t.ByLabels(ls) != nil })
 }

@@ -53,13 +53,15 @@ type FSM struct {
 	metrics *metrics
 	decoder decoder
 
-	edits editLog // See EditsSince.
+	replicated replicatedState
+	local      localState
+	scratch    scratchState
+}
 
-	// The replicated state. Only the apply goroutine writes it. The fields that other goroutines
-	// read are atomic or have their own locks.
-
-	// Ring holds the exemplars.
-	Ring       *exemplars.Ring
+// replicatedState is the same on all nodes at a log index. Only the apply goroutine writes it. The
+// fields that other goroutines read are atomic or have their own locks.
+type replicatedState struct {
+	exemplars  *exemplars.Ring
 	store      *storage.Store                    // Samples.
 	table      atomic.Pointer[seriestable.Table] // Series table.
 	metadata   metadataMap
@@ -77,9 +79,11 @@ type FSM struct {
 	// account for, because they were imported, their series was dropped, or the clock was set back.
 	// Admission must look up every sample up to this time.
 	storedTo int64
+}
 
-	// Local state, which may differ between nodes.
-
+// localState may differ between nodes.
+type localState struct {
+	edits           editLog // See EditsSince.
 	applied         appliedIndex
 	health          *health
 	catchUp         catchUpState
@@ -105,13 +109,13 @@ type FSM struct {
 	lowered atomic.Pointer[cutoffAtIndex]
 	// replayEnd is nil until SetReplayEnd is called.
 	replayEnd atomic.Pointer[logEnd]
-	// applyTime is local to this node, and affects no result. See ApplyTime.
-	applyTime atomic.Int64
-	// lateScrapes is local too. See LateScrapes.
-	lateScrapes atomic.Uint64
+	// applyTime affects no result. See ApplyTime.
+	applyTime   atomic.Int64
+	lateScrapes atomic.Uint64 // See LateScrapes.
+}
 
-	// Used only by the apply goroutine.
-
+// scratchState is used only by the apply goroutine.
+type scratchState struct {
 	droppedSinceFreeze int64                 // Series deleted or forgotten since that last froze the memtable.
 	decodeBuf          entry.Append          // Reused by Apply.
 	resolveBuf         []*seriestable.Series // Reused by resolve.
@@ -138,55 +142,57 @@ func Open(o Options, from string) (*FSM, error) {
 		opts:    o,
 		logger:  o.Logger,
 		decoder: decoder{level: cmp.Or(o.Level, entry.Level)},
-		health:  newHealth(o.Logger),
-		sums:    seriestable.NewSums(),
-		batches: sync.Pool{New: func() any { return &Batch{} }},
+		local: localState{
+			health:  newHealth(o.Logger),
+			sums:    seriestable.NewSums(),
+			batches: sync.Pool{New: func() any { return &Batch{} }},
+		},
 	}
-	f.limiter.warning.Interval = exhaustedLogInterval
-	f.metadataLimiter.warning.Interval = metadataLogInterval
+	f.local.limiter.warning.Interval = exhaustedLogInterval
+	f.local.metadataLimiter.warning.Interval = metadataLogInterval
 	so := o.Storage
 	so.Dir, so.Logger, so.Registerer = filepath.Join(o.Dir, "live"), o.Logger, o.Registerer
 	so.Memory = o.Memory
-	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
+	so.OnDamage, so.OnWriteError = f.local.health.markCorrupt, f.local.health.stopOnWriteError
 	so.Replaying = f.isReplaying
-	if f.store, err = storage.Open(so); err != nil {
+	if f.replicated.store, err = storage.Open(so); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
 
-	f.Ring = exemplars.NewRing(o.Registerer)
-	f.table.Store(seriestable.New(f.sums, o.hashClasses))
-	f.ownSegments = newOwnSegments(nil)
+	f.replicated.exemplars = exemplars.NewRing(o.Registerer)
+	f.replicated.table.Store(seriestable.New(f.local.sums, o.hashClasses))
+	f.scratch.ownSegments = newOwnSegments(nil)
 	f.LimitSeries(SeriesLimit{})
 	f.trackSeriesMemory()
 	f.restoreTables(&snapshot.State{
 		Header: snapshot.Header{MaxT: storage.NoTime, StoredTo: storage.NoTime, MetadataSince: storage.NoTime},
 	}, newStreamedTables())
 	f.trackTables()
-	f.denyRules = deny.NewList(f, f.logger)
+	f.local.denyRules = deny.NewList(f, f.logger)
 	if o.Registerer != nil {
-		o.Registerer.MustRegister(f.denyRules)
+		o.Registerer.MustRegister(f.local.denyRules)
 	}
 
 	f.metrics = newMetrics(o.Registerer)
-	f.background = newBackgroundGroup()
-	f.applied.closed = f.background.ctx.Done()
-	f.tasks = &taskRunner{
-		store:      f.store,
+	f.local.background = newBackgroundGroup()
+	f.local.applied.closed = f.local.background.ctx.Done()
+	f.local.tasks = &taskRunner{
+		store:      f.replicated.store,
 		snapshots:  userSnapshots,
-		background: f.background,
+		background: f.local.background,
 		logger:     f.logger,
 		failures:   f.metrics.taskFailures,
 		open:       map[*job[error]]string{},
 	}
-	f.digests = &digestRunner{
+	f.local.digests = &digestRunner{
 		takeSnapshot: f.snapshotOfRanges,
-		blocks:       f.store.BlockMetas,
-		background:   f.background,
+		blocks:       f.replicated.store.BlockMetas,
+		background:   f.local.background,
 		logger:       f.logger,
 		failures:     f.metrics.digestFailures,
 	}
 	registerStateMetrics(o.Registerer, f)
-	f.background.run(f.cardinalityLoop)
+	f.local.background.run(f.cardinalityLoop)
 
 	if from == "" {
 		return f, nil
@@ -201,16 +207,16 @@ func Open(o Options, from string) (*FSM, error) {
 // The FSM stops at such an entry, which the next start applies again. Reads keep working, and the
 // caller must still call Close. It may be called from any goroutine.
 func (f *FSM) Interrupt() {
-	f.background.cancel()
-	f.store.Interrupt() // A tombstone cleanup could otherwise take hours to finish.
+	f.local.background.cancel()
+	f.replicated.store.Interrupt() // A tombstone cleanup could otherwise take hours to finish.
 }
 
 // Close stops the background goroutines, waits for them and closes the store. It must not be called
 // concurrently with Apply.
 func (f *FSM) Close() error {
 	f.Interrupt()
-	f.background.wg.Wait()
-	return f.store.Close()
+	f.local.background.wg.Wait()
+	return f.replicated.store.Close()
 }
 
 // backgroundGroup tracks the goroutines that Close cancels and waits for.
@@ -233,6 +239,6 @@ func (f *FSM) Memory() *memory.Policy { return f.opts.Memory }
 
 // trackTables reports the memory of the metadata and the exemplars to the policy.
 func (f *FSM) trackTables() {
-	f.Memory().Track(memory.Metadata, f.metadata.bytes.Load)
-	f.Memory().Track(memory.Exemplars, f.Ring.Bytes)
+	f.Memory().Track(memory.Metadata, f.replicated.metadata.bytes.Load)
+	f.Memory().Track(memory.Exemplars, f.ExemplarBytes)
 }

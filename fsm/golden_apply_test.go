@@ -147,7 +147,7 @@ func TestApplyBadLabels(t *testing.T) {
 	r := l.apply(t, e.Encode())
 	require.NoError(t, f.Err())
 	require.Equal(t, []Rejection{{0, Invalid}, {1, Invalid}, {2, Invalid}, {3, Invalid}, {4, Invalid}}, r.Refused)
-	require.EqualValues(t, 2, f.table.Load().N.Load())
+	require.EqualValues(t, 2, f.replicated.table.Load().N.Load())
 	require.Len(t, strings.Split(strings.TrimSpace(dump(t, f)), "\n"), 2)
 }
 

@@ -17,23 +17,23 @@ import (
 // an unreadable entry or a storage error, or because the disk fails writes. A stopped FSM applies
 // no further entries, since its state would silently diverge from that of the other nodes. Err
 // returns the cause.
-func (f *FSM) Failed() <-chan struct{} { return f.health.failed.Done() }
+func (f *FSM) Failed() <-chan struct{} { return f.local.health.failed.Done() }
 
 // Err returns the error that stopped the FSM, or nil.
-func (f *FSM) Err() error { return context.Cause(f.health.failed) }
+func (f *FSM) Err() error { return context.Cause(f.local.health.failed) }
 
 // StopOnWriteError stops the FSM if err is a failed disk write or sync (see
 // durable.MarkWriteFailure), for example while writing a snapshot. Err then wraps durable.ErrWrite.
 // Other errors are ignored.
-func (f *FSM) StopOnWriteError(err error) { f.health.stopOnWriteError(err) }
+func (f *FSM) StopOnWriteError(err error) { f.local.health.stopOnWriteError(err) }
 
 // Corrupted returns a channel that is closed when a corrupt block is found on disk. Reads of that
 // block fail, but the FSM keeps running, unless it was Apply that found the corruption. Corruption
 // returns the details.
-func (f *FSM) Corrupted() <-chan struct{} { return f.health.corrupt.Done() }
+func (f *FSM) Corrupted() <-chan struct{} { return f.local.health.corrupt.Done() }
 
 // Corruption returns an error that describes the first corruption that was found, or nil.
-func (f *FSM) Corruption() error { return context.Cause(f.health.corrupt) }
+func (f *FSM) Corruption() error { return context.Cause(f.local.health.corrupt) }
 
 // ErrDiverged means that this node has applied entries that are not in the cluster's log.
 var ErrDiverged = errors.New("this node's state has diverged from the cluster's log")
@@ -42,8 +42,8 @@ var ErrDiverged = errors.New("this node's state has diverged from the cluster's 
 // state as corrupt, so that it is rebuilt, and stops the FSM.
 func (f *FSM) Diverged() {
 	// Mark the corruption first, so that a caller who sees the failure knows that it is repairable.
-	f.health.markCorrupt(ErrDiverged)
-	f.health.stop(ErrDiverged)
+	f.local.health.markCorrupt(ErrDiverged)
+	f.local.health.stop(ErrDiverged)
 }
 
 // fail stops the FSM because the entry at index cannot be applied.
@@ -52,15 +52,15 @@ func (f *FSM) fail(index uint64, err error) Result {
 	// Local corruption can be repaired from the other nodes. A checksum error proves corruption.
 	// Any other error may be caused by it too, which the scrub finds out.
 	if errors.Is(err, durable.ErrCorrupt) {
-		f.health.markCorrupt(err)
+		f.local.health.markCorrupt(err)
 	}
-	interrupted := f.background.ctx.Err() != nil
+	interrupted := f.local.background.ctx.Err() != nil
 	if interrupted {
 		f.logger.Info("Abandoned a log entry because of the shutdown; the next start applies it again", "err", err)
-		f.health.markFailed(err)
+		f.local.health.markFailed(err)
 	} else {
-		f.health.stop(err)
-		f.store.Scrub()
+		f.local.health.stop(err)
+		f.replicated.store.Scrub()
 	}
 	return Result{Index: index, Err: f.Err().Error()}
 }
@@ -96,4 +96,4 @@ func (h *health) stopOnWriteError(err error) {
 }
 
 // Stop stops the FSM because the caller cannot supply the next entry. See Failed.
-func (f *FSM) Stop(err error) { f.health.stop(err) }
+func (f *FSM) Stop(err error) { f.local.health.stop(err) }

@@ -64,7 +64,7 @@ func (f *FSM) recordChange(index uint64, payload []byte) {
 	}
 	changes := map[string][]byte{ChangeKey(index): slices.Clone(payload)}
 	count, bytes := f.recordedChanges()
-	for key, oldest := range f.values.scan(HistoryChange) {
+	for key, oldest := range f.replicated.values.scan(HistoryChange) {
 		fits := count < maxChanges && bytes+len(payload) <= maxChangeBytes
 		if fits {
 			break
@@ -72,12 +72,12 @@ func (f *FSM) recordChange(index uint64, payload []byte) {
 		changes[key] = nil
 		count, bytes = count-1, bytes-len(oldest)
 	}
-	f.values.put(changes)
+	f.replicated.values.put(changes)
 }
 
 // recordedChanges returns the number and the total size of the recorded changes.
 func (f *FSM) recordedChanges() (count, bytes int) {
-	for _, payload := range f.values.scan(HistoryChange) {
+	for _, payload := range f.replicated.values.scan(HistoryChange) {
 		count, bytes = count+1, bytes+len(payload)
 	}
 	return count, bytes
@@ -119,6 +119,6 @@ func (f *FSM) raiseHistoryKept(t int64) {
 	if recorded && old < t {
 		var changes kv.Changes
 		kv.HistoryKept.Set(&changes, t)
-		f.values.apply(changes)
+		f.replicated.values.apply(changes)
 	}
 }

@@ -27,7 +27,7 @@ func TestDeletesAreRecordedAsHistoryChanges(t *testing.T) {
 	l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: levelHistory}))
 	remove("x")
 	require.Empty(t, f.Values(HistoryChange), "nothing must be recorded without a bucket")
-	f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
+	f.replicated.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
 	remove("y")
 	notes := f.Values(HistoryPrefix)
 	require.Len(t, notes, 2)

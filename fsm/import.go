@@ -28,7 +28,7 @@ type ImportFiles interface {
 
 // SetImportFiles sets the source of imported blocks. It must be called before the first import is
 // applied.
-func (f *FSM) SetImportFiles(files ImportFiles) { f.importFiles = files }
+func (f *FSM) SetImportFiles(files ImportFiles) { f.local.importFiles = files }
 
 // maxImportResults is the number of import results that a node keeps.
 const maxImportResults = 64
@@ -37,13 +37,13 @@ const maxImportResults = 64
 // ErrUnknownTask. It waits until the imported samples have been compared with the existing ones,
 // which continues in the background after the entry is applied.
 func (f *FSM) ImportOutcome(ctx context.Context, id string) (storage.ImportStats, error) {
-	defer f.store.Follow(ctx)()
-	return f.importResults.wait(ctx, id)
+	defer f.replicated.store.Follow(ctx)()
+	return f.local.importResults.wait(ctx, id)
 }
 
 // mayUndoDelete reports whether a delete was committed after the proposer of x checked its blocks.
 func (f *FSM) mayUndoDelete(x entry.Import) bool {
-	_, isRetry := f.requestIDs.known[x.ID] // The proposer must learn that the first attempt took effect.
+	_, isRetry := f.replicated.requestIDs.known[x.ID] // The proposer must learn that the first attempt took effect.
 	if x.DeletesChecked == 0 || isRetry {
 		return false
 	}
@@ -52,13 +52,13 @@ func (f *FSM) mayUndoDelete(x entry.Import) bool {
 }
 
 func (f *FSM) applyImport(index uint64, x entry.Import) error {
-	if !f.requestIDs.add(x.ID, struct{}{}, maxRequestIDs) {
+	if !f.replicated.requestIDs.add(x.ID, struct{}{}, maxRequestIDs) {
 		return nil // The request was retried after a lost response.
 	}
-	if f.importFiles == nil {
+	if f.local.importFiles == nil {
 		return errors.New("cannot apply import: this node has no source of import files")
 	}
-	dir, err := f.importFiles.Ensure(f.background.ctx, index, x)
+	dir, err := f.local.importFiles.Ensure(f.local.background.ctx, index, x)
 	if errors.Is(err, ErrSkipImport) {
 		return nil
 	}
@@ -67,10 +67,10 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 	}
 	f.recordImportChange(index, x)
 	f.recordLastImport(index)
-	f.importResults.forget(x.ID) // There may be a result from before a Restore.
-	job := f.importResults.begin(x.ID, maxImportResults)
+	f.local.importResults.forget(x.ID) // There may be a result from before a Restore.
+	job := f.local.importResults.begin(x.ID, maxImportResults)
 	err = f.retryOSErrors(index, func() error {
-		return f.store.Import(dir, x.Blocks, func(st storage.ImportStats) {
+		return f.replicated.store.Import(dir, x.Blocks, func(st storage.ImportStats) {
 			f.metrics.imported.WithLabelValues("added").Add(float64(st.Added))
 			f.metrics.imported.WithLabelValues("duplicate").Add(float64(st.Refused))
 			f.logger.Info("Imported blocks", "id", x.ID, "index", index, "blocks", len(x.Blocks),
@@ -82,11 +82,11 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 		return err
 	}
 	for _, b := range x.Blocks {
-		f.edits.add(Edit{Index: index, Range: entry.TimeRange{Mint: b.MinTime, Maxt: b.MaxTime - 1}})
-		f.maxT.Store(max(f.maxT.Load(), b.MaxTime-1))
-		f.storedTo = max(f.storedTo, b.MaxTime-1)
+		f.local.edits.add(Edit{Index: index, Range: entry.TimeRange{Mint: b.MinTime, Maxt: b.MaxTime - 1}})
+		f.replicated.maxT.Store(max(f.replicated.maxT.Load(), b.MaxTime-1))
+		f.replicated.storedTo = max(f.replicated.storedTo, b.MaxTime-1)
 	}
-	f.minValidTime = f.lowestValidTime()
+	f.replicated.minValidTime = f.lowestValidTime()
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (f *FSM) retryOSErrors(index uint64, step func() error) error {
 	retry := time.Tick(osRetryInterval)
 	for isRetryable(err, time.Since(start)) {
 		select {
-		case <-f.background.ctx.Done():
+		case <-f.local.background.ctx.Done():
 			return err
 		case <-retry:
 			err = step()

@@ -17,14 +17,14 @@ import (
 
 // Value returns the value of a key in the replicated key-value store, or nil if the key does not
 // exist. The caller must not modify the result.
-func (f *FSM) Value(key string) []byte { return f.values.Value(key) }
+func (f *FSM) Value(key string) []byte { return f.replicated.values.Value(key) }
 
 // Values returns a consistent view of the keys that start with prefix. The caller owns the map, but
 // must not modify the values.
-func (f *FSM) Values(prefix string) map[string][]byte { return f.values.Values(prefix) }
+func (f *FSM) Values(prefix string) map[string][]byte { return f.replicated.values.Values(prefix) }
 
 // Changed implements kv.Watcher.
-func (f *FSM) Changed(prefix string) <-chan struct{} { return f.values.changed(prefix) }
+func (f *FSM) Changed(prefix string) <-chan struct{} { return f.replicated.values.changed(prefix) }
 
 // kvTable is this node's copy of the replicated key-value store. Package kv declares its keys. Any
 // goroutine may read it, but only the apply goroutine writes it. The keys are ordered, so that

@@ -68,12 +68,12 @@ func BenchmarkKV(b *testing.B) {
 			series.Add(slot.Target)
 			var changes kv.Changes
 			scrapedTarget{slot: slot, series: series.Set()}.save(&changes)
-			f.values.apply(changes)
+			f.replicated.values.apply(changes)
 		}
 		for i := range targets {
 			scrape(i)
 		}
-		f.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
+		f.replicated.values.put(map[string][]byte{kv.HistoryBlocks.Name(): {0}})
 		run := func(name string, op func(uint64)) {
 			b.Run(fmt.Sprintf("%s/targets=%d", name, targets), func(b *testing.B) {
 				for i := uint64(0); b.Loop(); i++ {

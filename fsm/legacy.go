@@ -85,19 +85,19 @@ func rulesAt(level uint32) legacyRules {
 }
 
 // legacy returns the rules of the level in effect.
-func (f *FSM) legacy() legacyRules { return rulesAt(f.settings.Load().MinVersion) }
+func (f *FSM) legacy() legacyRules { return rulesAt(f.replicated.settings.Load().MinVersion) }
 
 // convertState prepares the state for the level of next, before those settings take effect.
 func (f *FSM) convertState(next entry.Settings) {
 	from, to := f.legacy(), rulesAt(next.MinVersion)
 	if from.lacksTermHashes && !to.lacksTermHashes {
-		f.terms.reset(initialTermSum, nil)
+		f.replicated.terms.reset(initialTermSum, nil)
 	}
 	if from.lacksOwnership && !to.lacksOwnership {
 		f.savePastDeletes()
 	}
 	if from.electsPerSeries && !to.electsPerSeries {
-		f.table.Load().ConvertPairs(f.maxT.Load())
+		f.replicated.table.Load().ConvertPairs(f.replicated.maxT.Load())
 	}
 	if from.jobsShareSlots && !to.jobsShareSlots {
 		f.moveSlotsToJobs()
@@ -112,13 +112,13 @@ func (f *FSM) savePastDeletes() {
 		return
 	}
 	var changes kv.Changes
-	for _, d := range f.deletes.list {
+	for _, d := range f.replicated.deletes.list {
 		kv.HistoryPastDeletes.Set(&changes, kv.HexID(d.Index), d.Payload)
 	}
-	if f.deletes.since == 0 {
+	if f.replicated.deletes.since == 0 {
 		kv.HistoryPastComplete.Set(&changes, kv.Marker{})
 	}
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }
 
 // PastDeletes returns the deletes that savePastDeletes has saved in log order, and whether they
@@ -161,7 +161,7 @@ func (f *FSM) moveSlotsToJobs() {
 			scrapeSpans.Key(jobTargetID(jobs[0])).Set(&changes, spans.Value)
 		}
 	}
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }
 
 // deduplicate applies the rule of dedup.Pair. It reports whether a replica's sample is dropped
@@ -172,12 +172,12 @@ func (a *appendOp) deduplicate(u pendingSample, s *seriestable.Series) (bool, er
 	before, last := p.Holder, s.LastT().Load()
 	down := u.x.H == nil && u.x.FH == nil && u.x.V == 0 && s.Labels.Get(model.MetricNameLabel) == "up"
 	v := p.Next(u.x, down, a.sender, last)
-	a.f.table.Load().Senders.MoveSeries(before, p.Holder)
+	a.f.replicated.table.Load().Senders.MoveSeries(before, p.Holder)
 	if before != 0 && p.Holder != 0 && before != p.Holder {
 		a.f.metrics.replicaChanges.Inc()
 	}
 	b := v.Bridge
-	if b != nil && b.T >= a.f.minValidTime {
+	if b != nil && b.T >= a.f.replicated.minValidTime {
 		_, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, last, b.Sample)
 		if err != nil {
 			return false, err
@@ -188,7 +188,7 @@ func (a *appendOp) deduplicate(u pendingSample, s *seriestable.Series) (bool, er
 		}
 	}
 	if v.Hole > 0 {
-		before, after, err := a.f.store.Around(s.Labels, u.x.T, v.Hole*3/2)
+		before, after, err := a.f.replicated.store.Around(s.Labels, u.x.T, v.Hole*3/2)
 		if err != nil {
 			return false, err
 		}

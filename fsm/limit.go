@@ -126,9 +126,9 @@ type seriesLimiter struct {
 
 // LimitSeries sets the series limit that this node enforces.
 func (f *FSM) LimitSeries(l SeriesLimit) {
-	f.limiter.limit.Store(&l)
+	f.local.limiter.limit.Store(&l)
 	f.releasePending()
-	if l.usage(f.tableSize().plus(f.limiter.pending.size())) <= fairshare.AccountingThreshold {
+	if l.usage(f.tableSize().plus(f.local.limiter.pending.size())) <= fairshare.AccountingThreshold {
 		f.withShares(func(s *shareTracker) { s.free() })
 	}
 	f.logExhausted(&l)
@@ -144,7 +144,7 @@ func (f *FSM) logExhausted(l *SeriesLimit) {
 	if node == "" {
 		return
 	}
-	f.limiter.warning.Do(func() {
+	f.local.limiter.warning.Do(func() {
 		limit, _ := l.Effective()
 		f.logger.Warn("Rejecting the new series of all jobs because the series exceed the capacity of a node; "+
 			"give that node more memory, raise its --storage.max-series, or stop it",
@@ -153,16 +153,16 @@ func (f *FSM) logExhausted(l *SeriesLimit) {
 }
 
 // SeriesLimit returns the series limit in effect.
-func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
+func (f *FSM) SeriesLimit() SeriesLimit { return *f.local.limiter.limit.Load() }
 
 // SeriesLevel returns the size of the series table as a fraction of the series limit, or 0 if there
 // is no limit.
-func (f *FSM) SeriesLevel() float64 { return f.limiter.limit.Load().usage(f.tableSize()) }
+func (f *FSM) SeriesLevel() float64 { return f.local.limiter.limit.Load().usage(f.tableSize()) }
 
 // ExceedsFairShare reports whether the source of a series is an offender that is losing new series
 // to the series limit, or would lose its next ones.
 func (f *FSM) ExceedsFairShare(ls labels.Labels) (exceeds bool) {
-	if f.limiter.offenders.hasSourceOf(ls) {
+	if f.local.limiter.offenders.hasSourceOf(ls) {
 		return true
 	}
 	usage := f.SeriesLevel()
@@ -170,7 +170,7 @@ func (f *FSM) ExceedsFairShare(ls labels.Labels) (exceeds bool) {
 		return false
 	}
 	f.withShares(func(s *shareTracker) {
-		s.update(f.table.Load(), f.limiter.limit.Load(), f.tableSize())
+		s.update(f.replicated.table.Load(), f.local.limiter.limit.Load(), f.tableSize())
 		exceeds = s.ledger.Exceeds(s.costOf(ls), fairshare.Ordinary.Ceiling()-usage)
 	})
 	return exceeds
@@ -179,15 +179,15 @@ func (f *FSM) ExceedsFairShare(ls labels.Labels) (exceeds bool) {
 func (f *FSM) tableSize() seriesSize { return seriesSize{f.SeriesCount(), f.LabelBytes()} }
 
 func (f *FSM) withShares(fn func(*shareTracker)) {
-	f.limiter.mu.Lock()
-	defer f.limiter.mu.Unlock()
-	fn(&f.limiter.shares)
-	f.limiter.shareBytes.Store(f.limiter.shares.memoryBytes())
+	f.local.limiter.mu.Lock()
+	defer f.local.limiter.mu.Unlock()
+	fn(&f.local.limiter.shares)
+	f.local.limiter.shareBytes.Store(f.local.limiter.shares.memoryBytes())
 }
 
 // releasePending stops counting the series of batches that this node has applied or abandoned.
 func (f *FSM) releasePending() {
-	for _, r := range f.limiter.pending.releaseApplied(f.applied.index.Load()) {
+	for _, r := range f.local.limiter.pending.releaseApplied(f.local.applied.index.Load()) {
 		f.withShares(func(s *shareTracker) { s.release(r) })
 	}
 }
@@ -196,11 +196,11 @@ func (f *FSM) releasePending() {
 // cost of an admitted series to r. The Blame is only set for a rejected series.
 func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservation) (cause fairshare.Cause, blame fairshare.Blame) {
 	f.releasePending()
-	l, applied := f.limiter.limit.Load(), f.tableSize()
+	l, applied := f.local.limiter.limit.Load(), f.tableSize()
 	if l.hasLowMemoryNode() && class == fairshare.Ordinary {
 		return fairshare.Exhausted, fairshare.Blame{Series: ls}
 	}
-	withPending := applied.plus(f.limiter.pending.size())
+	withPending := applied.plus(f.local.limiter.pending.size())
 	withNew := withPending.plus(sizeOf(ls))
 	usage := l.usage(withNew)
 	if usage <= fairshare.AccountingThreshold {
@@ -208,7 +208,7 @@ func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservatio
 	}
 	headroom := l.headroom(class, applied, withPending)
 	f.withShares(func(s *shareTracker) {
-		s.update(f.table.Load(), l, withNew)
+		s.update(f.replicated.table.Load(), l, withNew)
 		c := s.costOf(ls)
 		if usage > 1 {
 			cause = s.ledger.Check(c, class, headroom)

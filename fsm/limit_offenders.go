@@ -64,7 +64,7 @@ const (
 )
 
 // Offenders returns the offenders whose series this node has rejected within OffenderTTL, sorted.
-func (f *FSM) Offenders() []Offender { return f.limiter.offenders.list() }
+func (f *FSM) Offenders() []Offender { return f.local.limiter.offenders.list() }
 
 // offenderLog holds the time of each recent offender's last rejection. Safe for concurrent use.
 type offenderLog struct {

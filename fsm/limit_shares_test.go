@@ -155,7 +155,7 @@ func TestSeriesMemoryIsMeasured(t *testing.T) {
 					b.SetReplica("a")
 				}
 			})
-			f.cardinality.Count(f.table.Load())
+			f.local.cardinality.Count(f.replicated.table.Load())
 			q, err := f.Querier(base, base) // Makes the memtable index its series.
 			require.NoError(t, err)
 			require.False(t, q.Select(t.Context(), true, nil, equals("job", "none")...).Next())
@@ -166,7 +166,7 @@ func TestSeriesMemoryIsMeasured(t *testing.T) {
 			require.InEpsilon(t, grown, reported, 0.25)
 
 			l.apply(t, entry.EncodeForget(entry.Forget{Before: base + 1}))
-			f.cardinality.Count(f.table.Load())
+			f.local.cardinality.Count(f.replicated.table.Load())
 			require.Less(t, policy.Used(memory.Series)+policy.Used(memory.HATracker), int64(1000))
 		})
 	}

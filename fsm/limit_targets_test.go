@@ -145,5 +145,5 @@ func TestLabelOfEarlierOffenderIsNamed(t *testing.T) {
 func TestTargetAccountsAreBounded(t *testing.T) {
 	f, l := newSharedJob(t)
 	inPods("instance", "#").send(t, f, l, 5*sharedJobLimit)
-	require.Less(t, f.limiter.shareBytes.Load(), int64(5*sharedJobLimit))
+	require.Less(t, f.local.limiter.shareBytes.Load(), int64(5*sharedJobLimit))
 }

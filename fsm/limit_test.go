@@ -151,8 +151,8 @@ func TestSeriesLimitDuringLargeCommit(t *testing.T) {
 	require.Equal(t, large, out.Floats)
 	require.Equal(t, 11, entries, "ten definitions, and the samples")
 	f.releasePending()
-	require.Zero(t, f.limiter.pending.size())
-	require.Empty(t, f.limiter.shares.pending)
+	require.Zero(t, f.local.limiter.pending.size())
+	require.Empty(t, f.local.limiter.shares.pending)
 }
 
 // A node that is behind the log does not reject series that the cluster already has.

@@ -94,7 +94,7 @@ var noMetadata = unique.Make(metadata.Metadata{})
 
 // NewLogReader returns a LogReader that has not returned any series yet.
 func (f *FSM) NewLogReader() *LogReader {
-	f.releases.wanted.Store(true)
+	f.local.releases.wanted.Store(true)
 	return &LogReader{f: f, known: map[uint64]*announcedSeries{}, wasKnown: true}
 }
 
@@ -156,8 +156,8 @@ func (r *LogReader) resetResult() {
 
 // beginEntry looks up the outcome of the decoded entry.
 func (r *LogReader) beginEntry(index uint64) {
-	v, known := r.f.refusals.Of(index)
-	released, releasesKnown := r.f.releases.Of(index)
+	v, known := r.f.local.refusals.Of(index)
+	released, releasesKnown := r.f.local.releases.Of(index)
 	r.rejectionsKnown, known = known, known && releasesKnown
 	r.checkStorage = !known && r.entry.Replica != ""
 	if r.wasKnown && !known {
@@ -178,7 +178,7 @@ func (r *LogReader) addDecoded(index uint64) {
 		return
 	}
 	r.addExtras(released)
-	r.metadataVersion = r.f.metadata.changes.Load()
+	r.metadataVersion = r.f.replicated.metadata.changes.Load()
 	r.addAccepted(&r.entry.Known, r.byID)
 	r.addAccepted(&r.entry.Fresh, func(ref chunks.HeadSeriesRef) (uint64, bool) {
 		if r.freshRefs[ref] == 0 {
@@ -249,7 +249,7 @@ func (r *LogReader) addAccepted(s *entry.Samples, find func(chunks.HeadSeriesRef
 
 // isStored reports whether storage contains the sample. If the lookup fails, it assumes so.
 func (r *LogReader) isStored(ref chunks.HeadSeriesRef, x storage.Sample) bool {
-	old, found, err := r.f.store.Lookup(nil, r.known[uint64(ref)].labels, x.T)
+	old, found, err := r.f.replicated.store.Lookup(nil, r.known[uint64(ref)].labels, x.T)
 	return err != nil || found && old.Same(x)
 }
 
@@ -258,7 +258,7 @@ func (r *LogReader) byID(ref chunks.HeadSeriesRef) (uint64, bool) {
 	id := uint64(ref)
 	x := r.findKnown(id)
 	if x == nil {
-		s := r.f.table.Load().LookUp(id)
+		s := r.f.replicated.table.Load().LookUp(id)
 		if s == nil {
 			return 0, false
 		}
@@ -283,7 +283,7 @@ func (r *LogReader) findKnown(id uint64) *announcedSeries {
 // byLabels returns the ref of a series that an entry identifies by its labels: its ID if it is in
 // the series table, and otherwise a synthetic ref.
 func (r *LogReader) byLabels(ls labels.Labels) uint64 {
-	s := r.f.table.Load().ByLabels(ls)
+	s := r.f.replicated.table.Load().ByLabels(ls)
 	id := firstSyntheticRef + r.syntheticRefs
 	if s != nil {
 		id, ls = s.ID, s.Labels // Avoids keeping a second copy of the labels.

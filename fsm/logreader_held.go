@@ -101,7 +101,7 @@ func (r *LogReader) addMissed(ref chunks.HeadSeriesRef, t int64) error {
 
 // samplesOf returns the stored samples of a series in the closed range [mint, maxt].
 func (f *FSM) samplesOf(ls labels.Labels, mint, maxt int64) (out []storage.Sample, err error) {
-	q, err := f.store.ExactQuerier(mint, maxt)
+	q, err := f.replicated.store.ExactQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}

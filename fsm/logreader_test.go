@@ -124,7 +124,7 @@ func TestLogReaderWithDroppedSeries(t *testing.T) {
 	l.apply(t, (&entry.Append{Known: entry.Samples{Floats: []record.RefSample{{Ref: 1, T: base + 1, V: 2}}}}).Encode())
 	put(t, f, l, name("y"), base+10*3_600_000, 3)
 	l.apply(t, entry.EncodeForget(entry.Forget{Before: base + 3*3_600_000}))
-	require.Nil(t, f.table.Load().ByID(1))
+	require.Nil(t, f.replicated.table.Load().ByID(1))
 
 	got, _, lost := readAll(t, early, 3, l.entries[2:3])
 	require.Zero(t, lost)
@@ -150,7 +150,7 @@ func TestLogReaderOmitsDeletedSeries(t *testing.T) {
 	put(t, f, l, name("x"), base, 1)
 	put(t, f, l, name("x"), base+1, 2)
 	l.apply(t, entry.EncodeDelete(entry.Delete{Selectors: [][]*labels.Matcher{equals("__name__", "x")}, Mint: math.MinInt64, Maxt: math.MaxInt64}))
-	require.Nil(t, f.table.Load().ByID(1))
+	require.Nil(t, f.replicated.table.Load().ByID(1))
 	got, _, lost := readAll(t, f.NewLogReader(), len(l.entries)-1, l.entries[len(l.entries)-2:])
 	require.Empty(t, got.lines)
 	require.Zero(t, lost)
@@ -207,7 +207,7 @@ func TestRejectionsAreKeptUntilSent(t *testing.T) {
 		return index
 	}
 	isRemembered := func(index uint64) bool {
-		v, _ := f.refusals.Of(index)
+		v, _ := f.local.refusals.Of(index)
 		return v.None
 	}
 	fromOldTerm := (&entry.Append{Claim: entry.WriteOptions{Term: 99}}).Encode()

@@ -58,7 +58,7 @@ func (a *appendOp) recordLoneMarkers() {
 		a.f.forgetLoneMarkers(list)
 		list = nil
 	}
-	a.f.values.put(map[string][]byte{kv.LoneMarkers.Name(): list})
+	a.f.replicated.values.put(map[string][]byte{kv.LoneMarkers.Name(): list})
 }
 
 // withoutLoneMarkers returns list without the records of the given series, or nil if no record is
@@ -91,17 +91,17 @@ func withoutLoneMarkers(list []byte, ids []uint64) []byte {
 
 // forgetLoneMarkers drops the series in list whose newest sample is still the marker.
 func (f *FSM) forgetLoneMarkers(list []byte) {
-	t, ended, times := f.table.Load(), map[*seriestable.Series]bool{}, map[int64]bool{}
+	t, ended, times := f.replicated.table.Load(), map[*seriestable.Series]bool{}, map[int64]bool{}
 	for record := range slices.Chunk(list, loneMarkerSize) {
 		s, at := t.ByID(binary.LittleEndian.Uint64(record)), int64(binary.LittleEndian.Uint64(record[8:]))
 		if s != nil && s.LastT().Load() == at {
 			ended[s], times[at] = true, true
-			f.storedTo = max(f.storedTo, at)
+			f.replicated.storedTo = max(f.replicated.storedTo, at)
 		}
 	}
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return times[lastT] && ended[t.ByLabels(ls)] })
 	f.afterSeriesDropped(n)
-	if f.droppedSinceFreeze += int64(n); f.droppedSinceFreeze >= minLoneMarkersPerFreeze {
+	if f.scratch.droppedSinceFreeze += int64(n); f.scratch.droppedSinceFreeze >= minLoneMarkersPerFreeze {
 		f.freezeAfterDrop(0)
 	}
 }

@@ -103,14 +103,16 @@ func (f *FSM) MetricMetadata() map[string][]metadata.Metadata { return maps.Coll
 
 // AllMetadata returns the metric families in the order of their names, each with its distinct
 // metadata, newest last.
-func (f *FSM) AllMetadata() iter.Seq2[string, []metadata.Metadata] { return f.metadata.view().Sorted() }
+func (f *FSM) AllMetadata() iter.Seq2[string, []metadata.Metadata] {
+	return f.replicated.metadata.view().Sorted()
+}
 
 // MetadataCount returns the number of stored metadata records. A family may have several.
-func (f *FSM) MetadataCount() int { return f.metadata.view().Len() }
+func (f *FSM) MetadataCount() int { return f.replicated.metadata.view().Len() }
 
 // FamilyMetadata returns the distinct metadata of one metric family, newest last.
 func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
-	x := &f.metadata
+	x := &f.replicated.metadata
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return families.Lookup(x.old, x.young, family)
@@ -121,7 +123,7 @@ func (f *FSM) SeriesMetadata(name string) (_ metadata.Metadata, found bool) {
 	if m, ok := reportMetadata[name]; ok {
 		return m, true
 	}
-	return f.metadata.lookup(name)
+	return f.replicated.metadata.lookup(name)
 }
 
 // reportMetadata is what Prometheus sends by remote write for the series that it adds to a scrape. It

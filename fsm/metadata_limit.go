@@ -84,7 +84,7 @@ func (b *Batch) Metadata(family string, m metadata.Metadata) {
 	}
 	b.lastFamily, b.lastMetadata = append(b.lastFamily[:0], family...), m
 	x := entry.Metadata{Family: family, Metadata: m}
-	if family != "" && b.f.metadata.wants(x) {
+	if family != "" && b.f.replicated.metadata.wants(x) {
 		x.Family = strings.Clone(family)
 		b.entry.Metadata = append(b.entry.Metadata, x)
 	}
@@ -96,7 +96,7 @@ func (b *Batch) limitMetadata() (done func()) {
 	if len(b.entry.Metadata) == 0 {
 		return func() {}
 	}
-	f, l := b.f, &b.f.metadataLimiter
+	f, l := b.f, &b.f.local.metadataLimiter
 	allowance, reserve := f.metadataAllowance()
 	budget, jobs := allowance/2, sync.OnceValue(b.jobsByMetric)
 	var pending int64
@@ -104,10 +104,10 @@ func (b *Batch) limitMetadata() (done func()) {
 	dropped := map[string]int{}
 	b.entry.Metadata = slices.DeleteFunc(b.entry.Metadata, func(m entry.Metadata) bool {
 		cost := families.Cost(m)
-		if used := f.metadata.youngBytes.Load() + l.pending.Add(cost); used > budget/openDivisor {
+		if used := f.replicated.metadata.youngBytes.Load() + l.pending.Add(cost); used > budget/openDivisor {
 			source, hasSeries := f.metadataSource(m.Family, jobs())
 			if !hasSeries || used > budget &&
-				!l.reserve(f.metadata.generation.Load(), reserve, source, maphash.Comparable(f.sums.Seed, m), cost) {
+				!l.reserve(f.replicated.metadata.generation.Load(), reserve, source, maphash.Comparable(f.local.sums.Seed, m), cost) {
 				reason := droppedMemory
 				if !hasSeries {
 					reason = droppedNoSeries
@@ -129,7 +129,7 @@ func (b *Batch) limitMetadata() (done func()) {
 			f.logger.Warn("Dropped metric metadata because it exceeds its share of memory; samples are not affected. "+
 				"Look for a source that generates metric names, or give the nodes more memory",
 				"example", example, "without_series", dropped[droppedNoSeries], "with_series", dropped[droppedMemory],
-				"used_bytes", f.metadata.bytes.Load(), "allowance_bytes", allowance)
+				"used_bytes", f.replicated.metadata.bytes.Load(), "allowance_bytes", allowance)
 		})
 	}
 	return func() { l.pending.Add(-pending) }
@@ -175,7 +175,7 @@ func (f *FSM) metadataSource(family string, jobs map[string]string) (source stri
 	if i := strings.IndexAny(family, "_.:"); i >= 0 {
 		family = family[:i+1]
 	}
-	return family, hasSeries || f.cardinality.HasMetric(names...)
+	return family, hasSeries || f.local.cardinality.HasMetric(names...)
 }
 
 // metricNames returns the names that the series of a family can have.
@@ -189,4 +189,6 @@ func metricNames(family string) []string {
 
 // HasSeries reports whether a metric family has series in the series table. The result lags by a
 // few seconds.
-func (f *FSM) HasSeries(family string) bool { return f.cardinality.HasMetric(metricNames(family)...) }
+func (f *FSM) HasSeries(family string) bool {
+	return f.local.cardinality.HasMetric(metricNames(family)...)
+}

@@ -93,14 +93,14 @@ func TestMetadataFlood(t *testing.T) {
 				b.Metadata("scraped_seconds", m)
 			})
 			// Remote write 1.0 sends metadata in requests of its own.
-			f.cardinality.Count(f.table.Load())
+			f.local.cardinality.Count(f.replicated.table.Load())
 			commit(t, f, l, func(b *Batch) {
 				b.Metadata("sent_seconds", m)
 				b.Metadata("unused_seconds", m)
 			})
 			require.Equal(t, []metadata.Metadata{m}, f.FamilyMetadata("scraped_seconds"))
 			require.Equal(t, []metadata.Metadata{m}, f.FamilyMetadata("sent_seconds"))
-			require.Zero(t, f.metadataLimiter.pending.Load())
+			require.Zero(t, f.local.metadataLimiter.pending.Load())
 		})
 	}
 }
@@ -148,7 +148,7 @@ func TestStreamedTablesEqualLists(t *testing.T) {
 	require.EqualValues(t, lists.Metadata.All(), f.MetricMetadata())
 
 	streamed := *lists
-	streamed.ExemplarSource, streamed.MetadataSource = f.Ring.View(), f.metadata.view()
+	streamed.ExemplarSource, streamed.MetadataSource = f.replicated.exemplars.View(), f.replicated.metadata.view()
 	want, err := DigestState(t.Context(), lists, slices.Values(lists.Series), NewPacer(true))
 	require.NoError(t, err)
 	got, err := DigestState(t.Context(), &streamed, slices.Values(streamed.Series), NewPacer(true))
@@ -177,7 +177,7 @@ func TestMetadataBytesAreMeasured(t *testing.T) {
 			for i := range 50_000 {
 				m := generated("statsd", i)
 				m.Help = generated("", i/10).Help
-				f.metadata.merge([]entry.Metadata{m})
+				f.replicated.metadata.merge([]entry.Metadata{m})
 			}
 		})
 		require.InEpsilon(t, growth, p.Used(memory.Metadata), 0.25)
@@ -198,11 +198,11 @@ func TestExemplarBytesAreMeasured(t *testing.T) {
 			f, _ := newSingleNode(t)
 			p := limitTables(f, 200<<20)
 			growth := heapGrowth(func() {
-				f.Ring.Resize(20_000)
+				f.replicated.exemplars.Resize(20_000)
 				addTraces(f, series, 40_000)
 			})
 			require.InEpsilon(t, growth, p.Used(memory.Exemplars), 0.25, "%d series", series)
-			f.Ring.Resize(0)
+			f.replicated.exemplars.Resize(0)
 			require.Less(t, p.Used(memory.Exemplars), int64(32<<10))
 		}
 	})
@@ -215,7 +215,7 @@ func TestExemplarCapacity(t *testing.T) {
 	require.Zero(t, p.Used(memory.Exemplars), "an empty ring must need no memory")
 	addTraces(f, 10, 5000)
 	require.Greater(t, f.ExemplarCapacity(), int64(2*DefaultMaxExemplars))
-	require.Less(t, f.ExemplarCapacity()*f.Ring.BytesPerExemplar(), p.Allowance(memory.Series)/2)
+	require.Less(t, f.ExemplarCapacity()*f.replicated.exemplars.BytesPerExemplar(), p.Allowance(memory.Series)/2)
 
 	all := p.Allowance(memory.Series)
 	p.Track(memory.Series, func() int64 { return all })

@@ -72,7 +72,7 @@ func TestMetadataExpires(t *testing.T) {
 	live(126)
 	expire(190)
 	require.Len(t, f.MetricMetadata(), 2)
-	require.Equal(t, f.metadata.view(), newFSM(t, persist(t, f)).metadata.view())
+	require.Equal(t, f.replicated.metadata.view(), newFSM(t, persist(t, f)).replicated.metadata.view())
 }
 
 // A target exposes its newest exemplars at every scrape, but they are written to the log only once.
@@ -92,7 +92,7 @@ func TestExemplarsAreWrittenOnce(t *testing.T) {
 		e := decodeAppends(t, l, n)[0]
 		require.Equal(t, i == 0, len(e.Known.Exemplars)+len(e.Fresh.Exemplars) == 2)
 	}
-	xs := f.Ring.Copy()
+	xs := f.replicated.exemplars.Copy()
 	require.Len(t, xs, 2)
 }
 

@@ -94,11 +94,11 @@ func registerStateMetrics(reg prometheus.Registerer, f *FSM) {
 		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: "deucalion_fsm_" + name, Help: help}, v)
 	}
 	gauge("applied_index", "Index of the last applied log entry.",
-		func() float64 { return float64(f.applied.index.Load()) })
+		func() float64 { return float64(f.local.applied.index.Load()) })
 	gauge("series", "Number of series in the replicated series table.",
-		func() float64 { return float64(f.table.Load().N.Load()) })
+		func() float64 { return float64(f.replicated.table.Load().N.Load()) })
 	gauge("max_time_seconds", "Largest timestamp accepted; NaN before the first sample.", func() float64 {
-		t := f.maxT.Load()
+		t := f.replicated.maxT.Load()
 		if t == storage.NoTime {
 			return math.NaN()
 		}
@@ -111,7 +111,7 @@ func registerStateMetrics(reg prometheus.Registerer, f *FSM) {
 		return 0
 	})
 	gauge("tasks_running", "Number of tombstone cleanups and user snapshots running on this node.",
-		func() float64 { return float64(f.tasks.running()) })
+		func() float64 { return float64(f.local.tasks.running()) })
 	gauge("tasks_limit", "Maximum number of concurrent tombstone cleanups and user snapshots. Further ones are rejected.",
 		func() float64 { return maxRunningTasks })
 	if reg != nil {

@@ -14,11 +14,11 @@ import (
 
 // SendPositions returns, for each remote-write endpoint, the log index up to which samples have
 // been sent. See entry.Shipped. The caller owns the map.
-func (f *FSM) SendPositions() map[string]uint64 { return f.positions.copy() }
+func (f *FSM) SendPositions() map[string]uint64 { return f.replicated.positions.copy() }
 
 // MinSendPosition returns the lowest position of any remote-write endpoint. ok is false if there is
 // no endpoint.
-func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.positions.lowest() }
+func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.replicated.positions.lowest() }
 
 // SamplesApplied returns the number of samples that append entries have added since Open.
 func (f *FSM) SamplesApplied() uint64 {
@@ -42,11 +42,11 @@ func (f *FSM) releaseOutcomes(index uint64) {
 		return
 	}
 	upTo := index - MinOutcomes
-	if sent, ok := f.positions.lowest(); ok {
+	if sent, ok := f.replicated.positions.lowest(); ok {
 		upTo = min(upTo, sent)
 	}
-	f.refusals.Release(upTo)
-	f.releases.Release(upTo)
+	f.local.refusals.Release(upTo)
+	f.local.releases.Release(upTo)
 }
 
 // sendPositions records how much of the log has been sent to each remote-write endpoint. Any

@@ -36,18 +36,18 @@ type pushedSeries struct {
 }
 
 // HasPushedSeries reports whether NewestSample may report a series as pushed.
-func (f *FSM) HasPushedSeries() bool { return f.pushed.used.Load() }
+func (f *FSM) HasPushedSeries() bool { return f.local.pushed.used.Load() }
 
 // NewestSample returns the newest timestamp of a series, or storage.NoTime if the series is unknown.
 // pushed reports whether a client has written that sample.
 func (f *FSM) NewestSample(ls labels.Labels) (t int64, pushed bool) {
-	s := f.table.Load().ByLabels(ls)
+	s := f.replicated.table.Load().ByLabels(ls)
 	if s == nil {
 		return storage.NoTime, false
 	}
-	f.pushed.mu.RLock()
-	defer f.pushed.mu.RUnlock()
-	return s.LastT().Load(), f.pushed.has(s.ID)
+	f.local.pushed.mu.RLock()
+	defer f.local.pushed.mu.RUnlock()
+	return s.LastT().Load(), f.local.pushed.has(s.ID)
 }
 
 func (p *pushedSeries) has(id uint64) bool {
@@ -116,7 +116,7 @@ func (p *pushedSeries) updateUsedLocked() { p.used.Store(len(p.pages) > 0) }
 
 // recordPushed updates the set after the samples of e were stored.
 func (a *appendOp) recordPushed(e *entry.Append) {
-	p, t := &a.f.pushed, a.f.table.Load()
+	p, t := &a.f.local.pushed, a.f.replicated.table.Load()
 	fromClient := !a.legacy.scrapesLackSlots && e.Claim.Owner == "" && e.Claim.Slot.Target == 0
 	if !fromClient && len(p.pages) == 0 {
 		return
@@ -152,7 +152,7 @@ func (a *appendOp) recordPushed(e *entry.Append) {
 
 // prunePushed removes the series that have left the table.
 func (f *FSM) prunePushed() {
-	p, t := &f.pushed, f.table.Load()
+	p, t := &f.local.pushed, f.replicated.table.Load()
 	ids := p.ids()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -54,13 +54,13 @@ func TestNewestSampleTellsPushedSeries(t *testing.T) {
 func TestSnapshotKeepsLargeSetOfPushedSeries(t *testing.T) {
 	const series = 10_000_000
 	f, _ := newSingleNode(t)
-	f.pushed.mu.Lock()
+	f.local.pushed.mu.Lock()
 	for id := uint64(0); id < series; id += 2 {
-		f.pushed.setLocked(id, true)
+		f.local.pushed.setLocked(id, true)
 	}
-	f.pushed.mu.Unlock()
+	f.local.pushed.mu.Unlock()
 	restored := newFSM(t, persist(t, f))
-	require.Len(t, restored.pushed.pages, len(f.pushed.pages))
-	require.True(t, restored.pushed.has(series-2))
-	require.False(t, restored.pushed.has(series-1))
+	require.Len(t, restored.local.pushed.pages, len(f.local.pushed.pages))
+	require.True(t, restored.local.pushed.has(series-2))
+	require.False(t, restored.local.pushed.has(series-1))
 }

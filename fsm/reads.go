@@ -19,19 +19,19 @@ import (
 )
 
 // MaxTime returns the largest accepted timestamp in milliseconds, or storage.NoTime.
-func (f *FSM) MaxTime() int64 { return f.maxT.Load() }
+func (f *FSM) MaxTime() int64 { return f.replicated.maxT.Load() }
 
 // Cutoff returns the retention cutoff in milliseconds, or storage.NoTime. Older samples are hidden.
-func (f *FSM) Cutoff() int64 { return f.store.Cutoff() }
+func (f *FSM) Cutoff() int64 { return f.replicated.store.Cutoff() }
 
 // Storage returns the underlying store, for operations that do not involve the log.
-func (f *FSM) Storage() *storage.Store { return f.store }
+func (f *FSM) Storage() *storage.Store { return f.replicated.store }
 
 // Querier implements Prometheus's storage.Queryable over the replicated state.
 func (f *FSM) Querier(mint, maxt int64) (promstorage.Querier, error) {
-	takeovers := f.takeovers.Load()
-	q, err := f.store.Querier(mint, maxt)
-	if err == nil && !f.table.Load().Elections.IsEmpty() {
+	takeovers := f.local.takeovers.Load()
+	q, err := f.replicated.store.Querier(mint, maxt)
+	if err == nil && !f.replicated.table.Load().Elections.IsEmpty() {
 		return &standbyQuerier{Querier: q, f: f, mint: max(mint, f.Cutoff()), maxt: maxt, latest: q, takeovers: takeovers}, nil
 	}
 	return q, err
@@ -39,12 +39,12 @@ func (f *FSM) Querier(mint, maxt int64) (promstorage.Querier, error) {
 
 // ChunkQuerier implements Prometheus's storage.ChunkQueryable over the replicated state.
 func (f *FSM) ChunkQuerier(mint, maxt int64) (promstorage.ChunkQuerier, error) {
-	return f.store.ChunkQuerier(mint, maxt)
+	return f.replicated.store.ChunkQuerier(mint, maxt)
 }
 
 // ExemplarQuerier implements Prometheus's storage.ExemplarQueryable over the replicated state.
 func (f *FSM) ExemplarQuerier(ctx context.Context) (promstorage.ExemplarQuerier, error) {
-	return f.Ring.ExemplarQuerier(ctx)
+	return f.replicated.exemplars.ExemplarQuerier(ctx)
 }
 
 // ExactQueryable returns a queryable for readers of raw samples, such as remote read. See
@@ -54,13 +54,13 @@ func (f *FSM) ExactQueryable() promstorage.SampleAndChunkQueryable { return exac
 type exactQueryable struct{ *FSM }
 
 func (q exactQueryable) Querier(mint, maxt int64) (promstorage.Querier, error) {
-	return q.store.ExactQuerier(mint, maxt)
+	return q.replicated.store.ExactQuerier(mint, maxt)
 }
 
 // StartTime returns the oldest timestamp that a query can find, in milliseconds, or math.MaxInt64
 // if there are no samples.
 func (f *FSM) StartTime() (int64, error) {
-	return max(f.store.StartTime(), f.store.Cutoff()), nil
+	return max(f.replicated.store.StartTime(), f.replicated.store.Cutoff()), nil
 }
 
 // AppendHorizon returns the timestamp in milliseconds below which appends are no longer accepted,
@@ -77,7 +77,7 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 	if err != nil {
 		return "", m, err
 	}
-	q, err := f.store.ExactQuerier(m.MinTime, m.MaxTime-1)
+	q, err := f.replicated.store.ExactQuerier(m.MinTime, m.MaxTime-1)
 	if err == nil {
 		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 		m, err = blocks.Write(ctx, tmp, m, func() promstorage.SeriesSet { return q.Select(ctx, true, nil, all) })
@@ -91,8 +91,8 @@ func (f *FSM) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ t
 // samples. A window maps to true unless its samples are known to be unchanged since the log index
 // since.
 func (f *FSM) Partitions(since uint64) map[int64]bool {
-	all := f.store.Partitions(since)
-	if f.deletes.newest.Load() > since {
+	all := f.replicated.store.Partitions(since)
+	if f.replicated.deletes.newest.Load() > since {
 		for w := range all {
 			all[w] = true
 		}

@@ -29,7 +29,7 @@ type standbyQuerier struct {
 
 	mu        sync.Mutex // Guards the fields below.
 	latest    promstorage.Querier
-	takeovers uint64                // Value of FSM.takeovers when latest was opened.
+	takeovers uint64                // Value of localState.takeovers when latest was opened.
 	reopened  []promstorage.Querier // The values of latest other than the embedded Querier.
 }
 
@@ -55,7 +55,7 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 }
 
 func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]dedup.Tail, error) {
-	t := f.table.Load()
+	t := f.replicated.table.Load()
 	if seriesutil.FlagsOf(ctx).Has(seriesutil.NoHeldSamples) || t.Elections.IsEmpty() {
 		return nil, nil
 	}
@@ -78,8 +78,8 @@ func (f *FSM) ShowsHeldSamples(ctx context.Context, h *promstorage.SelectHints, 
 func (q *standbyQuerier) sinceLastTakeover() (promstorage.Querier, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if n := q.f.takeovers.Load(); n != q.takeovers {
-		latest, err := q.f.store.Querier(q.mint, q.maxt)
+	if n := q.f.local.takeovers.Load(); n != q.takeovers {
+		latest, err := q.f.replicated.store.Querier(q.mint, q.maxt)
 		if err != nil {
 			return nil, err
 		}

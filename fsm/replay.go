@@ -9,12 +9,12 @@ type logEnd struct{ index, term uint64 }
 // SetReplayEnd records the last entry of the log at startup. Optional work waits until the entries
 // from before the start are applied, because it would delay the node's readiness. Their digests are
 // skipped, because nobody waits for the results any more.
-func (f *FSM) SetReplayEnd(index, term uint64) { f.replayEnd.Store(&logEnd{index, term}) }
+func (f *FSM) SetReplayEnd(index, term uint64) { f.local.replayEnd.Store(&logEnd{index, term}) }
 
 // predatesStart reports whether an entry is from before the start. The index alone does not show
 // that, because a later leader can replace the uncommitted end of the log.
 func (f *FSM) predatesStart(index, term uint64) bool {
-	end := f.replayEnd.Load()
+	end := f.local.replayEnd.Load()
 	return end != nil && index <= end.index && term <= end.term
 }
 

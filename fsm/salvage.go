@@ -70,10 +70,10 @@ func (s *Salvager) Skip(first, last uint64, next *snapshot.State) (deletesKnown 
 			groups.Set(&rules, group.ID, group.Value)
 		}
 	}
-	s.f.values.apply(rules)
+	s.f.replicated.values.apply(rules)
 	s.adoptPushedConfig(kv.Snapshot(next.Values))
 	h := next.Header
-	s.f.store.SetCutoff(h.Cutoff)
+	s.f.replicated.store.SetCutoff(h.Cutoff)
 	for _, d := range h.Deletes {
 		if first <= d.Index && d.Index <= last {
 			if err := s.deleteSamples(d.Payload); err != nil {
@@ -97,7 +97,7 @@ func (s *Salvager) adoptPushedConfig(next kv.Snapshot) {
 	}
 	var changes kv.Changes
 	kv.PushedConfig.SetEncoded(&changes, values)
-	s.f.values.apply(changes)
+	s.f.replicated.values.apply(changes)
 }
 
 func (s *Salvager) deleteSamples(payload []byte) error {
@@ -106,7 +106,7 @@ func (s *Salvager) deleteSamples(payload []byte) error {
 		return err
 	}
 	d := x.(entry.Delete)
-	return s.f.store.DeleteMatching(storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except})
+	return s.f.replicated.store.DeleteMatching(storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except})
 }
 
 // Apply is like FSM.Apply.
@@ -119,7 +119,7 @@ func (s *Salvager) Apply(index, term uint64, b []byte) error {
 	s.f.Apply(index, term, b)
 	if settings := s.f.Settings(); s.skipped && settings.MinVersion < level {
 		settings.MinVersion = level // Skip has adopted a later level, and tables cannot be converted back.
-		s.f.settings.Store(&settings)
+		s.f.replicated.settings.Store(&settings)
 	}
 	return s.f.Err()
 }
@@ -146,8 +146,8 @@ func (s *Salvager) applyAppend(index, term uint64, b []byte) error {
 			return strings.HasPrefix(key, HistoryPrefix) || key == kv.UploadPosition.Name()
 		})
 	}
-	s.f.store.SetPosition(index)
-	s.f.terms.add(index, term, b)
+	s.f.replicated.store.SetPosition(index)
+	s.f.replicated.terms.add(index, term, b)
 	return s.f.applyAppend(term, e, &Result{})
 }
 
@@ -155,12 +155,12 @@ func (s *Salvager) applyAppend(index, term uint64, b []byte) error {
 // table.
 func (s *Salvager) dependsOnLostSamples(e *entry.Append) bool {
 	isLost := func(t int64) bool {
-		return t <= s.f.storedTo && slices.ContainsFunc(s.Lost, func(lost tombstones.Interval) bool {
+		return t <= s.f.replicated.storedTo && slices.ContainsFunc(s.Lost, func(lost tombstones.Interval) bool {
 			return t >= lost.Mint-2*neighborReach && t <= lost.Maxt+2*neighborReach
 		})
 	}
 	advances := func(series *seriestable.Series, t int64) bool { return series == nil || t > series.LastT().Load() }
-	t := s.f.table.Load()
+	t := s.f.replicated.table.Load()
 	for ref, x := range e.Known.All() {
 		if isLost(x.T) && advances(t.ByID(uint64(ref)), x.T) {
 			return true
@@ -182,7 +182,7 @@ func (s *Salvager) stopUsingIDs() {
 	for _, x := range s.later {
 		s.names[x.ID] = x.Labels
 	}
-	for x := range s.f.table.Load().Newest(0) {
+	for x := range s.f.replicated.table.Load().Newest(0) {
 		s.names[x.ID] = x.Labels
 	}
 }
@@ -224,9 +224,9 @@ func (s *Salvager) loseSample(t int64) {
 // SamplesAdded records that storage has samples up to maxT that were not applied to the tables.
 func (s *Salvager) SamplesAdded(maxT int64) {
 	if s.names != nil { // Otherwise the tables are complete, and account for all samples.
-		s.f.maxT.Store(max(s.f.maxT.Load(), maxT))
-		s.f.storedTo = max(s.f.storedTo, maxT)
-		s.f.minValidTime = s.f.lowestValidTime()
+		s.f.replicated.maxT.Store(max(s.f.replicated.maxT.Load(), maxT))
+		s.f.replicated.storedTo = max(s.f.replicated.storedTo, maxT)
+		s.f.replicated.minValidTime = s.f.lowestValidTime()
 	}
 }
 

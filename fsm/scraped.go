@@ -76,7 +76,7 @@ func scrapedTargetKey(s entry.ScrapeSlot) kv.Key[scrapedTarget] {
 // marker. Only Target, At, Every and Job are set.
 func (f *FSM) ScrapedTargets() []entry.ScrapeSlot {
 	var out []entry.ScrapeSlot
-	for _, record := range f.values.scan(scrapedTargets.Prefix()) {
+	for _, record := range f.replicated.values.scan(scrapedTargets.Prefix()) {
 		if x, _, err := decodeScrapeHeader(record); err == nil {
 			out = append(out, x.slot)
 		}
@@ -94,7 +94,7 @@ func (f *FSM) ScrapedSince(s entry.ScrapeSlot) bool {
 
 // LateScrapes counts the entries of scrapes that this process has applied after a later scrape of the
 // same target, as when the target has moved while its scrapes were queued.
-func (f *FSM) LateScrapes() uint64 { return f.lateScrapes.Load() }
+func (f *FSM) LateScrapes() uint64 { return f.local.lateScrapes.Load() }
 
 // Untrack declares that these series of a scrape have their own timestamps, so that they get no stale
 // markers. That is only needed for a timestamp that equals the time of the scrape.
@@ -128,7 +128,7 @@ func (b *Batch) addMissingMarkers() {
 	for _, s := range b.known {
 		present.Add(s.ID)
 	}
-	t := b.f.table.Load()
+	t := b.f.replicated.table.Load()
 	for id := range target.series.Without(present.Set()).All() {
 		// The batch has a series by its labels if it was created after the batch had looked for it.
 		if s := t.LookUp(id); s != nil && b.findFresh(t.Hash(s.Labels), s.Labels) < 0 {
@@ -176,7 +176,7 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *seriestable.Series) (bool, er
 		if a.f.forgottenTo() < u.x.T-neighborReach {
 			return false, nil
 		}
-		before, _, err := a.f.store.Around(u.fresh.Labels, u.x.T, neighborReach)
+		before, _, err := a.f.replicated.store.Around(u.fresh.Labels, u.x.T, neighborReach)
 		return before != storage.NoTime, err
 	}
 	lastT := s.LastT().Load()
@@ -190,20 +190,20 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *seriestable.Series) (bool, er
 		return false, nil // Another target has written the series since.
 	case a.scrape.target.series.Has(s.ID):
 		return true, nil
-	case a.f.store.Expiry().Removable().Hides(s.Labels, lastT):
+	case a.f.replicated.store.Expiry().Removable().Hides(s.Labels, lastT):
 		return true, nil // A lookup would depend on whether this node has purged the sample.
 	}
 	// The scrape loop may know more than the record, for example after island mode. More often,
 	// another loop has already written the marker.
-	newest, found, err := a.f.store.Lookup(s.Ref(), s.Labels, lastT)
+	newest, found, err := a.f.replicated.store.Lookup(s.Ref(), s.Labels, lastT)
 	return !found || !newest.IsStale(), err
 }
 
 // recordScrape updates the target's record after the samples of e were stored.
 func (a *appendOp) recordScrape(e *entry.Append) {
-	op, t := a.scrape, a.f.table.Load()
+	op, t := a.scrape, a.f.replicated.table.Load()
 	if op.late {
-		a.f.lateScrapes.Add(1)
+		a.f.local.lateScrapes.Add(1)
 	}
 	var tracked, untracked idSetBuilder
 	listed := map[uint64]bool{}
@@ -249,9 +249,9 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 		op.target.series = op.target.series.With(op.unended.Set())
 	}
 	if len(op.target.series) == 0 {
-		a.f.values.put(map[string][]byte{op.key.Name(): nil})
+		a.f.replicated.values.put(map[string][]byte{op.key.Name(): nil})
 	} else {
-		setValue(&a.f.values, op.key, op.target)
+		setValue(&a.f.replicated.values, op.key, op.target)
 	}
 }
 
@@ -274,10 +274,10 @@ func (x scrapedTarget) save(c *kv.Changes) {
 // markers would be too old to be admitted.
 func (f *FSM) pruneScrapedTargets() {
 	var changes kv.Changes
-	t := f.table.Load()
+	t := f.replicated.table.Load()
 	for _, item := range scrapedTargets.List(f) {
 		x := item.Value
-		targetIsIdle := x.slot.At+x.slot.Every < f.minValidTime
+		targetIsIdle := x.slot.At+x.slot.Every < f.replicated.minValidTime
 		var dropped idSetBuilder
 		var p *seriestable.Page
 		for id := range x.series.All() {
@@ -295,7 +295,7 @@ func (f *FSM) pruneScrapedTargets() {
 			x.save(&changes)
 		}
 	}
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }
 
 // lowerScrapeTimes clamps the times in the records to t, after the clocks were set back.
@@ -306,5 +306,5 @@ func (f *FSM) lowerScrapeTimes(t int64) {
 		x.slot.At, x.newest, x.previous = min(x.slot.At, t), min(x.newest, t), min(x.previous, t)
 		x.save(&changes)
 	}
-	f.values.apply(changes)
+	f.replicated.values.apply(changes)
 }

@@ -15,32 +15,32 @@ import (
 )
 
 // SeriesCount returns the number of series in the replicated series table.
-func (f *FSM) SeriesCount() int64 { return f.table.Load().N.Load() }
+func (f *FSM) SeriesCount() int64 { return f.replicated.table.Load().N.Load() }
 
 // DeduplicatedSeriesCount returns the number of series that have HA deduplication state.
-func (f *FSM) DeduplicatedSeriesCount() int64 { return f.table.Load().Elections.Len() }
+func (f *FSM) DeduplicatedSeriesCount() int64 { return f.replicated.table.Load().Elections.Len() }
 
 // StoredLabels returns the series table's copy of ls, if the table has that series. Callers that
 // keep the labels save memory by sharing the copy.
 func (f *FSM) StoredLabels(ls labels.Labels) (labels.Labels, bool) {
-	if s := f.table.Load().ByLabels(ls); s != nil {
+	if s := f.replicated.table.Load().ByLabels(ls); s != nil {
 		return s.Labels, true
 	}
 	return labels.EmptyLabels(), false
 }
 
 // LabelBytes returns the total size of the labels of all series.
-func (f *FSM) LabelBytes() int64 { return f.table.Load().Bytes.Load() }
+func (f *FSM) LabelBytes() int64 { return f.replicated.table.Load().Bytes.Load() }
 
 // Owned returns the labels of the series that owner owns and whose newest sample is older than
 // before, in milliseconds. See entry.WriteOptions for ownership.
 func (f *FSM) Owned(owner string, before int64) []labels.Labels {
-	return f.table.Load().Owned(owner, before)
+	return f.replicated.table.Load().Owned(owner, before)
 }
 
 // TopMetrics returns the metrics with the most series, largest first.
 func (f *FSM) TopMetrics() []seriestable.MetricSeries {
-	return f.cardinality.TopMetrics(f.table.Load())
+	return f.local.cardinality.TopMetrics(f.replicated.table.Load())
 }
 
 // cardinalityInterval is how often the cardinality statistics are updated for new and dropped
@@ -54,7 +54,7 @@ func (f *FSM) cardinalityLoop(ctx context.Context) {
 			return
 		case <-timeutil.Next(cardinalityInterval):
 			if !f.isReplaying() {
-				f.cardinality.Count(f.table.Load())
+				f.local.cardinality.Count(f.replicated.table.Load())
 			}
 		}
 	}
@@ -66,10 +66,12 @@ func (f *FSM) cardinalityLoop(ctx context.Context) {
 func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
 	start, err := f.StartTime()
 	return &tsdb.Stats{
-		NumSeries: uint64(f.SeriesCount()), MinTime: start, MaxTime: f.maxT.Load(),
-		IndexPostingStats: f.cardinality.Stats(f.table.Load(), label, limit),
+		NumSeries: uint64(f.SeriesCount()), MinTime: start, MaxTime: f.replicated.maxT.Load(),
+		IndexPostingStats: f.local.cardinality.Stats(f.replicated.table.Load(), label, limit),
 	}, err
 }
 
 // SeriesByMetric returns the number of series of each metric in the series table.
-func (f *FSM) SeriesByMetric() map[string]int { return f.cardinality.SeriesByMetric(f.table.Load()) }
+func (f *FSM) SeriesByMetric() map[string]int {
+	return f.local.cardinality.SeriesByMetric(f.replicated.table.Load())
+}

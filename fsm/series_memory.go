@@ -19,29 +19,29 @@ const (
 // trackSeriesMemory reports the memory of the series to the node's policy.
 func (f *FSM) trackSeriesMemory() {
 	f.opts.Memory.Track(memory.Series, f.seriesMemory)
-	f.opts.Memory.Track(memory.HATracker, func() int64 { return f.table.Load().PairBytes() })
+	f.opts.Memory.Track(memory.HATracker, func() int64 { return f.replicated.table.Load().PairBytes() })
 }
 
 // seriesMemory returns the heap memory of the series, without their samples. It assumes that every
 // series is in the active memtable, because most of them return to it right after a freeze.
 func (f *FSM) seriesMemory() int64 {
-	t := f.table.Load()
-	return t.MemoryBytes() + f.cardinality.MemoryBytes(t) + f.memtableMemory(t) + f.limiter.shareBytes.Load()
+	t := f.replicated.table.Load()
+	return t.MemoryBytes() + f.local.cardinality.MemoryBytes(t) + f.memtableMemory(t) + f.local.limiter.shareBytes.Load()
 }
 
 // memtableMemory returns the memory of a memtable that has all series of t.
 func (f *FSM) memtableMemory(t *seriestable.Table) int64 {
 	n := t.N.Load()
-	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.cardinality.NumValues(t)*memtableValueBytes
+	memtable := n*memtableSeriesBytes + t.NumLabels()*memtableLabelBytes + f.local.cardinality.NumValues(t)*memtableValueBytes
 	// The number of distinct values lags by a few seconds, which the memtable's own count does not.
-	return max(memtable, f.store.IndexBytes()+n*memtableChunkBytes)
+	return max(memtable, f.replicated.store.IndexBytes()+n*memtableChunkBytes)
 }
 
 // IdleMemtableBytes returns the part of memory.Series that is reserved for the active memtable, but
 // not in use. Island mode borrows it, because no samples are applied meanwhile.
 func (f *FSM) IdleMemtableBytes() int64 {
-	used := f.store.IndexBytes() * memtableSeriesBytes / (memtableSeriesBytes - memtableChunkBytes)
-	return max(0, f.memtableMemory(f.table.Load())-used)
+	used := f.replicated.store.IndexBytes() * memtableSeriesBytes / (memtableSeriesBytes - memtableChunkBytes)
+	return max(0, f.memtableMemory(f.replicated.table.Load())-used)
 }
 
 // nominalSeriesBytes is the typical memory of a series apart from its labels.

@@ -48,14 +48,14 @@ func churnCost(t testing.TB, days, lastingPerDay, ended int) (heap, capacity flo
 		now += day
 		write(now, "requests_total", 0, lasting)
 		l.apply(t, entry.EncodeForget(entry.Forget{Before: now}))
-		f.store.Freeze()
-		_, err := f.store.FlushOne()
+		f.replicated.store.Freeze()
+		_, err := f.replicated.store.FlushOne()
 		require.NoError(t, err)
 		l.apply(t, entry.EncodeCutoff(now-minute))
 	}
 	write(now+minute, "requests_total", 0, lasting)
 	require.EqualValues(t, lasting, f.SeriesCount())
-	f.cardinality.Count(f.table.Load())
+	f.local.cardinality.Count(f.replicated.table.Load())
 	l.entries = nil
 	return liveHeap() - before, float64(f.SeriesCapacity(1 << 30))
 }

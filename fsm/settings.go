@@ -8,19 +8,19 @@ import (
 )
 
 // Settings returns the replicated settings.
-func (f *FSM) Settings() entry.Settings { return *f.settings.Load() }
+func (f *FSM) Settings() entry.Settings { return *f.replicated.settings.Load() }
 
 func (f *FSM) applySettings(s entry.Settings) error {
 	if err := f.decoder.checkLevel(s); err != nil {
 		return err
 	}
-	if old := f.settings.Load(); old.ClusterID != "" {
+	if old := f.replicated.settings.Load(); old.ClusterID != "" {
 		s.ClusterID = old.ClusterID
 	}
 	f.convertState(s)
-	f.settings.Store(&s)
-	f.Ring.Resize(s.MaxExemplars)
-	f.minValidTime = f.lowestValidTime()
+	f.replicated.settings.Store(&s)
+	f.replicated.exemplars.Resize(s.MaxExemplars)
+	f.replicated.minValidTime = f.lowestValidTime()
 	return nil
 }
 
@@ -29,5 +29,5 @@ func (f *FSM) applySettings(s entry.Settings) error {
 func (f *FSM) RenameCluster(id string) {
 	s := f.Settings()
 	s.ClusterID = id
-	f.settings.Store(&s)
+	f.replicated.settings.Store(&s)
 }

@@ -65,7 +65,7 @@ func (f *FSM) isSlotTaken(s entry.ScrapeSlot) bool {
 		return false
 	}
 	due := s.At - s.Late
-	spans, _, _ := f.spansKey(s).Get(&f.values)
+	spans, _, _ := f.spansKey(s).Get(&f.replicated.values)
 	return slices.ContainsFunc(spans, func(x scrapeSpan) bool {
 		return x.By != s.By && due-x.From > -s.Every/2 && due-x.To < s.Every/2
 	})
@@ -78,7 +78,7 @@ func (f *FSM) takeSlot(s entry.ScrapeSlot) {
 	}
 	due := s.At - s.Late
 	key := f.spansKey(s)
-	spans, _, _ := key.Get(&f.values)
+	spans, _, _ := key.Get(&f.replicated.values)
 	adjacent := slices.IndexFunc(spans, func(x scrapeSpan) bool {
 		return x.By == s.By && due >= x.From-s.Every*3/2 && due <= x.To+s.Every*3/2
 	})
@@ -89,7 +89,7 @@ func (f *FSM) takeSlot(s entry.ScrapeSlot) {
 		spans = slices.Delete(spans, adjacent, adjacent+1)
 	}
 	spans = append(spans, span)
-	setValue(&f.values, key, spans[max(0, len(spans)-maxSpansPerTarget):])
+	setValue(&f.replicated.values, key, spans[max(0, len(spans)-maxSpansPerTarget):])
 }
 
 // expireSlots removes the targets that were last scraped before the given time. It must be called

@@ -28,7 +28,7 @@ type Snapshot struct {
 	metrics *metrics
 	health  *health
 	logger  *slog.Logger
-	// ownSegments is FSM.ownSegments at the time of the capture.
+	// ownSegments is scratchState.ownSegments at the time of the capture.
 	ownSegments *ownSegments
 
 	samples *storage.Snapshot
@@ -50,7 +50,7 @@ func newOwnSegments(list []snapshot.Segment) *ownSegments {
 
 // Snapshot captures the state as of the last published entry. It is quick, because it references
 // blocks and memtables and copies the tables in memory. It must be called from the apply goroutine.
-func (f *FSM) Snapshot() (*Snapshot, error) { return f.snapshotWith(f.store.Snapshot) }
+func (f *FSM) Snapshot() (*Snapshot, error) { return f.snapshotWith(f.replicated.store.Snapshot) }
 
 // snapshotWith is like Snapshot, with the samples that capture returns.
 func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) {
@@ -60,38 +60,38 @@ func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) 
 	start := time.Now()
 	// List the cleanups before capturing the samples, because a cleanup that finishes in between
 	// may not be reflected in them.
-	cleanups := f.tasks.pendingCleanups()
+	cleanups := f.local.tasks.pendingCleanups()
 	samples := capture()
-	t := f.table.Load()
+	t := f.replicated.table.Load()
 	index, term := f.Applied()
 	s := &Snapshot{
-		metrics: f.metrics, health: f.health, logger: f.logger, ownSegments: f.ownSegments,
-		samples: samples, table: t.Copy(), catchUp: f.catchUp.get(),
+		metrics: f.metrics, health: f.local.health, logger: f.logger, ownSegments: f.scratch.ownSegments,
+		samples: samples, table: t.Copy(), catchUp: f.local.catchUp.get(),
 	}
 	s.state = snapshot.State{
 		Header: snapshot.Header{
 			Index:         index,
 			Term:          term,
-			MaxT:          f.maxT.Load(),
-			Cutoff:        f.store.Cutoff(),
-			StoredTo:      f.storedTo,
+			MaxT:          f.replicated.maxT.Load(),
+			Cutoff:        f.replicated.store.Cutoff(),
+			StoredTo:      f.replicated.storedTo,
 			NextID:        t.NextID,
 			Settings:      f.Settings(),
-			Requests:      slices.Clone(f.requestIDs.order),
+			Requests:      slices.Clone(f.replicated.requestIDs.order),
 			PendingCleans: cleanups,
-			DeletesSince:  new(f.deletes.since),
-			Deletes:       slices.Clone(f.deletes.list),
-			MetadataSince: f.metadata.since,
+			DeletesSince:  new(f.replicated.deletes.since),
+			Deletes:       slices.Clone(f.replicated.deletes.list),
+			MetadataSince: f.replicated.metadata.since,
 			Shipped:       f.SendPositions(),
-			Sum:           f.terms.sum,
+			Sum:           f.replicated.terms.sum,
 			Terms:         f.Terms(),
 			StampedTo:     f.MaxLocalTimestamp(),
 		},
-		ExemplarSource: f.Ring.View(),
-		MetadataSource: f.metadata.view(),
-		Values:         f.values.copy(),
+		ExemplarSource: f.replicated.exemplars.View(),
+		MetadataSource: f.replicated.metadata.view(),
+		Values:         f.replicated.values.copy(),
 		Elections:      t.Elections.Encode(),
-		Pushed:         f.pushed.encode(),
+		Pushed:         f.local.pushed.encode(),
 	}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
 	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())
@@ -181,7 +181,7 @@ func (f *FSM) RestoreContext(ctx context.Context, dir string) error {
 	t, st, samples, err := f.readSnapshot(ctx, dir, m, streamed)
 	if err == nil { // The level of a corrupt snapshot is meaningless.
 		if err = f.decoder.checkLevel(st.Header.Settings); err != nil {
-			f.health.stop(err)
+			f.local.health.stop(err)
 		}
 	}
 	if err == nil {
@@ -195,28 +195,28 @@ func (f *FSM) RestoreContext(ctx context.Context, dir string) error {
 	}
 	h := st.Header
 	find := t.Finder()
-	f.store.ResetAt(h.Index, samples, h.Cutoff, func(ls labels.Labels) (labels.Labels, *storage.Ref) {
+	f.replicated.store.ResetAt(h.Index, samples, h.Cutoff, func(ls labels.Labels) (labels.Labels, *storage.Ref) {
 		if s := find(ls); s != nil {
 			return s.Labels, s.Ref()
 		}
 		return ls, nil
 	})
 	failpoint.Point(failpoint.RestoreHalf)
-	f.erasures.Add(1)
-	f.table.Store(t)
-	f.ownSegments = newOwnSegments(m.Labels)
-	f.catchUp.update(func(s *snapshot.CatchUpState) { *s = m.CatchUpState() })
+	f.local.erasures.Add(1)
+	f.replicated.table.Store(t)
+	f.scratch.ownSegments = newOwnSegments(m.Labels)
+	f.local.catchUp.update(func(s *snapshot.CatchUpState) { *s = m.CatchUpState() })
 	f.restoreTables(st, streamed)
-	f.refusals.Skip(h.Index)
-	f.releases.Skip(h.Index)
+	f.local.refusals.Skip(h.Index)
+	f.local.releases.Skip(h.Index)
 	cleanups := h.PendingCleans
 	if m.Clean {
 		cleanups = append(cleanups, fmt.Sprint("catch-up-", h.Index))
 	}
 	for _, id := range cleanups {
 		// An earlier run of this cleanup worked on blocks that have been replaced.
-		f.tasks.results.forget(id)
-		f.tasks.startCleanup(id)
+		f.local.tasks.results.forget(id)
+		f.local.tasks.startCleanup(id)
 	}
 	f.Publish(h.Index, h.Term)
 	f.logger.Info("Restored a snapshot", "dir", dir, "index", h.Index, "term", h.Term, "series", t.N.Load(), "blocks", len(m.Blocks))
@@ -226,22 +226,22 @@ func (f *FSM) RestoreContext(ctx context.Context, dir string) error {
 // restoreTables loads everything except the samples and the series table.
 func (f *FSM) restoreTables(st *snapshot.State, streamed *streamedTables) {
 	h := st.Header
-	f.settings.Store(&h.Settings)
-	f.maxT.Store(h.MaxT)
-	f.storedTo = h.StoredTo
-	f.requestIDs = recentMap[struct{}]{}
+	f.replicated.settings.Store(&h.Settings)
+	f.replicated.maxT.Store(h.MaxT)
+	f.replicated.storedTo = h.StoredTo
+	f.replicated.requestIDs = recentMap[struct{}]{}
 	for _, id := range h.Requests {
-		f.requestIDs.add(id, struct{}{}, maxRequestIDs)
+		f.replicated.requestIDs.add(id, struct{}{}, maxRequestIDs)
 	}
-	f.deletes.reset(h.Index, h.DeletesSince, h.Deletes)
-	f.positions.reset(h.Shipped)
-	f.terms.reset(h.Sum, h.Terms)
-	f.stampedTo.Store(h.StampedTo)
-	f.pushed.restore(st.Pushed)
-	f.Ring.Restore(h.Settings.MaxExemplars, streamed.exemplars)
+	f.replicated.deletes.reset(h.Index, h.DeletesSince, h.Deletes)
+	f.replicated.positions.reset(h.Shipped)
+	f.replicated.terms.reset(h.Sum, h.Terms)
+	f.replicated.stampedTo.Store(h.StampedTo)
+	f.local.pushed.restore(st.Pushed)
+	f.replicated.exemplars.Restore(h.Settings.MaxExemplars, streamed.exemplars)
 	f.recountExemplarLabels()
-	f.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)
-	f.values.reset(st.Values)
+	f.replicated.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)
+	f.replicated.values.reset(st.Values)
 	f.restoreEdits()
-	f.minValidTime = f.lowestValidTime()
+	f.replicated.minValidTime = f.lowestValidTime()
 }

@@ -38,7 +38,7 @@ func (f *FSM) readSnapshot(
 	if t, st, err = f.readState(ctx, dir, m, streamed); err != nil {
 		return nil, nil, nil, err
 	}
-	samples, err = f.store.LoadContext(ctx, filepath.Join(dir, snapshot.BlocksName), m.Blocks, labelInterner(t), labelsByID(t))
+	samples, err = f.replicated.store.LoadContext(ctx, filepath.Join(dir, snapshot.BlocksName), m.Blocks, labelInterner(t), labelsByID(t))
 	return t, st, samples, err
 }
 
@@ -67,7 +67,7 @@ func labelsByID(t *seriestable.Table) func(uint64) (labels.Labels, error) {
 
 // readState reads everything from a snapshot except the samples.
 func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, streamed *streamedTables) (*seriestable.Table, *snapshot.State, error) {
-	t := seriestable.New(f.sums, f.opts.hashClasses)
+	t := seriestable.New(f.local.sums, f.opts.hashClasses)
 	var series int
 	for _, x := range m.Labels {
 		series += x.Series
@@ -78,7 +78,7 @@ func (f *FSM) readState(ctx context.Context, dir string, m snapshot.Manifest, st
 	var loaded int64
 	// During a catch-up the old table stays in memory until the new one is complete. Most series
 	// are in both, so they share their labels.
-	internOld, internNew := labelInterner(f.table.Load()), labelInterner(t)
+	internOld, internNew := labelInterner(f.replicated.table.Load()), labelInterner(t)
 	st, err := snapshot.StreamState(dir, snapshot.Sinks{
 		Series: func(s snapshot.Series) {
 			s.Labels = internOld(s.Labels)

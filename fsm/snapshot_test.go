@@ -69,8 +69,8 @@ func persist(t testing.TB, f *FSM) string {
 func describeState(t testing.TB, f *FSM) string {
 	t.Helper()
 	i, term := f.Applied()
-	ex := f.Ring.Copy()
-	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.requestIDs.order, f.MetricMetadata(),
+	ex := f.replicated.exemplars.Copy()
+	return fmt.Sprintln(i, term, f.Settings(), f.Cutoff(), f.MaxTime(), f.replicated.requestIDs.order, f.MetricMetadata(),
 		ex) + tableDump(f) + "\n" + dump(t, f)
 }
 
@@ -84,7 +84,7 @@ func TestRestoreIsAtomicForReaders(t *testing.T) {
 		addExemplar(f, name("x"), exemplarAt(base+int64(i), i))
 		ms = append(ms, entry.Metadata{Family: fmt.Sprint("family", i), Metadata: metadata.Metadata{Help: "h"}})
 	}
-	f.metadata.merge(ms)
+	f.replicated.metadata.merge(ms)
 	dir := persist(t, f)
 	done := make(chan struct{})
 	go func() {
@@ -354,7 +354,7 @@ func TestSnapshotManySeries(t *testing.T) {
 	})
 	g := newFSM(t, persist(t, f))
 	require.Equal(t, describeState(t, f), describeState(t, g))
-	require.EqualValues(t, 2*stateBatch+3, g.table.Load().N.Load())
+	require.EqualValues(t, 2*stateBatch+3, g.replicated.table.Load().N.Load())
 }
 
 // testdata/snapshot-v<N> holds a snapshot of each format version. Versions 1 to 3 contain the state
@@ -374,15 +374,15 @@ func formatFSM(t *testing.T) (*FSM, *raftLog) {
 	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(goldenSettings()))
 	l.apply(t, goldenFresh().Encode())
-	_, err := f.store.FlushOne()
+	_, err := f.replicated.store.FlushOne()
 	require.NoError(t, err)
 	l.apply(t, goldenAppend().Encode())
 	for i := range int64(20) {
 		put(t, f, l, name("floats"), base+i*60_000, float64(i))
 	}
-	f.store.Freeze()
+	f.replicated.store.Freeze()
 	for flushed := true; flushed; {
-		flushed, err = f.store.FlushOne()
+		flushed, err = f.replicated.store.FlushOne()
 		require.NoError(t, err)
 	}
 	l.apply(t, entry.EncodeDelete(entry.Delete{
@@ -399,9 +399,9 @@ func stateText(t *testing.T, f *FSM) string {
 	t.Helper()
 	var sb strings.Builder
 	index, term := f.Applied()
-	tab := f.table.Load()
+	tab := f.replicated.table.Load()
 	fmt.Fprintf(&sb, "index %d term %d max_time %d cutoff %d drop_horizon %d next_id %d requests %v\n",
-		index, term, f.MaxTime(), f.Cutoff(), f.storedTo, tab.NextID, f.requestIDs.order)
+		index, term, f.MaxTime(), f.Cutoff(), f.replicated.storedTo, tab.NextID, f.replicated.requestIDs.order)
 	// Older versions do not have these fields.
 	settings := strings.Replace(fmt.Sprintf("%+v", f.Settings()), " ReplicaLabels: Bucket:false BucketRetention:0s}", "}", 1)
 	settings = strings.Replace(settings, " WindowWidenedFrom:0s", "", 1)
@@ -416,7 +416,7 @@ func stateText(t *testing.T, f *FSM) string {
 	for _, x := range f.Replicas() {
 		fmt.Fprintf(&sb, "sender %+v\n", x)
 	}
-	for _, x := range f.Ring.Copy() {
+	for _, x := range f.replicated.exemplars.Copy() {
 		fmt.Fprintf(&sb, "exemplar %s %s\n", x.Series, exemplarText(x.Exemplar))
 	}
 	md := f.MetricMetadata()

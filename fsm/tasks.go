@@ -104,12 +104,12 @@ func (t *taskRunner) startCleanup(id string) { t.start(id, true, t.store.Clean) 
 // task's error. It returns ErrUnknownTask if the entry has not been applied yet or was applied too
 // long ago.
 func (f *FSM) WaitTask(ctx context.Context, id string) error {
-	failed, err := f.tasks.results.wait(ctx, id)
+	failed, err := f.local.tasks.results.wait(ctx, id)
 	return cmp.Or(err, failed)
 }
 
 func (f *FSM) applyCleanup(index uint64, id string) {
-	f.catchUp.update(func(s *snapshot.CatchUpState) { s.LastCleanup = index })
-	f.store.Freeze() // Deleted samples in the active memtable must be removed too.
-	f.tasks.startCleanup(id)
+	f.local.catchUp.update(func(s *snapshot.CatchUpState) { s.LastCleanup = index })
+	f.replicated.store.Freeze() // Deleted samples in the active memtable must be removed too.
+	f.local.tasks.startCleanup(id)
 }

@@ -31,7 +31,7 @@ func exemplarAt(ts int64, i int) exemplar.Exemplar {
 
 // addExemplar stores an exemplar without a log entry, and reports whether the ring has accepted it.
 func addExemplar(f *FSM, ls labels.Labels, x exemplar.Exemplar) bool {
-	return f.Ring.AddAll([]exemplars.Hashed{exemplars.Hash(ls, x)}, 0) == 0
+	return f.replicated.exemplars.AddAll([]exemplars.Hashed{exemplars.Hash(ls, x)}, 0) == 0
 }
 
 func waitTask(t *testing.T, f *FSM, id string) error {
@@ -112,7 +112,7 @@ func TestCleanupFinishesDuringSnapshot(t *testing.T) {
 	put(t, f, l, name("z"), base+3*3600_000, 1)
 
 	// Block the snapshot after it has frozen the samples of z and captured all samples.
-	f.metadata.mu.Lock()
+	f.replicated.metadata.mu.Lock()
 	taken := make(chan *Snapshot, 1)
 	go func() {
 		s, err := f.Snapshot()
@@ -131,7 +131,7 @@ func TestCleanupFinishesDuringSnapshot(t *testing.T) {
 	_, err := f.Storage().FlushOne()
 	assert.NoError(t, err)
 	assert.NoError(t, waitTask(t, f, "c"))
-	f.metadata.mu.Unlock()
+	f.replicated.metadata.mu.Unlock()
 	s := <-taken
 	defer s.Release()
 	require.Equal(t, []string{"c"}, s.state.Header.PendingCleans)
@@ -207,7 +207,7 @@ func TestTooManyTasks(t *testing.T) {
 		l.apply(t, entry.EncodeClean(fmt.Sprint("c", i)))
 	}
 	require.ErrorContains(t, waitTask(t, f, fmt.Sprint("c", maxRunningTasks)), "already running")
-	require.Equal(t, maxRunningTasks, f.tasks.running())
+	require.Equal(t, maxRunningTasks, f.local.tasks.running())
 	_, err := f.Storage().FlushOne()
 	require.NoError(t, err)
 	for i := range maxRunningTasks {
@@ -220,7 +220,7 @@ func TestTooManyTasks(t *testing.T) {
 		require.NoError(t, waitTask(t, f, fmt.Sprint("many", i)))
 	}
 	require.ErrorIs(t, f.WaitTask(t.Context(), "c0"), ErrUnknownTask)
-	require.LessOrEqual(t, len(f.tasks.results.jobs.known), maxTaskResults)
+	require.LessOrEqual(t, len(f.local.tasks.results.jobs.known), maxTaskResults)
 }
 
 // Close interrupts the work that a task has started in the store, in particular the rewriting of
@@ -234,7 +234,7 @@ func TestCloseInterruptsStore(t *testing.T) {
 	require.NoError(t, err)
 
 	cleanups, end := make(chan int64), t.Context()
-	require.True(t, f.tasks.start("endless", true, func(context.Context) error {
+	require.True(t, f.local.tasks.start("endless", true, func(context.Context) error {
 		for i := int64(1); end.Err() == nil; i++ {
 			if err := f.Storage().Delete(base+i, base+i, equals(model.MetricNameLabel, "x")); err != nil {
 				return err

@@ -16,7 +16,7 @@ import (
 
 // Terms returns the first entry of each recent Raft term, with a hash of the log up to it. Nodes
 // compare them to detect divergence. The result covers at least the terms that began up to Applied.
-func (f *FSM) Terms() snapshot.Terms { return *f.terms.list.Load() }
+func (f *FSM) Terms() snapshot.Terms { return *f.replicated.terms.list.Load() }
 
 // termHashes keeps a running hash of all applied entries, and records its value at the start of
 // each term. All nodes start it at the same settings entry. See convertState.

@@ -189,7 +189,7 @@ func exemplarDump(w interface {
 
 func tableDump(f *FSM) string {
 	owners := map[uint64]string{}
-	all, owned := f.table.Load().Copy().List()
+	all, owned := f.replicated.table.Load().Copy().List()
 	for _, o := range owned {
 		for _, id := range o.Series {
 			owners[id] = o.Name
@@ -199,23 +199,23 @@ func tableDump(f *FSM) string {
 	for _, s := range all {
 		rows = append(rows, fmt.Sprintf("%06d %d %s %s", s.ID, s.LastT, s.Labels, owners[s.ID]))
 	}
-	known, _ := f.table.Load().Senders.List() // Unlike Replicas, this includes senders without samples.
+	known, _ := f.replicated.table.Load().Senders.List() // Unlike Replicas, this includes senders without samples.
 	for _, r := range known {
 		rows = append(rows, fmt.Sprint("replica ", r))
 	}
 	slices.Sort(rows)
-	return fmt.Sprintf("next %d, stored up to %d\n%s", f.table.Load().NextID, f.storedTo, strings.Join(rows, "\n"))
+	return fmt.Sprintf("next %d, stored up to %d\n%s", f.replicated.table.Load().NextID, f.replicated.storedTo, strings.Join(rows, "\n"))
 }
 
 // kindDump formats the state that the model does not track, to compare replicas with each other.
 func kindDump(f *FSM) string {
 	var rows []string
-	all, _ := f.table.Load().Copy().List()
+	all, _ := f.replicated.table.Load().Copy().List()
 	for _, s := range all {
 		rows = append(rows, fmt.Sprintf("%06d %d", s.ID, s.Kind))
 	}
 	slices.Sort(rows)
-	return fmt.Sprint(f.minValidTime, f.requestIDs.order, rows)
+	return fmt.Sprint(f.replicated.minValidTime, f.replicated.requestIDs.order, rows)
 }
 
 // dumpDirectory reads a user snapshot with Prometheus's TSDB.

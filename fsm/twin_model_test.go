@@ -40,7 +40,7 @@ type twinModel struct {
 	lastT         map[int]int64
 	table         map[int]*modelSeries
 	nextID        uint64
-	storedTo      int64          // See FSM.storedTo.
+	storedTo      int64          // See replicatedState.storedTo.
 	ids           map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
 	maxT          int64
 	cutoff        int64

@@ -337,7 +337,7 @@ func (w *twin) disturb(r *replica) {
 	if w.chance(r.clean) {
 		w.n++
 		// Races with later entries; a crash interrupts it.
-		r.f.tasks.startCleanup(fmt.Sprint("local-", w.n))
+		r.f.local.tasks.startCleanup(fmt.Sprint("local-", w.n))
 	}
 	if w.chance(r.snapshot) {
 		var err error
@@ -518,8 +518,8 @@ func (w *twin) compare() {
 		require.Equal(w, w.model.metadata(), r.f.MetricMetadata(), "%s: metadata", r.name)
 		require.Equal(w, w.model.tableDump(), tableDump(r.f), "%s: series table", r.name)
 		var recounted seriestable.Cardinality
-		recounted.Count(r.f.table.Load())
-		r.counted.Count(r.f.table.Load())
+		recounted.Count(r.f.replicated.table.Load())
+		r.counted.Count(r.f.replicated.table.Load())
 		require.Equal(w, recounted.Rank("g", 10), r.counted.Rank("g", 10), "%s: incrementally updated cardinality", r.name)
 		values := r.f.Values("")
 		maps.DeleteFunc(values, func(key string, _ []byte) bool {
@@ -549,7 +549,7 @@ func (w *twin) compareUserSnapshots() {
 				_, err := r.f.Storage().FlushOne()
 				assert.NoError(w, err, r.name)
 			}
-			return r.f.tasks.running() == 0
+			return r.f.local.tasks.running() == 0
 		}, time.Minute, time.Millisecond, "%s: tombstone cleanups did not finish", r.name)
 	}
 	w.apply(entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "final", Name: "final"}), nil, false)

@@ -13,14 +13,14 @@ import (
 
 // UserSnapshots returns this node's copies of the user snapshots. It is only for use within this
 // module.
-func (f *FSM) UserSnapshots() *usersnapshot.Dir { return f.tasks.snapshots }
+func (f *FSM) UserSnapshots() *usersnapshot.Dir { return f.local.tasks.snapshots }
 
 func (f *FSM) applyUserSnapshot(s entry.UserSnapshot, r *Result) {
 	if !usersnapshot.ValidName(s.Name) {
 		r.Err = fmt.Sprintf("invalid snapshot name %q: use only letters, digits, dots, dashes and underscores", s.Name)
 		return
 	}
-	f.tasks.startUserSnapshot(s)
+	f.local.tasks.startUserSnapshot(s)
 }
 
 // startUserSnapshot decides whether this node creates its copy of a snapshot.

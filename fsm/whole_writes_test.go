@@ -115,7 +115,7 @@ func TestDefinedSeriesWithoutSamples(t *testing.T) {
 	f, l := newCurrentNode(t)
 	definition := entry.Append{Defines: true, DefinedAt: base, Series: []record.RefSeries{{Labels: name("a")}, {Ref: 1}}}
 	r := l.apply(t, definition.Encode())
-	require.Equal(t, []uint64{f.table.Load().ByLabels(name("a")).ID, 0}, r.IDs, "empty labels must be rejected")
+	require.Equal(t, []uint64{f.replicated.table.Load().ByLabels(name("a")).ID, 0}, r.IDs, "empty labels must be rejected")
 	require.Equal(t, r.IDs, l.apply(t, definition.Encode()).IDs, "a retry")
 
 	names, _, err := openQuerier(t, f).LabelNames(t.Context(), nil)

@@ -96,12 +96,12 @@ func TestDeniedExemplarsAreOnlyRestored(t *testing.T) {
 	denySamples(t, r.Node, time.Hour, "a")
 	withExemplar := series("a")
 	withExemplar.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace", Value: "1"}}, Timestamp: now.UnixMilli()}}
-	empty := r.FSM.Ring.Bytes()
+	empty := r.FSM.ExemplarBytes()
 	require.Equal(t, http.StatusNoContent, r.v1(t, withExemplar).code)
-	require.Equal(t, empty, r.FSM.Ring.Bytes())
+	require.Equal(t, empty, r.FSM.ExemplarBytes())
 	body := snappy.Encode(nil, marshal(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{withExemplar}}))
 	restore.ServeRestore(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)))
-	require.Greater(t, r.FSM.Ring.Bytes(), empty)
+	require.Greater(t, r.FSM.ExemplarBytes(), empty)
 }
 
 func TestDeniedDeltasAreNotSummed(t *testing.T) {

@@ -254,8 +254,8 @@ var bugs = []bug{
 		description: "Restoring the leader's snapshot replaces the samples but not the series table.",
 		patches: []patch{{
 			"fsm/snapshot.go",
-			"f.table.Store(t)",
-			"if !BUG || f.table.Load().N.Load() == 0 { f.table.Store(t) }",
+			"f.replicated.table.Store(t)",
+			"if !BUG || f.replicated.table.Load().N.Load() == 0 { f.replicated.table.Store(t) }",
 		}},
 		detectors: []detector{{twin, twinDiffers + `|.* has .* which did not exist`}},
 	},
