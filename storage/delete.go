@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/storage/blockfile"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 const (
@@ -40,7 +41,7 @@ type Deletion struct {
 }
 
 // selectorSets holds the Selectors and Except of a Deletion.
-type selectorSets struct{ selectors, except *SelectorSet }
+type selectorSets struct{ selectors, except *selectorset.Set }
 
 // isSimple reports whether d has so few alternatives that it is fastest to try each. They are its
 // selectors and exceptions, and the branches of their regular expressions.
@@ -59,7 +60,7 @@ func (d Deletion) isSimple() bool {
 func (d Deletion) Indexed() Deletion {
 	if d.index == nil && !d.isSimple() {
 		selectors, except := d.Selectors, d.Except
-		d.index = sync.OnceValue(func() selectorSets { return selectorSets{NewSelectorSet(selectors), NewSelectorSet(except)} })
+		d.index = sync.OnceValue(func() selectorSets { return selectorSets{selectorset.New(selectors), selectorset.New(except)} })
 	}
 	return d
 }

@@ -15,10 +15,11 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/deucaliondb/deucalion/internal/progress"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 // fewScans is the number of passes over the values of a label that cost about as much as one pass
-// with a SelectorSet.
+// with a selectorset.Set.
 const fewScans = 16
 
 // postingsForAny returns the series of an index that match at least one of the selectors.
@@ -64,7 +65,7 @@ func scansOf(matchers ...*labels.Matcher) (n int) {
 
 // scanOnce is like postingsForAny, but visits each label value and each series at most once.
 func scanOnce(ctx context.Context, ir tsdb.IndexReader, selectors [][]*labels.Matcher) index.Postings {
-	set, p := NewSelectorSet(selectors), candidatesOf(ctx, ir, selectors)
+	set, p := selectorset.New(selectors), candidatesOf(ctx, ir, selectors)
 	var matching []promstorage.SeriesRef
 	var sb labels.ScratchBuilder
 	var chks []chunks.Meta
@@ -105,7 +106,7 @@ func candidatesOf(ctx context.Context, ir tsdb.IndexReader, selectors [][]*label
 	}
 	var all []index.Postings
 	for name, matchers := range byLabel {
-		set := NewSelectorSet(matchers)
+		set := selectorset.New(matchers)
 		all = append(all, ir.PostingsForLabelMatching(ctx, name, func(value string) bool {
 			return set.Matches(labels.FromStrings(name, value))
 		}))

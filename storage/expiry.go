@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/storage/expiry"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
@@ -22,8 +23,8 @@ var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, mode
 // and nil is the one without rules.
 type Expiry struct {
 	policy  expiry.Policy
-	highest int64               // The highest cutoff.
-	rules   func() *SelectorSet // Returns the selectors of policy.
+	highest int64                   // The highest cutoff.
+	rules   func() *selectorset.Set // Returns the selectors of policy.
 	deletes []Deletion
 	ids     []uint64 // ids[i] is a hash of the selectors and exceptions of deletes[i].
 
@@ -38,7 +39,7 @@ func NewExpiry(p expiry.Policy) *Expiry { return NewExpiryOf(expiry.State{Policy
 func NewExpiryOf(s expiry.State) *Expiry {
 	p := s.Hiding()
 	e := &Expiry{policy: p, highest: p.HighestCutoff(), state: s}
-	e.rules = sync.OnceValue(func() *SelectorSet { return selectorsOf(p) })
+	e.rules = sync.OnceValue(func() *selectorset.Set { return selectorsOf(p) })
 	if s.Grace != nil {
 		e.removable = NewExpiry(s.Removable())
 	} else if len(p) == 0 && !s.Times.Known() {
@@ -68,12 +69,12 @@ func NewExpiryOf(s expiry.State) *Expiry {
 	return e
 }
 
-func selectorsOf(p expiry.Policy) *SelectorSet {
+func selectorsOf(p expiry.Policy) *selectorset.Set {
 	selectors := make([][]*labels.Matcher, len(p))
 	for i, r := range p {
 		selectors[i] = r.Matchers
 	}
-	return NewSelectorSet(selectors)
+	return selectorset.New(selectors)
 }
 
 // State returns the state from which e was created.

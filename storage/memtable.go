@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/memtable"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 // prepareInterval is how often new series are added to the postings of the active memtable. See
@@ -49,7 +50,7 @@ type memtableTier struct {
 	// deletedSeries has the selectors of all deletes that arrived while the memtable was active, so
 	// that the sample of another series need not be checked against each. Only the apply goroutine
 	// uses it.
-	deletedSeries SelectorSet
+	deletedSeries selectorset.Set
 
 	// flushTurn guards blocks and is held while they are written.
 	flushTurn *semaphore.Weighted

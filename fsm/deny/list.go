@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 // State is this node's copy of the key-value store.
@@ -85,7 +85,7 @@ func (l *List) load(previous *Set) *Set {
 			s.ForSamples, selectors = append(s.ForSamples, a), append(selectors, a.compiled.Matchers)
 		}
 	}
-	s.selectors = storage.NewSelectorSet(selectors)
+	s.selectors = selectorset.New(selectors)
 	return s
 }
 

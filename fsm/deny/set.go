@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
 // Active is a rule in force on this node.
@@ -51,8 +51,8 @@ type Set struct {
 	// Generation distinguishes the sets of a List. It is never 0.
 	Generation uint32
 
-	selectors *storage.SelectorSet // Parallel to ForSamples.
-	changed   <-chan struct{}      // Closed once the stored rules differ.
+	selectors *selectorset.Set // Parallel to ForSamples.
+	changed   <-chan struct{}  // Closed once the stored rules differ.
 	// The set is valid from the latest past expiry until the next one. A zero time sets no limit.
 	from, until time.Time
 }

@@ -32,7 +32,7 @@ var tiers = []tier{
 	}},
 	{0, []string{"ui"}},
 	{1, []string{
-		"storage/blockfile storage/seriesutil",
+		"storage/blockfile storage/selectorset storage/seriesutil",
 		"storage/querylimit storage/compaction storage/diskbudget storage/expiry storage/querystats",
 		"storage/memtable storage/querier storage/blockdedup storage/gaps",
 		"storage/blocks",

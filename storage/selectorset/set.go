@@ -1,11 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package storage
-
-// The code in selectorset*.go matches a series against many selectors without testing each of them.
+// Package selectorset matches a series against many selectors without testing each of them.
 //
-// A SelectorSet is a tree. Each edge is a matcher, and each selector is a path from the root, so
+// A Set is a tree. Each edge is a matcher, and each selector is a path from the root, so
 // selectors test the matchers that they share only once. Among the edges that leave a node, an
 // index finds those that may accept a series: by the label's name, then by its exact value, or by a
 // substring that a regular expression requires. The index only rules edges out, and the matcher
@@ -13,6 +11,7 @@ package storage
 //
 // No index covers a matcher that accepts a missing label, such as env!="prod". Such matchers come
 // last in a path, and they accept most series, which ends the search.
+package selectorset
 
 import (
 	"cmp"
@@ -31,22 +30,22 @@ const (
 	fewKeys = 4
 )
 
-// SelectorSet is a list of selectors, numbered from 0. The zero value is empty. It is safe for
+// Set is a list of selectors, numbered from 0. The zero value is empty. It is safe for
 // concurrent use, except for Add.
-type SelectorSet struct {
+type Set struct {
 	root *node
 	len  int
 }
 
-// NewSelectorSet returns a SelectorSet of the given selectors.
-func NewSelectorSet(selectors [][]*labels.Matcher) *SelectorSet {
-	s := &SelectorSet{}
+// New returns a Set of the given selectors.
+func New(selectors [][]*labels.Matcher) *Set {
+	s := &Set{}
 	s.Add(selectors)
 	return s
 }
 
 // Add appends selectors. It does not modify them. A selector without matchers matches every series.
-func (s *SelectorSet) Add(selectors [][]*labels.Matcher) {
+func (s *Set) Add(selectors [][]*labels.Matcher) {
 	if s.root == nil {
 		s.root = &node{ends: none}
 	}
@@ -67,10 +66,10 @@ func (s *SelectorSet) Add(selectors [][]*labels.Matcher) {
 }
 
 // Matches reports whether any selector matches a series.
-func (s *SelectorSet) Matches(ls labels.Labels) bool { return s.First(ls) >= 0 }
+func (s *Set) Matches(ls labels.Labels) bool { return s.First(ls) >= 0 }
 
 // First returns the number of the first selector that matches a series, or -1.
-func (s *SelectorSet) First(ls labels.Labels) int {
+func (s *Set) First(ls labels.Labels) int {
 	x := search{ls: ls, found: none}
 	if s.root != nil {
 		x.visit(s.root)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package storage
+package selectorset
 
 import (
 	"fmt"
@@ -66,7 +66,7 @@ func TestSetAgreesWithTestingEachSelector(t *testing.T) {
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		shared := randomSelector(r, nil)
-		var s SelectorSet
+		var s Set
 		var all [][]*labels.Matcher
 		for range 3 {
 			var added [][]*labels.Matcher
@@ -111,9 +111,9 @@ func TestCandidatesIncludeAllMatchingExpressions(t *testing.T) {
 
 func TestEmptySetsAndSelectors(t *testing.T) {
 	ls := labels.FromStrings("job", "x")
-	require.False(t, (&SelectorSet{}).Matches(ls))
-	require.False(t, NewSelectorSet(nil).Matches(ls))
-	require.True(t, NewSelectorSet([][]*labels.Matcher{nil}).Matches(ls))
+	require.False(t, (&Set{}).Matches(ls))
+	require.False(t, New(nil).Matches(ls))
+	require.True(t, New([][]*labels.Matcher{nil}).Matches(ls))
 }
 
 // numbered returns n selectors, in which # is replaced with a number.
@@ -155,7 +155,7 @@ func TestWorkDoesNotGrowWithTheSelectors(t *testing.T) {
 		labels.FromStrings("__name__", "old_1005", "instance", "host-1005", "job", "x", "label_1005", "a"),
 	}
 	for _, pattern := range usualSelectors {
-		s := NewSelectorSet(numbered(t, pattern, 1000))
+		s := New(numbered(t, pattern, 1000))
 		for _, ls := range series {
 			x := search{ls: ls, found: none}
 			x.visit(s.root)
@@ -172,7 +172,7 @@ func TestLongAlternationRulesOutSimilarValues(t *testing.T) {
 	}
 	group := "(" + strings.Join(names, "|") + ")"
 	for _, pattern := range []string{group, group + ".*", ".*" + group} {
-		s := NewSelectorSet([][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, "__name__", pattern)}})
+		s := New([][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, "__name__", pattern)}})
 		x := search{ls: labels.FromStrings("__name__", "http_requests_17_sum"), found: none}
 		x.visit(s.root)
 		require.Zero(t, x.tests)
@@ -191,7 +191,7 @@ func TestKeysOfAnExpressionAreLimited(t *testing.T) {
 func BenchmarkMatches(b *testing.B) {
 	for _, pattern := range usualSelectors {
 		b.Run(pattern, func(b *testing.B) {
-			s := NewSelectorSet(numbered(b, pattern, 1000))
+			s := New(numbered(b, pattern, 1000))
 			b.ReportAllocs()
 			for b.Loop() {
 				s.Matches(usualSeries)
