@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
@@ -36,7 +37,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 		response := newCancelWriter(guard, recorded)
 		defer response.finish()
 		defer a.abortOnPanic(r, response)
-		var task *querylimit.Task
+		var task *cpu.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
 			ctx, task = a.schedule(ctx, read)
 			defer task.End()
@@ -62,8 +63,8 @@ func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
 }
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
-// scheduler. read may be nil if the task never calls querylimit.Block.
-func (a *API) schedule(ctx context.Context, read *querylimit.Read) (context.Context, *querylimit.Task) {
+// scheduler. read may be nil if the task never calls cpu.Block.
+func (a *API) schedule(ctx context.Context, read *querylimit.Read) (context.Context, *cpu.Task) {
 	if engine, ok := a.cfg.Engine.(*query.Engine); ok {
 		return engine.Schedule(ctx, read)
 	}
@@ -81,7 +82,7 @@ func queryText(r *http.Request) string {
 type admissionStatusWriter struct {
 	http.ResponseWriter
 	read *querylimit.Read
-	task *querylimit.Task // May be nil.
+	task *cpu.Task // May be nil.
 }
 
 var _ http.Flusher = (*admissionStatusWriter)(nil)

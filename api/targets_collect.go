@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
@@ -33,7 +34,7 @@ type collector interface {
 // collect forwards a request for one of targetRoutes to all live nodes. It returns the collectors of
 // those that responded, this node first, and a warning for each of the others.
 func collect[C collector](a *API, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
-	task := querylimit.TaskFromContext(r.Context())
+	task := cpu.TaskFromContext(r.Context())
 	task.Release()
 	defer task.Yield(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
@@ -145,7 +146,7 @@ func (c *collection) read(ctx context.Context, id string, resp *http.Response, i
 		if err := addResponse(ctx, into, status, body); err != nil {
 			return err
 		}
-		querylimit.TaskFromContext(ctx).Release()
+		cpu.TaskFromContext(ctx).Release()
 	}
 }
 
@@ -154,7 +155,7 @@ func addResponse(ctx context.Context, into collector, status int, body []byte) e
 	if status != http.StatusOK {
 		return peerError(status, body)
 	}
-	querylimit.TaskFromContext(ctx).Yield(ctx)
+	cpu.TaskFromContext(ctx).Yield(ctx)
 	if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
 		body = bytes.ToValidUTF8(body, []byte("\uFFFD"))
 	}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
@@ -188,7 +189,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
-	querylimit.TaskFromContext(ctx).Release() // The client may be slow.
+	cpu.TaskFromContext(ctx).Release() // The client may be slow.
 	out, stop := newReadStream(ctx, out)
 	defer stop()
 	for _, warning := range warnings {

@@ -12,6 +12,7 @@ import (
 
 	promgate "github.com/prometheus/prometheus/util/gate"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
@@ -57,7 +58,7 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 type turnWriter struct {
 	http.ResponseWriter
 	ctx      context.Context
-	task     *querylimit.Task // May be nil.
+	task     *cpu.Task // May be nil.
 	prepared func()
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -93,7 +94,7 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 // awaitCPU waits for the first time slice of a query without occupying a thread. Many rule groups
 // start on the same beat, and handing a thread over costs as much as a small rule.
 func awaitCPU(ctx context.Context) {
-	task, recorded := querylimit.TaskFromContext(ctx), querystats.FromContext(ctx)
+	task, recorded := cpu.TaskFromContext(ctx), querystats.FromContext(ctx)
 	if task.IsContended() {
 		recorded.SetQueued(true)
 		task.Yield(ctx)

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
@@ -68,7 +69,7 @@ type remoteQuerier struct {
 
 func (q remoteQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	if ms[0].Value == "remote" {
-		defer querylimit.Block(ctx)()
+		defer cpu.Block(ctx)()
 		q.node.waiting.Add(1)
 		defer q.node.waiting.Add(-1)
 		time.Sleep(q.node.latency)

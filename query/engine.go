@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -36,7 +37,7 @@ import (
 // Options configures an Engine.
 type Options struct {
 	Budget *querylimit.Budget
-	// CPUs returns the number of CPUs for queries. The default is querylimit.CPUs.
+	// CPUs returns the number of CPUs for queries. The default is cpu.Count.
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
 	NoFastPaths bool
@@ -53,7 +54,7 @@ type Engine struct {
 	worker     *promql.Engine // the template for runWorker; has no queue, metrics or query log
 	opts       Options
 	engineOpts promql.EngineOpts
-	scheduler  *querylimit.Scheduler
+	scheduler  *cpu.Scheduler
 	arenas     chan *arenas // those that no query is using
 }
 
@@ -71,12 +72,12 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 	prompatch.InstallPointPools()
 	prompatch.InstallScrapeHook()
 	if o.CPUs == nil {
-		o.CPUs = querylimit.CPUs
+		o.CPUs = cpu.Count
 	}
 	if engineOpts.Logger == nil {
 		engineOpts.Logger = slog.New(slog.DiscardHandler)
 	}
-	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: querylimit.NewScheduler(o.CPUs)}
+	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: cpu.NewScheduler(o.CPUs)}
 	e.arenas = make(chan *arenas, idleArenas)
 	for range idleArenas {
 		e.arenas <- &arenas{}
@@ -94,8 +95,8 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 
 // Schedule lets a read other than a PromQL query take turns with the queries. The caller must end
 // the task.
-func (e *Engine) Schedule(ctx context.Context, read *querylimit.Read) (context.Context, *querylimit.Task) {
-	return e.scheduler.Begin(ctx, querylimit.TaskOptions{Stalled: read.ReleaseTurn, StallTime: stallTime})
+func (e *Engine) Schedule(ctx context.Context, read *querylimit.Read) (context.Context, *cpu.Task) {
+	return e.scheduler.Begin(ctx, cpu.TaskOptions{Stalled: read.ReleaseTurn, StallTime: stallTime})
 }
 
 // withArena returns a context with an arena, and an arena for streaming, if any are idle.

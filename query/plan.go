@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/prometheus/prometheus/util/stats"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -40,7 +41,7 @@ import (
 type plan struct {
 	*query
 	ctx     context.Context
-	task    *querylimit.Task
+	task    *cpu.Task
 	read    *querylimit.Read
 	storage storage.Querier
 
@@ -63,7 +64,7 @@ type plan struct {
 }
 
 func newPlan(ctx context.Context, q *query, read *querylimit.Read, s parser.EvalStmt) *plan {
-	p := &plan{query: q, ctx: ctx, task: querylimit.TaskFromContext(ctx), read: read, statement: s, heapChecked: time.Now()}
+	p := &plan{query: q, ctx: ctx, task: cpu.TaskFromContext(ctx), read: read, statement: s, heapChecked: time.Now()}
 	p.findSelectors()
 	return p
 }

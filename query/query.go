@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage/querylimit"
@@ -68,7 +69,7 @@ func (q *query) run(ctx context.Context, read *querylimit.Read) *promql.Result {
 	ctx, scratch, release := q.engine.withArena(ctx)
 	defer release()
 	held := &permit{}
-	o := querylimit.TaskOptions{Rule: read.IsRule(), Stalled: func() {
+	o := cpu.TaskOptions{Rule: read.IsRule(), Stalled: func() {
 		held.release()
 		read.ReleaseTurn()
 	}}

@@ -16,9 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage/expiry"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // replicationOptions returns the options for joining the cluster.
@@ -26,7 +26,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) ReplicationOptions {
 	cfg := &s.cfg
 	c := cfg.Cluster.Node
 	if c.QuotaExhausted == nil {
-		c.QuotaExhausted = new(querylimit.QuotaMeter).IsExhausted
+		c.QuotaExhausted = new(cpu.QuotaMeter).IsExhausted
 	}
 	c.HTTPAddress = s.web.PublishedAddress(c.NodeID)
 	c.Version = nodeVersion(ownVersion(), version.GetRevision())

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // cardinality counts the series between two times, in minutes since base.
@@ -138,7 +138,7 @@ func TestCardinalityIsTheSameOnTwoCPUs(t *testing.T) {
 			x.add(fmt.Sprint("m", n), base+source*20*60_000, 1)
 		}
 	}
-	ctx, task := querylimit.NewScheduler(func() int { return 2 }).Begin(t.Context(), querylimit.TaskOptions{})
+	ctx, task := cpu.NewScheduler(func() int { return 2 }).Begin(t.Context(), cpu.TaskOptions{})
 	defer task.End()
 	request := querier.CardinalityRequest{Start: base + 10*60_000, End: x.maxT, Limit: 8000}
 	want, err := querier.CountSeries(t.Context(), x, request)

@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/memtable"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/selectorset"
 )
 
@@ -79,7 +79,7 @@ func (s *storeState) newMemtable() *memtableTier {
 // prepareLoop periodically adds new series to the postings of the active memtable. After a start or
 // a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
-	var quota querylimit.QuotaMeter
+	var quota cpu.QuotaMeter
 	for {
 		select {
 		case <-s.ctx.Done():

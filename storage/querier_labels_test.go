@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
@@ -336,12 +336,12 @@ func TestLabelCallsStopAndYield(t *testing.T) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
-			cpus := querylimit.NewScheduler(func() int { return 1 })
-			ruleCtx, rule := cpus.Begin(t.Context(), querylimit.TaskOptions{Rule: true})
+			cpus := cpu.NewScheduler(func() int { return 1 })
+			ruleCtx, rule := cpus.Begin(t.Context(), cpu.TaskOptions{Rule: true})
 			defer rule.End()
 			rule.Yield(ruleCtx)
 			ctx, cancel := context.WithCancel(t.Context())
-			ctx, task := cpus.Begin(ctx, querylimit.TaskOptions{})
+			ctx, task := cpus.Begin(ctx, cpu.TaskOptions{})
 			defer task.End()
 			done := make(chan error, 1)
 			go func() { done <- call(ctx, 0) }()

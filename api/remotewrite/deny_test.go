@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
 )
 
@@ -163,7 +163,7 @@ func benchmarkDeny(b *testing.B, selectors []string, contentType string, body fu
 			bodies[i] = snappy.Encode(nil, body(t))
 		}
 		for _, i := range []int{turn % 2, 1 - turn%2} {
-			watch := querystats.StartStopwatch()
+			watch := cpu.StartStopwatch()
 			for _, body := range bodies {
 				require.Equal(b, http.StatusNoContent, receivers[i].post(body, "Content-Type", contentType).code)
 			}

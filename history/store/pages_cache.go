@@ -32,10 +32,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/internal/progress"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -239,7 +239,7 @@ func (c *Cache) await(ctx context.Context, r *fetchResult) error {
 	if r.finished() {
 		return r.err
 	}
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	check := time.NewTimer(pageOutageWait - time.Since(r.began))
 	defer check.Stop()
 	for {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querier"
@@ -90,7 +91,7 @@ func (q *bucketQuerier) fail(ctx context.Context, err error) error {
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a
 // block that fails is left out and reported in a warning.
 func (q *bucketQuerier) each(ctx context.Context, mint, maxt int64, partial bool, f func(i int, r *reader, s *querier.Source) error) (warnings annotations.Annotations, err error) {
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	opening := ctx
 	if partial && q.store != nil && q.store.pages.Unavailable() {
 		// Requests outlive this deadline, so the first one that succeeds ends the outage.

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 // maxWindows limits the windows of one reader that pin pages, because callers abandon postings
@@ -150,7 +150,7 @@ func (a *readahead) wait() {
 	loading := a.loading
 	a.r.aheadMu.Unlock()
 	defer a.r.aheadMu.Lock()
-	defer querylimit.Block(a.r.ctx)()
+	defer cpu.Block(a.r.ctx)()
 	select {
 	case <-loading:
 	case <-a.r.ctx.Done():

@@ -19,10 +19,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // reader is one query's handle on a block.
@@ -54,7 +54,7 @@ func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, e
 }
 
 func (r *reader) close() {
-	defer querylimit.Block(r.ctx)()
+	defer cpu.Block(r.ctx)()
 	r.cancel()
 	r.prefetches.Wait()
 	for _, w := range r.windows {
@@ -109,19 +109,19 @@ func (x *indexReader) ChunkMetas(ref storage.SeriesRef, b *labels.ScratchBuilder
 
 // Postings implements tsdb.IndexReader.
 func (x *indexReader) Postings(ctx context.Context, name string, values ...string) (index.Postings, error) {
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	return x.Index.Postings(ctx, name, values...)
 }
 
 // PostingsForLabelMatching implements tsdb.IndexReader.
 func (x *indexReader) PostingsForLabelMatching(ctx context.Context, name string, match func(string) bool) index.Postings {
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	return x.Index.PostingsForLabelMatching(ctx, name, match)
 }
 
 // PostingsForAllLabelValues implements tsdb.IndexReader.
 func (x *indexReader) PostingsForAllLabelValues(ctx context.Context, name string) index.Postings {
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	return x.Index.PostingsForAllLabelValues(ctx, name)
 }
 

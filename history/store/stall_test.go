@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 type slowBucket struct{ objstore.Bucket }
@@ -33,7 +33,7 @@ func TestSlowBucketStallsQueries(t *testing.T) {
 		s := openStore(t, f, t.TempDir(), 1<<30)
 		defer s.Close()
 		var stalls atomic.Int64
-		ctx, task := querylimit.NewScheduler(querylimit.CPUs).Begin(t.Context(), querylimit.TaskOptions{StallTime: time.Second, Stalled: func() { stalls.Add(1) }})
+		ctx, task := cpu.NewScheduler(cpu.Count).Begin(t.Context(), cpu.TaskOptions{StallTime: time.Second, Stalled: func() { stalls.Add(1) }})
 		defer task.End()
 		q := s.Querier(known, 0, span, false)
 		defer q.Close()

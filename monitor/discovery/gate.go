@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // a busy node they compute one at a time, and for half of the time.
 //
 // A discoverer can neither yield while it decodes nor announce that it waits for the network. The
-// fixed lease of a querylimit.Scheduler would expire during each decoding on a slow CPU, until all
+// fixed lease of a cpu.Scheduler would expire during each decoding on a slow CPU, until all
 // run at once. A gate asks the Go runtime whether goroutines are computing instead.
 type gate struct {
 	cpus int
@@ -47,7 +47,7 @@ type turn struct {
 }
 
 func newGate() *gate {
-	return &gate{cpus: querylimit.CPUs(), busy: busyGoroutines, head: make(fifoLock, 1)}
+	return &gate{cpus: cpu.Count(), busy: busyGoroutines, head: make(fifoLock, 1)}
 }
 
 func busyGoroutines() int {

@@ -19,10 +19,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // ruleAppendable takes the ruler's writes during one period of island mode. An evaluation that
@@ -126,7 +126,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 		if e.lowDisks.Load() {
 			app.copy = &CopiedScrape{}
 		}
-		_, app.task = e.cpus.Begin(ctx, querylimit.TaskOptions{})
+		_, app.task = e.cpus.Begin(ctx, cpu.TaskOptions{})
 		return app
 	}
 	return nil
@@ -202,10 +202,10 @@ type localAppender struct {
 	episode  *episode // Nil for rules.
 	samples  int
 	claim    entry.WriteOptions
-	task     *querylimit.Task // Nil for rules.
-	report   report           // Zero for rules.
-	copy     *CopiedScrape    // Nil unless the other islands need the samples.
-	received Encoded          // Nil unless the scrape is a copy.
+	task     *cpu.Task     // Nil for rules.
+	report   report        // Zero for rules.
+	copy     *CopiedScrape // Nil unless the other islands need the samples.
+	received Encoded       // Nil unless the scrape is a copy.
 
 	fromRule      bool
 	group         appender.Writer // Zero for scrapes.

@@ -17,9 +17,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // store is the local storage of island mode. Safe for concurrent use. Besides the files of its DB,
@@ -28,8 +28,8 @@ import (
 type store struct {
 	dir   string
 	db    *DB
-	cpus  *querylimit.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
-	users sync.WaitGroup        // Tracks open appenders and queriers.
+	cpus  *cpu.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
+	users sync.WaitGroup // Tracks open appenders and queriers.
 
 	changes changeWatch
 
@@ -60,7 +60,7 @@ func (i *Island) openStore() *store {
 		Failed: func(msg string, err error) { i.reportFailure(i.ctx, msg, err) }, Dropped: i.dropped, Logger: i.logger,
 	})
 	s := &store{
-		dir: i.dir(), db: db, cpus: querylimit.NewScheduler(querylimit.CPUs),
+		dir: i.dir(), db: db, cpus: cpu.NewScheduler(cpu.Count),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
 		changes: changeWatch{lastScrape: time.Now().UnixMilli()},
 	}

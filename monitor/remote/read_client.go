@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	own "github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // recoveringClient turns panics of a remote-read client into errors of that endpoint. Prometheus
@@ -24,7 +24,7 @@ type recoveringClient struct{ remote.ReadClient }
 
 func (c recoveringClient) Read(ctx context.Context, query *prompb.Query, sorted bool) (set storage.SeriesSet, err error) {
 	defer recoverAsError(&err)
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	set, err = c.ReadClient.Read(ctx, query, sorted)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (s *recoveringSeriesSet) Next() (more bool) {
 		return false
 	}
 	defer recoverAsError(&s.err)
-	defer querylimit.Block(s.ctx)() // A streamed response is still arriving.
+	defer cpu.Block(s.ctx)() // A streamed response is still arriving.
 	for s.SeriesSet.Next() {
 		ls := s.At().Labels()
 		if ls.ByteSize() <= own.MaxLabelBytes {

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/redact"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -69,7 +69,7 @@ func (c *failFastClient) awaitResponsive(ctx context.Context, query *prompb.Quer
 	if outage == nil {
 		return nil
 	}
-	defer querylimit.Block(ctx)()
+	defer cpu.Block(ctx)()
 	select {
 	case <-outage:
 		return nil

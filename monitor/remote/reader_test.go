@@ -26,9 +26,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/libmetrics"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -201,7 +201,7 @@ func TestSlowEndpointStallsQuery(t *testing.T) {
 	t.Cleanup(server.Close)
 	r := NewReader(local, local, testnode.Logger(t))
 	require.NoError(t, r.ApplyConfig(loadConfig(t, fmt.Sprintf("remote_read: [{url: '%s'}]\n", server.URL))))
-	ctx, task := querylimit.NewScheduler(querylimit.CPUs).Begin(t.Context(), querylimit.TaskOptions{Stalled: sync.OnceFunc(func() { close(stalled) })})
+	ctx, task := cpu.NewScheduler(cpu.Count).Begin(t.Context(), cpu.TaskOptions{Stalled: sync.OnceFunc(func() { close(stalled) })})
 	defer task.End()
 	q, err := r.Querier(0, 100)
 	require.NoError(t, err)

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // A late scrape replaces a missed one. It is an ordinary scrape, with its real time and its whole
@@ -134,7 +134,7 @@ func (s *schedule) awaitTurn(ctx context.Context, awaitMore func()) {
 	case s.lateScrapes.turn <- struct{}{}:
 	}
 	awaitMore()
-	_, task := s.memory.cpus.Begin(ctx, querylimit.TaskOptions{})
+	_, task := s.memory.cpus.Begin(ctx, cpu.TaskOptions{})
 	task.Yield(ctx)
 	task.End()
 	time.AfterFunc(lateScrapeSpacing, func() { <-s.lateScrapes.turn })

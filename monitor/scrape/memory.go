@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // scrapeMemory applies the node's memory policy to Prometheus's scrape loops. It meters each loop
@@ -23,7 +23,7 @@ type scrapeMemory struct {
 	budget  *scrapeBudget
 	buffers bufferPool
 	caches  cacheTotals
-	cpus    *querylimit.Scheduler // Scrapes take turns to parse.
+	cpus    *cpu.Scheduler // Scrapes take turns to parse.
 
 	logger     *slog.Logger
 	logLimiter logging.Limiter
@@ -35,7 +35,7 @@ func newScrapeMemory(o Options) *scrapeMemory {
 		budget:  newScrapeBudget(o.Memory),
 		buffers: bufferPool{policy: o.Memory, idle: map[int64][]weak.Pointer[buffer]{}},
 		caches:  cacheTotals{policy: o.Memory, stored: o.StoredLabels},
-		cpus:    querylimit.NewScheduler(querylimit.CPUs),
+		cpus:    cpu.NewScheduler(cpu.Count),
 		logger:  o.Logger,
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_given_up_total",

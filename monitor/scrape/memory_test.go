@@ -28,9 +28,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -350,7 +350,7 @@ func TestScrapesAreParsedInTurns(t *testing.T) {
 		waits := func(series int) bool {
 			waiting := make(chan int, 1)
 			require.NoError(t, n.scrapeWith("a", func(w http.ResponseWriter, _ *http.Request) {
-				_, other := n.CPUs().Begin(t.Context(), querylimit.TaskOptions{})
+				_, other := n.CPUs().Begin(t.Context(), cpu.TaskOptions{})
 				other.Widen(n.CPUs().Slots())
 				other.Yield(t.Context())
 				time.AfterFunc(time.Millisecond, func() {

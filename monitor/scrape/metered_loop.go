@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -62,8 +62,8 @@ type currentScrape struct {
 	cacheGrown bool  // Whether a stored series has been added to the cache since the last check.
 	rejected   bool  // Whether the samples were discarded because of a limit.
 
-	uncached int              // The series that were not in the scrape cache.
-	task     *querylimit.Task // Nil until the response has been read.
+	uncached int       // The series that were not in the scrape cache.
+	task     *cpu.Task // Nil until the response has been read.
 }
 
 func (l *meteredLoop) startScrape(guard *scrapeGuard) {

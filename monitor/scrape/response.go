@@ -18,7 +18,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 // This file reads responses on behalf of Prometheus's scrape loop, so that their memory is reserved
@@ -72,7 +72,7 @@ func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*htt
 		l.lastBodyBytes = cmp.Or(int64(len(l.body.bytes)), l.lastBodyBytes)
 		l.reservation.shrinkTo(int64(cap(l.body.bytes)) + l.lastParseBytes)
 		// Raft and the rules would otherwise get no more CPU time than each one of a hundred scrapes.
-		_, l.task = l.memory.cpus.Begin(ctx, querylimit.TaskOptions{})
+		_, l.task = l.memory.cpus.Begin(ctx, cpu.TaskOptions{})
 		l.task.Yield(context.Background())
 		l.reservation.deadline = time.Now().Add(parseTimeouts * l.reservation.deadline.Sub(start))
 		err = l.chargeMetadata()

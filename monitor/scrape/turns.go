@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // A series that is not in its scrape cache costs this node many times as much as a cached one, and a
@@ -56,7 +56,7 @@ type turns struct {
 }
 
 func newTurns(policy *memory.Policy) *turns {
-	capacity := turnBytesPerCPU * int64(querylimit.CPUs())
+	capacity := turnBytesPerCPU * int64(cpu.Count())
 	return &turns{policy: policy, capacity: capacity, small: semaphore.NewWeighted(capacity), large: semaphore.NewWeighted(capacity)}
 }
 

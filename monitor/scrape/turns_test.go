@@ -14,9 +14,9 @@ import (
 	promscrape "github.com/prometheus/prometheus/scrape"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 // blockedNode has a first scrape that takes all turns for large responses, and does not commit.
@@ -27,7 +27,7 @@ type blockedNode struct {
 
 // turnFiller returns a response that needs all turns.
 func turnFiller() []byte {
-	return append(exposition("filler{n=\"%d\"} 1", 600), comment(int64(querylimit.CPUs())<<19)...)
+	return append(exposition("filler{n=\"%d\"} 1", 600), comment(int64(cpu.Count())<<19)...)
 }
 
 func comment(bytes int64) string { return "# " + strings.Repeat("x", int(bytes)) + "\n" }

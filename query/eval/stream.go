@@ -30,7 +30,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -78,7 +78,7 @@ type Operand struct {
 type evaluator struct {
 	Options
 	ctx      context.Context
-	task     *querylimit.Task
+	task     *cpu.Task
 	arena    *seriesutil.Arena // may be nil
 	scratch  *seriesutil.Arena // Scratch, or nil beyond maxScratchSeries or maxScratchPoints
 	lookback time.Duration
@@ -114,7 +114,7 @@ func abandon() { check(ErrAbandoned) }
 // Evaluate evaluates as much of s as it can, and modifies s.Expr accordingly.
 func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err error) {
 	e := &evaluator{
-		Options: o, ctx: ctx, task: querylimit.TaskFromContext(ctx), arena: seriesutil.ArenaFromContext(ctx), lookback: s.LookbackDelta,
+		Options: o, ctx: ctx, task: cpu.TaskFromContext(ctx), arena: seriesutil.ArenaFromContext(ctx), lookback: s.LookbackDelta,
 		operands: map[*parser.VectorSelector]*table{}, scratch: o.Scratch,
 	}
 	g := newGrid(s.Start.UnixMilli(), s.End.UnixMilli(), max(s.Interval.Milliseconds(), 1), o.Engine.EnablePerStepStats)

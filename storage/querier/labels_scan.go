@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -55,7 +55,7 @@ func (s *indexScan) step(n int) error {
 		return nil
 	}
 	s.steps = 0
-	querylimit.TaskFromContext(s.ctx).Yield(s.ctx)
+	cpu.TaskFromContext(s.ctx).Yield(s.ctx)
 	return context.Cause(s.ctx)
 }
 

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -24,7 +24,7 @@ const (
 // scanInParallel scans the older and the newer half of the sources concurrently, if a CPU is idle,
 // and merges the results. It calls visit on the calling goroutine.
 func scanInParallel(ctx context.Context, sources []*Source, scan func(context.Context, []*Source, visitSize) error, visit visitSize) error {
-	task := querylimit.TaskFromContext(ctx)
+	task := cpu.TaskFromContext(ctx)
 	task.Yield(ctx)
 	if len(sources) < minParallelSources || task.Widen(2) < 2 {
 		return scan(ctx, sources, visit)

@@ -1,8 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package querylimit keeps queries and other read requests within the memory limit of the process,
-// and shares the CPUs among them (scheduler*.go).
+// Package querylimit keeps queries and other read requests within the memory limit of the process.
 //
 // Each read reserves its estimated memory from a shared Budget before allocating it. A read that
 // does not fit waits for others to finish, and a read that would not fit even alone is rejected.

@@ -8,6 +8,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 // waiter is a read that is queued for memory or for the turn (see acquireTurn).
@@ -96,7 +98,7 @@ func (r *Read) abortIfTooLarge(bytes int64) bool {
 // wait blocks until it can receive from done. It returns an error if ctx is done first, or once
 // Options.MaxWait has elapsed since the read began.
 func (r *Read) wait(ctx context.Context, done <-chan struct{}) error {
-	TaskFromContext(ctx).Release()
+	cpu.TaskFromContext(ctx).Release()
 	timeout := time.NewTimer(r.budget.opts.MaxWait - time.Since(r.began))
 	defer timeout.Stop()
 	select {

@@ -5,6 +5,8 @@ package querystats
 
 import (
 	"context"
+
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 // A measured goroutine occupies a thread even while it waits for a client or for object storage, and
@@ -17,7 +19,7 @@ const (
 
 // stopwatch charges the CPU time of one goroutine to a query.
 type stopwatch struct {
-	watch   Stopwatch
+	watch   cpu.Stopwatch
 	running bool
 }
 
@@ -26,7 +28,7 @@ func (s *stopwatch) start(q *Query, limit int64) {
 		q.recorder.threads.Add(-1)
 		return
 	}
-	s.watch, s.running = StartStopwatch(), true
+	s.watch, s.running = cpu.StartStopwatch(), true
 }
 
 func (s *stopwatch) stop(q *Query) {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
 type fakeRead struct {
@@ -34,7 +36,7 @@ func TestCPUTimeIncludesWorkersButNotWaiting(t *testing.T) {
 	compute := func() {
 		data := make([]byte, 1<<16)
 		for used := time.Duration(0); used < work; {
-			watch := StartStopwatch()
+			watch := cpu.StartStopwatch()
 			for began := time.Now(); time.Since(began) < 2*time.Millisecond; { // Shorter times are not exact.
 				sha256.Sum256(data)
 			}

@@ -18,8 +18,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 )
 
 const (
@@ -167,7 +167,7 @@ func chargeForNewSeries(p *process, o *nodeOptions, slow *atomic.Pointer[machine
 func (w *world) serveLargeTargets() (stop func()) {
 	var body strings.Builder
 	for n := range seriesPerTarget {
-		fmt.Fprintf(&body, "large{n=\"%d\"} 1\n#%s\n", n, strings.Repeat(" ", 400*querylimit.CPUs())) // Two responses fill a node's turns.
+		fmt.Fprintf(&body, "large{n=\"%d\"} 1\n#%s\n", n, strings.Repeat(" ", 400*cpu.Count())) // Two responses fill a node's turns.
 	}
 	l, err := w.net.Host("outside", targetIP).Listen(targetIP + ":8000")
 	require.NoError(w, err)

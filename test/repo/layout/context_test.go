@@ -33,6 +33,7 @@ var contextValues = map[string]string{
 	"history/bucket.CollectSizes": "objstore.Bucket",
 	"history/bucket.NewGCS":       "oauth2, which reads the value itself",
 
+	"internal/cpu.Scheduler.Begin":        "promql.Engine and storage.Querier",
 	"internal/progress.DoRequest":         "http.RoundTripper",
 	"internal/progress.With":              "http.Handler, storage.Querier and objstore.Bucket",
 	"internal/prompatch.IdleLoop.Control": "Prometheus's scrape loop",
@@ -48,13 +49,12 @@ var contextValues = map[string]string{
 	"query.query.run":       "promql.Engine, to its QueryTracker",
 	"query/usage.WithSaved": "Prometheus's v1.API and promql.QueryEngine",
 
-	"storage/querylimit.Budget.Begin":    "promql.Engine and storage.Querier",
-	"storage/querylimit.Scheduler.Begin": "promql.Engine and storage.Querier",
-	"storage/querylimit.Unmetered":       "storage.Querier",
-	"storage/querylimit.WithFootprint":   "storage.Querier",
-	"storage/querystats.Recorder.Begin":  "http.Handler and promql.Query",
-	"storage/seriesutil.WithArena":       "storage.Querier",
-	"storage/seriesutil.replaceFlags":    "storage.Querier",
+	"storage/querylimit.Budget.Begin":   "promql.Engine and storage.Querier",
+	"storage/querylimit.Unmetered":      "storage.Querier",
+	"storage/querylimit.WithFootprint":  "storage.Querier",
+	"storage/querystats.Recorder.Begin": "http.Handler and promql.Query",
+	"storage/seriesutil.WithArena":      "storage.Querier",
+	"storage/seriesutil.replaceFlags":   "storage.Querier",
 }
 
 func TestContextValuesOnlyCrossLibraries(t *testing.T) {

@@ -29,6 +29,7 @@ var tiers = []tier{
 		"internal/durable internal/failpoint internal/fileutil internal/logging internal/panics internal/progress",
 		"internal/libmetrics internal/prompatch internal/redact internal/timeutil",
 		"internal/memory internal/textfile",
+		"internal/cpu",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{

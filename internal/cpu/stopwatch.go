@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package querystats
+package cpu
 
 // This file measures the CPU time of a goroutine. Unlike elapsed time, that does not grow
 // when other work or a CPU limit makes the goroutine wait.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package querylimit
+package cpu
 
 import (
 	"fmt"
@@ -18,9 +18,9 @@ import (
 // recountInterval is how often the CPUs are counted, because a quota can change at run time.
 const recountInterval = 10 * time.Second
 
-// CPUs returns the number of CPUs that the process can keep busy. That is less than GOMAXPROCS
+// Count returns the number of CPUs that the process can keep busy. That is less than GOMAXPROCS
 // under a quota of up to one CPU, because Go does not set GOMAXPROCS below 2.
-func CPUs() int { return min(runtime.GOMAXPROCS(0), quotaCPUs(os.DirFS("/"))) }
+func Count() int { return min(runtime.GOMAXPROCS(0), quotaCPUs(os.DirFS("/"))) }
 
 // quotaCPUs returns the lowest CPU quota of the process's cgroup and its parents, rounded up. It
 // returns math.MaxInt if it finds none.

@@ -1,9 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package querylimit
-
-// The code in scheduler*.go shares the CPUs among queries.
+// Package cpu shares the CPUs among queries and among scrapes. It also counts the CPUs, detects an
+// exhausted CPU quota, and measures the CPU time of a goroutine.
 //
 // The Go runtime gives all runnable goroutines an equal share of the CPU time, and runs a goroutine
 // that has just woken up only after those before it have used their time. So a dozen queries delay
@@ -16,8 +15,9 @@ package querylimit
 // again at its next call. So code that cannot yield, or that blocks without saying so, delays other
 // tasks only briefly, and the scheduler can never be part of a deadlock.
 //
-// The tasks are PromQL queries, label and series calls, and the lists of targets, rules and alerts.
-// Rules go first.
+// The tasks of the query engine's scheduler are PromQL queries, label and series calls, and the
+// lists of targets, rules and alerts. Rules go first. Scrapes have schedulers of their own.
+package cpu
 
 import (
 	"cmp"
