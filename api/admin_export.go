@@ -29,7 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 	"github.com/deucaliondb/deucalion/storage/gaps"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // maxConcurrentExports limits how many blocks are written for backups at once. Exported blocks are
@@ -183,7 +183,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	if rejection := read.Refusal(); rejection != nil {
 		return rejection
 	}
-	dir, m, err := a.writeBlock(querylimit.Unmetered(ctx), m, r.FormValue("long_term") == "true")
+	dir, m, err := a.writeBlock(readbudget.Unmetered(ctx), m, r.FormValue("long_term") == "true")
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	switch {
 	case err != nil:

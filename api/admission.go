@@ -12,10 +12,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
-// withAdmission runs each request as a querylimit.Read, which holds its memory reservation until
+// withAdmission runs each request as a readbudget.Read, which holds its memory reservation until
 // the response has been sent. text returns the query or selectors of the request.
 func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -64,7 +64,7 @@ func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
 // scheduler. read may be nil if the task never calls cpu.Block.
-func (a *API) schedule(ctx context.Context, read *querylimit.Read) (context.Context, *cpu.Task) {
+func (a *API) schedule(ctx context.Context, read *readbudget.Read) (context.Context, *cpu.Task) {
 	if engine, ok := a.cfg.Engine.(*query.Engine); ok {
 		return engine.Schedule(ctx, read)
 	}
@@ -81,7 +81,7 @@ func queryText(r *http.Request) string {
 // aborted. Prometheus's handlers report errors that they do not recognize as 500.
 type admissionStatusWriter struct {
 	http.ResponseWriter
-	read *querylimit.Read
+	read *readbudget.Read
 	task *cpu.Task // May be nil.
 }
 

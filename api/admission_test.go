@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // newLimitedInstance returns an instance with the given memory limit and 200 series. Reads get an
@@ -28,7 +28,7 @@ func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, prometheus.NewRegistry(), limit)
 		c.Engine = query.New(engineOptions(c.Parser), query.Options{Budget: c.Budget})
-		c.Source = c.Budget.Charge(c.Source, querylimit.SeriesAPIFootprint)
+		c.Source = c.Budget.Charge(c.Source, readbudget.SeriesAPIFootprint)
 	})
 	var all []prompb.TimeSeries
 	for n := range 200 {

@@ -30,8 +30,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/query/usage"
 	"github.com/deucaliondb/deucalion/storage/gaps"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
@@ -51,7 +51,7 @@ type Config struct {
 	// even if this node cannot read it.
 	Oldest func() int64
 	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
-	Budget *querylimit.Budget
+	Budget *readbudget.Budget
 	// Queries records the active and the finished queries. It is nil in the baseline of
 	// "make bench-recording".
 	Queries *querystats.Recorder

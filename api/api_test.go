@@ -44,7 +44,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -140,8 +140,8 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 	}
 }
 
-func newBudget(t *testing.T, registry prometheus.Registerer, limit int64) *querylimit.Budget {
-	b := querylimit.New(querylimit.Options{
+func newBudget(t *testing.T, registry prometheus.Registerer, limit int64) *readbudget.Budget {
+	b := readbudget.New(readbudget.Options{
 		MaxWait: 30 * time.Second, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Memory: memory.NewWithHeap(fakeheap.Empty(limit)),
 	})

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // cancelWriter replaces the response of a canceled query, unless the response has started.
@@ -71,5 +71,5 @@ func (w *cancelWriter) finish() {
 	}
 	w.Header().Del("Content-Length")
 	w.Header()["Content-Encoding"] = w.encoding
-	respondError(w.ResponseWriter, apiError{error: querylimit.ErrCanceled, code: querylimit.ErrCanceled.Status(), typ: "canceled"})
+	respondError(w.ResponseWriter, apiError{error: readbudget.ErrCanceled, code: readbudget.ErrCanceled.Status(), typ: "canceled"})
 }

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/fsm/deny"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -66,7 +66,7 @@ func (a queryLists) recentOn(ctx context.Context, node string) ([]querystats.Tot
 	for _, q := range active.Queries {
 		recent = append(recent, querystats.Total{Subject: q.Subject, Caller: q.Caller, Cost: querystats.Cost{Count: 1}})
 	}
-	recent = slices.DeleteFunc(recent, func(q querystats.Total) bool { return q.Kind == querylimit.KindRule })
+	recent = slices.DeleteFunc(recent, func(q querystats.Total) bool { return q.Kind == readbudget.KindRule })
 	// After an error, the long queries stay truncated, as do those that the node has forgotten.
 	whole, _ := fetchAs[map[string]string](ctx, fanout(a), node, longQueriesPath, "")
 	for i, q := range recent {

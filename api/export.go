@@ -18,12 +18,12 @@ import (
 
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-const exportRoute = querylimit.KindExport
+const exportRoute = readbudget.KindExport
 
 // exportRequest selects the samples to export. Those up to the given position are left out, so that a
 // client can resume on any node.
@@ -72,7 +72,7 @@ func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	case !out.started:
 		respondError(w, err)
 	case querystats.FromContext(r.Context()).Canceled():
-		out.fail(querylimit.ErrCanceled)
+		out.fail(readbudget.ErrCanceled)
 	default:
 		// If the cause persists, the request that resumes the export gets it as its response. That
 		// needs the lines that are still in the compressor.

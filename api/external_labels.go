@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -110,7 +110,7 @@ func splitMatchers(ms []*labels.Matcher, external labels.Labels) (stored, filter
 }
 
 type filteredSet[S storage.Labels] struct {
-	querylimit.SeriesSet[S]
+	readbudget.SeriesSet[S]
 	externalView
 	matchers []*labels.Matcher
 }

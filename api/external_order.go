@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // Clients expect series to be unique and sorted by labels. Adding external labels breaks both
@@ -60,7 +60,7 @@ func (v externalView) groups(ctx context.Context, q storage.LabelQuerier, matche
 // order changes only if the labels of one series are a prefix of the next one's: {a} sorts before
 // {a, b}, but {a, x} sorts after {a, b, x}. Such a series is deferred on the pending stack.
 type labeledSet[S storage.Labels] struct {
-	querylimit.SeriesSet[S]
+	readbudget.SeriesSet[S]
 	missing    labels.Labels
 	withLabels func(S, labels.Labels) S // returns a copy of the series with other labels
 
@@ -71,7 +71,7 @@ type labeledSet[S storage.Labels] struct {
 }
 
 // withMissing returns a labeledSet, or set itself if no label is missing.
-func withMissing[S storage.Labels](set querylimit.SeriesSet[S], missing labels.Labels, withLabels func(S, labels.Labels) S) querylimit.SeriesSet[S] {
+func withMissing[S storage.Labels](set readbudget.SeriesSet[S], missing labels.Labels, withLabels func(S, labels.Labels) S) readbudget.SeriesSet[S] {
 	if missing.IsEmpty() {
 		return set
 	}

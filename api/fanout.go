@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/redact"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -124,7 +124,7 @@ func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMess
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(querylimit.Reader(ctx, io.LimitReader(resp.Body, maxPeerResponseBytes), peerResponseExpansion))
+	body, err := io.ReadAll(readbudget.Reader(ctx, io.LimitReader(resp.Body, maxPeerResponseBytes), peerResponseExpansion))
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func peerError(status int, body []byte) error {
 // client error if there is one, and otherwise a 503 with all errors.
 func combineErrors(errs []error) error {
 	for _, err := range errs {
-		if admissionErr := (*querylimit.Error)(nil); errors.As(err, &admissionErr) {
+		if admissionErr := (*readbudget.Error)(nil); errors.As(err, &admissionErr) {
 			return admissionErr
 		}
 		if apiErr := (apiError{}); errors.As(err, &apiErr) && apiErr.code < http.StatusInternalServerError {

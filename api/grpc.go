@@ -27,7 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/api/web"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
@@ -94,7 +94,7 @@ const abortGrace = 100 * time.Millisecond
 // readStream is the response of a read. It reports the waits for the client to the read.
 type readStream[M any] struct {
 	grpc.ServerStreamingServer[M]
-	read *querylimit.Read
+	read *readbudget.Read
 }
 
 // newReadStream returns out as the response of the read in ctx. Until stop is called, an abort of
@@ -109,7 +109,7 @@ func newReadStream[M any](ctx context.Context, out grpc.ServerStreamingServer[M]
 			call.disconnect()
 		}
 	})
-	return readStream[M]{out, querylimit.FromContext(ctx)}, func() {
+	return readStream[M]{out, readbudget.FromContext(ctx)}, func() {
 		stopWatching()
 		close(stopped)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/metadata"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // metadataSortBytes is the memory needed per record to sort the metadata.
@@ -35,7 +35,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		})
 		return
 	}
-	if err := querylimit.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
+	if err := readbudget.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
 		respondError(w, err)
 		return
 	}

@@ -14,12 +14,12 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/api/web"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // recordRequest lists an HTTP request as an active query. The caller must end the query.
-func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *querylimit.Read) (context.Context, *querystats.Query) {
+func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *readbudget.Read) (context.Context, *querystats.Query) {
 	_, listsTargets := targetRoutes[strings.TrimPrefix(kind, "/api/v1")]
 	if a.cfg.Queries == nil || listsTargets {
 		return ctx, nil
@@ -35,7 +35,7 @@ func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text str
 type grpcCallerKey struct{}
 
 // recordCall is like recordRequest, for a gRPC call.
-func (a *API) recordCall(ctx context.Context, method, text string, span querystats.Range, read *querylimit.Read) (context.Context, *querystats.Query) {
+func (a *API) recordCall(ctx context.Context, method, text string, span querystats.Range, read *readbudget.Read) (context.Context, *querystats.Query) {
 	caller, _ := ctx.Value(grpcCallerKey{}).(querystats.Caller)
 	subject := querystats.Subject{Kind: method, Query: text}
 	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: span, Caller: caller}, read)

@@ -23,8 +23,8 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -54,7 +54,7 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 		source: externalLabelsQueryable{struct {
 			storage.Queryable
 			storage.ChunkQueryable // not metered, because chunks are streamed
-		}{a.cfg.Budget.Charge(exact, querylimit.RemoteReadFootprint), exact}, a.externalLabels, true},
+		}{a.cfg.Budget.Charge(exact, readbudget.RemoteReadFootprint), exact}, a.externalLabels, true},
 		slots: make(chan struct{}, cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32)),
 		queries: with.NewGauge(prometheus.GaugeOpts{
 			Name: "prometheus_remote_read_handler_queries",
@@ -93,7 +93,7 @@ func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
 // respond returns an error only if it has not begun the response.
 func (h *remoteRead) respond(w http.ResponseWriter, r *http.Request, request *prompb.ReadRequest) error {
 	began := time.Now()
-	dequeue := querylimit.FromContext(r.Context()).QueueBehind(remoteReadRoute)
+	dequeue := readbudget.FromContext(r.Context()).QueueBehind(remoteReadRoute)
 	err := querystats.TakeSlot(r.Context(), h.slots)
 	dequeue()
 	h.slotWait.Observe(time.Since(began).Seconds())

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -31,7 +31,7 @@ const (
 )
 
 func (h *remoteRead) respondWithSamples(ctx context.Context, w http.ResponseWriter, queries []*prompb.Query) error {
-	response := &sampleResponse{limit: h.cfg.RemoteRead.Samples, meter: querylimit.FromContext(ctx).NewMeter(ctx)}
+	response := &sampleResponse{limit: h.cfg.RemoteRead.Samples, meter: readbudget.FromContext(ctx).NewMeter(ctx)}
 	for _, q := range queries {
 		if err := h.addResult(ctx, response, q); err != nil {
 			return err
@@ -65,7 +65,7 @@ func (h *remoteRead) addResult(ctx context.Context, response *sampleResponse, q 
 // sampleResponse encodes a prompb.ReadResponse one series at a time.
 type sampleResponse struct {
 	limit   int // Of the samples of each result, or 0.
-	meter   *querylimit.Meter
+	meter   *readbudget.Meter
 	encoded []byte
 
 	samples  int // Of the current result.

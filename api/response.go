@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // errorTypes maps HTTP status codes to the errorType values of Prometheus's API. The types
@@ -49,7 +49,7 @@ func badData(err error) error { return apiError{error: err, code: http.StatusBad
 // cluster is temporarily unavailable.
 func toAPIError(err error) apiError {
 	var f apiError
-	var admissionErr *querylimit.Error
+	var admissionErr *readbudget.Error
 	switch {
 	case errors.As(err, &f):
 		return f

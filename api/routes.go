@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/redact"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // readRoutes are the routes of Prometheus's API that read stored data and therefore have a
@@ -171,7 +171,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
 	handle("/federate", "/federate", withCompression(newFederateHandler(federateConfig{
-		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), querylimit.FederationFootprint), a.externalLabels, false},
+		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), readbudget.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,

@@ -27,7 +27,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -54,7 +54,7 @@ func (*bulkySource) BlocksCleanup() bool            { return false }
 
 func (s *bulkySource) Querier(int64, int64) (storage.Querier, error) {
 	s.open.Add(1)
-	return querylimit.Pinning(bulkyQuerier{storage.NoopQuerier(), s}, s), nil
+	return readbudget.Pinning(bulkyQuerier{storage.NoopQuerier(), s}, s), nil
 }
 
 func (s *bulkySource) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // A client has stalled if it accepts less than stallBytes of a response within stallTimeout.
@@ -29,7 +29,7 @@ const bufferedBytes = 2048
 type stallGuard struct {
 	http.ResponseWriter
 	ctx  context.Context
-	read *querylimit.Read // may be nil
+	read *readbudget.Read // may be nil
 	// mayPause keeps a stalled client connected until its read is aborted.
 	mayPause bool
 	// reportsCancel keeps the client connected after an administrator has canceled its read.
@@ -50,7 +50,7 @@ func newStallGuard(ctx context.Context, w http.ResponseWriter) *stallGuard {
 // newReadGuard returns the guard for the read in ctx, whose route is kind.
 func newReadGuard(ctx context.Context, w http.ResponseWriter, kind string) *stallGuard {
 	return &stallGuard{
-		ResponseWriter: w, ctx: ctx, read: querylimit.FromContext(ctx),
+		ResponseWriter: w, ctx: ctx, read: readbudget.FromContext(ctx),
 		mayPause:      kind == remoteReadRoute, // Prometheus opens all streams of a query before it reads one.
 		reportsCancel: kind == exportRoute,     // Otherwise its client would resume.
 	}
@@ -88,7 +88,7 @@ func (g *stallGuard) watch() {
 		return
 	}
 	g.stop = context.AfterFunc(g.ctx, func() {
-		if !g.reportsCancel || !errors.Is(context.Cause(g.ctx), querylimit.ErrCanceled) {
+		if !g.reportsCancel || !errors.Is(context.Cause(g.ctx), readbudget.ErrCanceled) {
 			g.disconnect()
 		}
 	})

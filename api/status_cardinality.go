@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // cardinalityParams are the parameters of /api/v1/status/tsdb that Prometheus lacks.
@@ -70,7 +70,7 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 func (a *API) countSeries(ctx context.Context, request querier.CardinalityRequest) (*querier.CardinalityStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.cfg.Reads.Timeout, maxConsistencyWait))
 	defer cancel()
-	read := querylimit.FromContext(ctx)
+	read := readbudget.FromContext(ctx)
 	defer read.ReleaseTurn()
 	ctx, task := a.schedule(ctx, read)
 	defer task.End()

@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 var (
@@ -53,7 +53,7 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	for _, failure := range failures {
 		warnings = append(warnings, failure.Error())
 	}
-	err = cmp.Or(c.refused, querylimit.FromContext(ctx).Err(), err)
+	err = cmp.Or(c.refused, readbudget.FromContext(ctx).Err(), err)
 	pool, listsTargets := listedPool(r.URL)
 	if err == nil && len(failures) == 0 && listsTargets { // Moving targets may still be missing.
 		warnings = a.cfg.Scraper.ListWarnings(r.Context(), ids, c.shares, start, pool, r.URL.Path == "/targets/metadata")
@@ -75,7 +75,7 @@ type collection struct {
 	api *API
 	url *url.URL // below /api/v1
 
-	mu      sync.Mutex        // serializes the use of the request's querylimit.Read, and protects the fields below
+	mu      sync.Mutex        // serializes the use of the request's readbudget.Read, and protects the fields below
 	refused error             // why memory could not be reserved
 	shares  map[string][]byte // the frames with statusShare, by node
 }
@@ -85,14 +85,14 @@ func (c *collection) reserve(ctx context.Context, size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.refused == nil {
-		c.refused = querylimit.Reserve(ctx, int64(size+size/2))
+		c.refused = readbudget.Reserve(ctx, int64(size+size/2))
 	}
 	return c.refused
 }
 
 // fetch passes the responses of one node to a collector.
 func (c *collection) fetch(ctx context.Context, id string, into collector) error {
-	ctx, task := c.api.schedule(ctx, querylimit.FromContext(ctx))
+	ctx, task := c.api.schedule(ctx, readbudget.FromContext(ctx))
 	defer task.End()
 	if id != c.api.id {
 		return c.fetchFromPeer(ctx, id, into)

@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -200,7 +200,7 @@ func (s queryServer) serve(
 // queryStatus converts an error of the engine to a gRPC status, by default with the given code.
 func queryStatus(err error, code codes.Code) error {
 	switch {
-	case errors.As(err, new(*querylimit.Error)):
+	case errors.As(err, new(*readbudget.Error)):
 		return admissionStatus(err)
 	case errors.As(err, new(missedError)):
 		code = codes.Unavailable

@@ -39,7 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/fakeheap"
 )
 
@@ -357,7 +357,7 @@ func (faultySource) Querier(_, _ int64) (promstorage.Querier, error) {
 		case "warns":
 			return warningSet{promstorage.EmptySeriesSet()}
 		case "fails":
-			return promstorage.ErrSeriesSet(querylimit.AbortIncomplete(context.Background(), errors.New("bucket is down"), true))
+			return promstorage.ErrSeriesSet(readbudget.AbortIncomplete(context.Background(), errors.New("bucket is down"), true))
 		}
 		panic("storage")
 	}}, nil
@@ -365,7 +365,7 @@ func (faultySource) Querier(_, _ int64) (promstorage.Querier, error) {
 
 func TestQueryAPIReportsFaults(t *testing.T) {
 	var running atomic.Int64
-	budget := querylimit.New(querylimit.Options{
+	budget := readbudget.New(readbudget.Options{
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Memory: memory.NewWithHeap(fakeheap.Empty(math.MaxInt64)),
 		Track: func(_ context.Context, text string) (func(), error) {
 			if text == "quarantined" {

@@ -28,8 +28,8 @@ import (
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -61,7 +61,7 @@ func (s *storeServer) beginRead(
 		recorded.End()
 		read.End()
 		if recorded.Canceled() {
-			*err = admissionStatus(querylimit.ErrCanceled)
+			*err = admissionStatus(readbudget.ErrCanceled)
 		}
 	}
 	recorded.SetQueued(true)
@@ -81,11 +81,11 @@ func (s *storeServer) beginRead(
 // admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
 // on another node may succeed. Other errors are returned unchanged.
 func admissionStatus(err error) error {
-	var rejection *querylimit.Error
+	var rejection *readbudget.Error
 	switch {
 	case !errors.As(err, &rejection):
 		return err
-	case rejection == querylimit.ErrCanceled:
+	case rejection == readbudget.ErrCanceled:
 		return status.Error(codes.Canceled, rejection.Error())
 	case rejection.Status() == http.StatusServiceUnavailable:
 		return status.Error(codes.Unavailable, rejection.Error())
@@ -217,7 +217,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 // open returns a querier for a closed range, and the warnings about its gaps. Thanos Query turns
 // those into errors unless it allows partial responses.
 func (s *storeServer) open(mint, maxt int64) (_ storage.ChunkQuerier, warnings []string, _ error) {
-	source := s.cfg.Budget.Charge(s.withGaps, querylimit.StoreAPIFootprint)
+	source := s.cfg.Budget.Charge(s.withGaps, readbudget.StoreAPIFootprint)
 	q, found, err := gaps.Open(s.cfg.Gaps, gaps.ForPrograms, mint, maxt, source.ChunkQuerier)
 	return q, gaps.Texts(found), err
 }

@@ -13,7 +13,7 @@ import (
 	promgate "github.com/prometheus/prometheus/util/gate"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -43,7 +43,7 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 		}
 		prepared := sync.OnceFunc(gate.Done)
 		defer prepared()
-		ctx, task := a.schedule(r.Context(), querylimit.FromContext(r.Context()))
+		ctx, task := a.schedule(r.Context(), readbudget.FromContext(r.Context()))
 		defer task.End()
 		task.Yield(ctx)
 		if ctx.Err() != nil { // Prometheus's handlers would build the list for nobody.

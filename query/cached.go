@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // This file connects a plan to the result cache. The query still passes through Prometheus's engine
@@ -64,7 +64,7 @@ func (p *plan) startCached() {
 	c := p.cached
 	q := CachedQuery{
 		HasSubquery: hasSubquery(p.statement.Expr), MaxSamples: p.engine.engineOpts.MaxSamples, Evaluate: p.evaluateRun,
-		Reserve: func(bytes int64) bool { return bytes <= p.read.Available() && querylimit.Reserve(p.ctx, bytes) == nil },
+		Reserve: func(bytes int64) bool { return bytes <= p.read.Available() && readbudget.Reserve(p.ctx, bytes) == nil },
 	}
 	for _, s := range p.ordered {
 		q.Reads = append(q.Reads, storage.ChangeRange{From: s.hints.Start, To: s.hints.End})

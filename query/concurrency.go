@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // stallTime is how long a user query waits for one response of object storage or of a remote-read
@@ -60,7 +60,7 @@ const parsingUser, parsingRule = -1, -2
 func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	p, executing := ctx.Value(permitKey{}).(*permit)
 	slots := t.users
-	if read := querylimit.FromContext(ctx); read == nil || read.IsRule() {
+	if read := readbudget.FromContext(ctx); read == nil || read.IsRule() {
 		if !executing {
 			return parsingRule, nil
 		}

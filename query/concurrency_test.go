@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -80,8 +80,8 @@ func (q remoteQuerier) Select(ctx context.Context, sorted bool, h *storage.Selec
 // query runs an instant query and returns its duration.
 func (n *busyNode) query(t *testing.T, kind, text string) time.Duration {
 	ctx, began := t.Context(), time.Now()
-	if kind != querylimit.KindRule {
-		var r *querylimit.Read
+	if kind != readbudget.KindRule {
+		var r *readbudget.Read
 		ctx, r = n.budget.Begin(ctx, kind, text)
 		defer r.End()
 	}
@@ -107,9 +107,9 @@ func TestRulesOvertakeDashboards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 800*mib, 0)
 		const text = "sum(dense_total)"
-		alone, began := n.query(t, querylimit.KindRule, text), time.Now()
+		alone, began := n.query(t, readbudget.KindRule, text), time.Now()
 		wait := n.start(t, 10, "query", text)
-		assert.Less(t, n.query(t, querylimit.KindRule, text), 2*alone)
+		assert.Less(t, n.query(t, readbudget.KindRule, text), 2*alone)
 		wait()
 		assert.GreaterOrEqual(t, time.Since(began), 10*alone, "queries must take turns on one CPU")
 	})
@@ -118,9 +118,9 @@ func TestRulesOvertakeDashboards(t *testing.T) {
 func TestStalledQueriesDoNotDelayLocalQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 800*mib, 30*time.Second)
-		defer n.start(t, 5*maxConcurrency, querylimit.KindRule, "remote")()
+		defer n.start(t, 5*maxConcurrency, readbudget.KindRule, "remote")()
 		defer n.start(t, maxConcurrency, "query", "remote")()
-		assert.Less(t, n.query(t, querylimit.KindRule, "native"), 100*seriesTime)
+		assert.Less(t, n.query(t, readbudget.KindRule, "native"), 100*seriesTime)
 		assert.Less(t, n.query(t, "query", "native"), stallTime+100*seriesTime)
 	})
 }
@@ -142,7 +142,7 @@ func TestConcurrencyLimitHoldsWhileStorageResponds(t *testing.T) {
 func TestQueriesFinishWithLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBusyNode(t, 16*mib, 2*stallTime)
-		for _, kind := range []string{"query", querylimit.KindRule} {
+		for _, kind := range []string{"query", readbudget.KindRule} {
 			defer n.start(t, 5, kind, "max_over_time(rate(dense_total[5m])[1d:1m])")()
 			defer n.start(t, 5, kind, "sum(sparse) or remote")()
 		}
@@ -158,7 +158,7 @@ func TestFullQueueIsVisibleAndDoesNotDelayRules(t *testing.T) {
 		defer n.start(t, 2*maxConcurrency, "query", "remote")()
 		assert.EqualValues(t, maxConcurrency, n.budget.metric(t, "prometheus_engine_queries_concurrent_max"))
 		assert.GreaterOrEqual(t, n.budget.metric(t, "prometheus_engine_queries"), float64(maxConcurrency))
-		assert.Less(t, n.query(t, querylimit.KindRule, "native"), 100*seriesTime)
+		assert.Less(t, n.query(t, readbudget.KindRule, "native"), 100*seriesTime)
 
 		ctx, cancel := context.WithTimeout(t.Context(), stallTime/10)
 		defer cancel()

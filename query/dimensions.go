@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/query/eval"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // dimensions counts the steps, series and labels of a statement. They give a coarse size for the
@@ -176,7 +176,7 @@ func (d *dimensions) histogramBytes(n parser.Node) (bytes float64) {
 			}
 			d.plan.task.Yield(d.plan.ctx)
 			it = s.Iterator(it)
-			if size := querylimit.SampleBytes(it, it.Next()); size > floatBytes {
+			if size := readbudget.SampleBytes(it, it.Next()); size > floatBytes {
 				bytes = max(bytes, float64(size))
 			}
 		}
@@ -255,7 +255,7 @@ func (p *plan) smoothedBytes(s smoothedSelector) (bytes float64) {
 		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
 			t := float64(it.AtT())
 			covered, previous = covered+min(t-previous, reach), t
-			pointBytes = max(pointBytes, querylimit.SampleBytes(it, kind))
+			pointBytes = max(pointBytes, readbudget.SampleBytes(it, kind))
 		}
 		bytes += min(s.steps, covered/s.interval) * float64(pointBytes)
 	}

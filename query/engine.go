@@ -29,14 +29,14 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
 // Options configures an Engine.
 type Options struct {
-	Budget *querylimit.Budget
+	Budget *readbudget.Budget
 	// CPUs returns the number of CPUs for queries. The default is cpu.Count.
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
@@ -47,7 +47,7 @@ type Options struct {
 	RecordRule func(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query)
 }
 
-// Engine implements promql.QueryEngine. A query whose context carries no querylimit.Read is a rule
+// Engine implements promql.QueryEngine. A query whose context carries no readbudget.Read is a rule
 // query.
 type Engine struct {
 	*promql.Engine
@@ -95,7 +95,7 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 
 // Schedule lets a read other than a PromQL query take turns with the queries. The caller must end
 // the task.
-func (e *Engine) Schedule(ctx context.Context, read *querylimit.Read) (context.Context, *cpu.Task) {
+func (e *Engine) Schedule(ctx context.Context, read *readbudget.Read) (context.Context, *cpu.Task) {
 	return e.scheduler.Begin(ctx, cpu.TaskOptions{Stalled: read.ReleaseTurn, StallTime: stallTime})
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const minutesPerDay = 1440
@@ -139,7 +139,7 @@ func (emptyHeap) Live() (int64, uint64) { return 0, 1 }
 func (emptyHeap) Collect()              {}
 
 type testBudget struct {
-	*querylimit.Budget
+	*readbudget.Budget
 	policy   *memory.Policy
 	registry *prometheus.Registry
 }
@@ -150,7 +150,7 @@ func newBudget(t *testing.T, capacity int64) testBudget {
 
 func newBudgetOn(t *testing.T, heap memory.Heap) testBudget {
 	b := testBudget{policy: memory.NewWithHeap(heap), registry: prometheus.NewRegistry()}
-	b.Budget = querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: b.registry, Memory: b.policy})
+	b.Budget = readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: b.registry, Memory: b.policy})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/query/eval"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // plan is one execution of a query. Its steps are:
@@ -42,7 +42,7 @@ type plan struct {
 	*query
 	ctx     context.Context
 	task    *cpu.Task
-	read    *querylimit.Read
+	read    *readbudget.Read
 	storage storage.Querier
 
 	statement  parser.EvalStmt // what remains to be evaluated
@@ -63,7 +63,7 @@ type plan struct {
 	order  eval.Order
 }
 
-func newPlan(ctx context.Context, q *query, read *querylimit.Read, s parser.EvalStmt) *plan {
+func newPlan(ctx context.Context, q *query, read *readbudget.Read, s parser.EvalStmt) *plan {
 	p := &plan{query: q, ctx: ctx, task: cpu.TaskFromContext(ctx), read: read, statement: s, heapChecked: time.Now()}
 	p.findSelectors()
 	return p
@@ -96,10 +96,10 @@ func (p *plan) prepare() error {
 			return err
 		}
 	}
-	var claim querylimit.Claim
+	var claim readbudget.Claim
 	switch d := p.dimensions(!p.mayTakeOver()); {
 	case !p.mayTakeOver(): // No sample limit applies, so only checkpoint can stop the engine.
-		claim = querylimit.Claim{Bytes: d.engineBytes(), Optional: toBytes(p.initialSampleBytes(d))}
+		claim = readbudget.Claim{Bytes: d.engineBytes(), Optional: toBytes(p.initialSampleBytes(d))}
 		claim.Bytes += toBytes(d.subquerySteps * subqueryStepBytes)
 		if d.fixesTime {
 			claim.Bytes += toBytes(d.points * engineSampleBytes)

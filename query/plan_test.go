@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // test/conformance/differential compares the results with Prometheus's. The tests here check how they are
@@ -211,7 +211,7 @@ func TestQueriesThatFitAloneWaitForEachOther(t *testing.T) {
 		`max_over_time(sum(sparse and sparse)[1d:80s])`,
 		`count_over_time((native + native)[1d:90s])`,
 	} {
-		for _, kind := range []string{"query", querylimit.KindRule} {
+		for _, kind := range []string{"query", readbudget.KindRule} {
 			synctest.Test(t, func(t *testing.T) {
 				data, b := newTestData(t).onRead(func() { time.Sleep(time.Millisecond) }), newBudget(t, 16*mib)
 				engine := New(engineOptions(), Options{Budget: b.Budget, CPUs: func() int { return 1 }})
@@ -243,7 +243,7 @@ func TestTimeoutNamesTheWaitForMemory(t *testing.T) {
 		o.Timeout = time.Second
 		ctx, other := b.Begin(t.Context(), "query", "")
 		defer other.End()
-		require.NoError(t, querylimit.Reserve(ctx, other.Available()))
+		require.NoError(t, readbudget.Reserve(ctx, other.Available()))
 		ctx, r := b.Begin(t.Context(), "query", "")
 		defer r.End()
 		result, _ := graph(ctx, t, b.newEngine(o, true), newTestData(t), "dense_total")

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -63,7 +63,7 @@ func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.S
 // selectFor asks the storage for the series of s.
 func (p *plan) selectFor(s *selection) {
 	p.task.Yield(p.ctx)
-	ctx, h := querylimit.WithFootprint(p.ctx, querylimit.Footprint{}), s.hints // selection.load charges the series.
+	ctx, h := readbudget.WithFootprint(p.ctx, readbudget.Footprint{}), s.hints // selection.load charges the series.
 	switch v := s.selector; {
 	case v.SkipHistogramBuckets: // The engine compares each histogram with the previous one.
 		ctx = seriesutil.WithFlags(ctx, seriesutil.ResetHints)
@@ -79,8 +79,8 @@ func (p *plan) selectFor(s *selection) {
 // selectForInfo serves the function info, which selects further series during the evaluation. The
 // storage must not get the engine's context, whose method Err can block.
 func (p *plan) selectForInfo(sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {
-	perSeries := querylimit.Footprint{Series: selectedSeriesBytes + engineSeriesBytes, Label: 2}
-	return p.selectSeries(querylimit.WithFootprint(p.ctx, perSeries), sorted, h, ms)
+	perSeries := readbudget.Footprint{Series: selectedSeriesBytes + engineSeriesBytes, Label: 2}
+	return p.selectSeries(readbudget.WithFootprint(p.ctx, perSeries), sorted, h, ms)
 }
 
 func (p *plan) selectSeries(ctx context.Context, sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {

@@ -14,8 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/query/eval"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -35,9 +35,9 @@ type query struct {
 
 // Exec implements promql.Query.
 func (q *query) Exec(ctx context.Context) *promql.Result {
-	read := querylimit.FromContext(ctx)
+	read := readbudget.FromContext(ctx)
 	if read == nil {
-		ctx, read = q.engine.opts.Budget.Begin(ctx, querylimit.KindRule, q.String())
+		ctx, read = q.engine.opts.Budget.Begin(ctx, readbudget.KindRule, q.String())
 		defer read.End()
 		if q.engine.opts.RecordRule != nil {
 			var recorded *querystats.Query
@@ -60,7 +60,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 
 // run executes the query as a task of the scheduler. If the query stalls, it gives up everything
 // that queries of local samples may need, except for its memory.
-func (q *query) run(ctx context.Context, read *querylimit.Read) *promql.Result {
+func (q *query) run(ctx context.Context, read *readbudget.Read) *promql.Result {
 	var cached *cachedPlan
 	if r, ok := q.cacheRequest(ctx); ok {
 		cached = &cachedPlan{CacheLookup: q.engine.opts.Cache.Begin(r)}
@@ -96,14 +96,14 @@ func (q *query) run(ctx context.Context, read *querylimit.Read) *promql.Result {
 	}
 	p.reportMemory(result.Err)
 	switch cause := read.Err(); {
-	case errors.Is(cause, querylimit.ErrCanceled): // An interrupted remote read is only a warning.
+	case errors.Is(cause, readbudget.ErrCanceled): // An interrupted remote read is only a warning.
 		result.Value, result.Err = nil, cause
 	case result.Err == nil && cached != nil:
 		p.store(result)
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
-	case errors.As(p.err, new(*querylimit.Error)): // Or that it has timed out, but not on what.
+	case errors.As(p.err, new(*readbudget.Error)): // Or that it has timed out, but not on what.
 		result.Err = p.err
 	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):
 		result.Err = eval.ContextError(p.ctx) // The storage has noticed the timeout first.

@@ -4,8 +4,8 @@
 package query
 
 import (
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // An evaluation that starts again asks for growth times the memory that was too little, which bounds
@@ -25,7 +25,7 @@ func (p *plan) grow(needed, wanted int64) error {
 	if wanted = max(needed, wanted); wanted <= p.reserved {
 		return nil
 	}
-	claim := querylimit.Claim{Bytes: max(0, needed-p.reserved), Optional: wanted - max(needed, p.reserved)}
+	claim := readbudget.Claim{Bytes: max(0, needed-p.reserved), Optional: wanted - max(needed, p.reserved)}
 	if !p.read.TryAcquire(&claim) {
 		return &shortageError{needed, wanted}
 	}
@@ -76,7 +76,7 @@ func (p *plan) awaitMemory(s *shortageError) error {
 	if err := p.read.Resize(p.ctx, p.read.Reserved()-p.reserved); err != nil {
 		return err
 	}
-	claim := querylimit.Claim{Bytes: s.needed, Optional: s.wanted - s.needed}
+	claim := readbudget.Claim{Bytes: s.needed, Optional: s.wanted - s.needed}
 	err := p.read.Acquire(p.ctx, &claim)
 	p.reserved, p.hasWaited = claim.Bytes, true
 	return err
@@ -91,7 +91,7 @@ func (p *plan) initialSampleBytes(d *dimensions) float64 {
 	for _, s := range p.ordered {
 		if len(s.series) > 0 {
 			it := s.series[0].Iterator(nil)
-			largest = max(largest, querylimit.SampleBytes(it, it.Next()))
+			largest = max(largest, readbudget.SampleBytes(it, it.Next()))
 		}
 	}
 	samples := 2*d.points*float64(largest/floatBytes) + d.nodeSteps + d.nodeSeries

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/isolate"
 )
 
@@ -176,7 +176,7 @@ func TestWaitingQueryDropsItsColumns(t *testing.T) {
 		}
 		ctx, other := b.Begin(t.Context(), "query", "")
 		defer other.End()
-		require.NoError(t, querylimit.Reserve(ctx, other.Available()-32*mib))
+		require.NoError(t, readbudget.Reserve(ctx, other.Available()-32*mib))
 		runtime.GC() // With the next collection, this empties the pools of earlier tests.
 		before := liveHeap()
 		go func() {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/query/eval"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -34,7 +34,7 @@ const selectedSeriesBytes = 200
 const seriesPerCheck = 64
 
 // load reads the series and charges them to m. A storage error is left for the engine to find.
-func (s *selection) load(p *plan, m *querylimit.Meter) error {
+func (s *selection) load(p *plan, m *readbudget.Meter) error {
 	a := seriesutil.ArenaFromContext(p.ctx)
 	s.shared = true
 	for n := 1; !s.unused && s.set.Next(); n++ {

@@ -22,13 +22,13 @@ import (
 	"github.com/deucaliondb/deucalion/server/configcheck"
 	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage/gaps"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // queryPath serves the reads of the HTTP API and of rules.
 type queryPath struct {
-	budget *querylimit.Budget
+	budget *readbudget.Budget
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
 	// gaps lists the time ranges in which source is incomplete.
@@ -44,8 +44,8 @@ type queryPath struct {
 var unrecorded string
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *querylimit.Budget {
-	budget := querylimit.New(querylimit.Options{
+func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *readbudget.Budget {
+	budget := readbudget.New(readbudget.Options{
 		MaxWait: cfg.Engine.Timeout, Memory: env.Memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
 			return q.Begin(ctx, quarantine.Read, text)
@@ -58,10 +58,10 @@ func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *querylim
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *querylimit.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
+func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *readbudget.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
 	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
 	sh.reloader.Add(reload.Subscriber{Name: "remote_read", Prepare: reload.Checked(remote.CheckReadConfig, reader.ApplyConfig)})
-	q := &queryPath{budget: budget, source: budget.Charge(reader, querylimit.SeriesAPIFootprint), gaps: stored.Gaps, lookback: cfg.Engine.LookbackDelta}
+	q := &queryPath{budget: budget, source: budget.Charge(reader, readbudget.SeriesAPIFootprint), gaps: stored.Gaps, lookback: cfg.Engine.LookbackDelta}
 
 	o := cfg.Engine
 	o.Logger = env.ComponentLogger("query engine")
@@ -115,7 +115,7 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *queryl
 func (q *queryPath) recordRule(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query) {
 	origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 	group, _ := origin["ruleGroup"].(map[string]string)
-	subject := querystats.Subject{Kind: querylimit.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
+	subject := querystats.Subject{Kind: readbudget.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
 	return q.stats.Begin(ctx, querystats.Request{Subject: subject}, read)
 }
 
@@ -124,7 +124,7 @@ func cancelDeniedQueries(ctx context.Context, f *fsm.FSM, stats *querystats.Reco
 	for {
 		changed := f.Changed(deny.Stored.Prefix())
 		stats.CancelMatching(func(q querystats.Request) bool {
-			return q.Kind != querylimit.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil
+			return q.Kind != readbudget.KindRule && f.DenyRules().MatchQuery(q.Kind, q.Query, q.Caller.Dashboard) != nil
 		})
 		select {
 		case <-ctx.Done():

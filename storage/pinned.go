@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // memoryWantedFor is how long reads yield after a write request has lacked memory.
@@ -21,9 +21,9 @@ type pinnedTiers struct {
 	erasures uint64 // The value of storeState.erasures before the tiers were opened.
 }
 
-var _ querylimit.Pinned = (*pinnedTiers)(nil)
+var _ readbudget.Pinned = (*pinnedTiers)(nil)
 
-// BlocksWrites implements querylimit.Pinned. Unless a request lacks memory, a read may keep any
+// BlocksWrites implements readbudget.Pinned. Unless a request lacks memory, a read may keep any
 // memtable until the next one is half full, because near the series limit a single memtable exceeds
 // the allowance.
 func (p *pinnedTiers) BlocksWrites() (generation uint32, _ bool) {
@@ -40,7 +40,7 @@ func (p *pinnedTiers) BlocksWrites() (generation uint32, _ bool) {
 	return p.tiers[oldest].m.gen, blocksRequest || blocksMemtable
 }
 
-// BlocksCleanup implements querylimit.Pinned. Replaced blocks have to go after an erasure, and once
+// BlocksCleanup implements readbudget.Pinned. Replaced blocks have to go after an erasure, and once
 // they take more of the disk than is left.
 func (p *pinnedTiers) BlocksCleanup() bool {
 	bytes, found := p.replacedBlocks()

@@ -17,26 +17,26 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // slowReaders opens queriers whose clients never finish.
 type slowReaders struct {
 	x       *tester
-	budget  *querylimit.Budget
+	budget  *readbudget.Budget
 	running sync.WaitGroup
 	ctx     context.Context
 	cancel  context.CancelFunc
 }
 
 func newSlowReaders(x *tester) *slowReaders {
-	s := &slowReaders{x: x, budget: querylimit.New(querylimit.Options{Logger: slog.New(slog.DiscardHandler)})}
+	s := &slowReaders{x: x, budget: readbudget.New(readbudget.Options{Logger: slog.New(slog.DiscardHandler)})}
 	s.ctx, s.cancel = context.WithCancel(x.t.Context())
 	return s
 }
 
 // begin starts a read, which closes its querier only when it is aborted.
-func (s *slowReaders) begin(mint, maxt int64) *querylimit.Read {
+func (s *slowReaders) begin(mint, maxt int64) *readbudget.Read {
 	ctx, read := s.budget.Begin(s.ctx, "read", "")
 	q, err := s.x.ChunkQuerier(mint, maxt)
 	require.NoError(s.x.t, err)
@@ -67,7 +67,7 @@ func TestSlowReadsDoNotStopWrites(t *testing.T) {
 		x.Freeze()
 		synctest.Wait()
 		ofBlock := readers.begin(math.MinInt64, base-1)
-		var reads []*querylimit.Read
+		var reads []*readbudget.Read
 		for round := int64(0); len(reads) < 10; round++ {
 			x.addMany(0, 100, func() Sample { return bulkySample(base + round*1000) })
 			time.Sleep(time.Second)

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // Querier returns a querier over all tiers for the closed range [mint, maxt], clamped to the
@@ -94,7 +94,7 @@ type storeQuerier struct {
 	tiers   []tier
 	readers []tierReader // readers[i] reads tiers[i].
 	pinned  *pinnedTiers // Nil for a snapshot, and after Close.
-	pin     querylimit.Pin
+	pin     readbudget.Pin
 }
 
 var _ querier.CardinalityScanner = (*storeQuerier)(nil)

@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/query/eval"
 	"github.com/deucaliondb/deucalion/storage/blockdedup"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -61,7 +61,7 @@ type seriesSet struct {
 // load returns the sorted series. It reserves their new labels and the memory that they hide from
 // the planner, which accounts for the rest.
 func (s *seriesSet) load() (all []viewSeries, _ error) {
-	meter, task := querylimit.FromContext(s.ctx).NewMeter(s.ctx), cpu.TaskFromContext(s.ctx)
+	meter, task := readbudget.FromContext(s.ctx).NewMeter(s.ctx), cpu.TaskFromContext(s.ctx)
 	memory, b := seriesutil.ArenaFromContext(s.ctx), labels.NewBuilder(labels.EmptyLabels())
 	for s.stored.Next() {
 		stored := s.stored.At()

@@ -24,7 +24,7 @@ import (
 )
 
 // View is the storage.Queryable of one PromQL query. It changes only Select, which needs hints and
-// a querylimit.Read in its context.
+// a readbudget.Read in its context.
 type View struct {
 	source   storage.Queryable
 	external labels.Labels

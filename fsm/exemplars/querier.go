@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // The estimated memory for a result and its encoding as JSON.
@@ -41,7 +41,7 @@ func (q exemplarQuerier) Select(start, end int64, selectors ...[]*labels.Matcher
 	// The result itself is a small part of the estimate, so it is safe to collect it first. The scan
 	// only has to stop once the response cannot fit.
 	unreserved, available := int64(0), int64(math.MaxInt64)
-	read := querylimit.FromContext(q.ctx)
+	read := readbudget.FromContext(q.ctx)
 	if read != nil {
 		available = read.MaxAvailable()
 	}
@@ -68,13 +68,13 @@ func (q exemplarQuerier) Select(start, end int64, selectors ...[]*labels.Matcher
 		results[index].Exemplars = append(results[index].Exemplars, x.exemplar())
 		unreserved += bytesPerExemplar + labelCopies*int64(x.labels.ByteSize())
 		if unreserved > available { // This fails, unless memory has been freed meanwhile.
-			if err := querylimit.Reserve(q.ctx, unreserved); err != nil {
+			if err := readbudget.Reserve(q.ctx, unreserved); err != nil {
 				return nil, err
 			}
 			unreserved, available = 0, read.MaxAvailable()
 		}
 	}
-	if err := querylimit.Reserve(q.ctx, unreserved); err != nil {
+	if err := readbudget.Reserve(q.ctx, unreserved); err != nil {
 		return nil, err
 	}
 	for _, r := range results {

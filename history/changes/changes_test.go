@@ -35,7 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/gaps"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
@@ -63,7 +63,7 @@ type cacheModel struct {
 	index  uint64
 	bucket *countingBucket // Nil without long-term storage.
 	data   promstorage.Queryable
-	budget *querylimit.Budget
+	budget *readbudget.Budget
 	engine *query.Engine
 
 	imports      string
@@ -98,7 +98,7 @@ func newCacheModel(t *testing.T, seed uint64, withBucket bool) *cacheModel {
 		}
 		return stored.Querier(mint, maxt)
 	})
-	m.budget = querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
+	m.budget = readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	t.Cleanup(func() { require.NoError(t, errors.Join(m.budget.Close(), f.Close())) })
 	cache := query.NewCache(query.CacheOptions{Source: New(f, withBucket, func(_, _ int64) bool { return m.island }), MaxBytes: 1 << 24})
 	m.engine = query.New(promql.EngineOpts{

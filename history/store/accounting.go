@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -34,11 +34,11 @@ func (c *accountedSet) Next() bool {
 		return false
 	}
 	blocks := c.blocks
-	if s, ok := c.At().(querylimit.SourceCounter); ok { // A short-lived series is in few blocks.
+	if s, ok := c.At().(readbudget.SourceCounter); ok { // A short-lived series is in few blocks.
 		blocks = int64(s.NumSources())
 	}
 	if c.unreserved += bytesPerSeriesAndBlock * blocks; c.unreserved >= reserveBatchBytes {
-		c.err = querylimit.Reserve(c.ctx, c.unreserved)
+		c.err = readbudget.Reserve(c.ctx, c.unreserved)
 		c.unreserved = 0
 	}
 	return c.err == nil

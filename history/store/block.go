@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // block is a block in the bucket. The parts of its index that every query needs, the symbol table
@@ -221,7 +221,7 @@ func (b *block) fetchHeader(ctx context.Context, x *indexBytes) (err error) {
 	defer end()
 	space, fits := b.store.Disk.ReserveToCache(bytes)
 	if !fits {
-		if err := querylimit.Reserve(ctx, bytes); err != nil {
+		if err := readbudget.Reserve(ctx, bytes); err != nil {
 			return err
 		}
 		return x.loadHeader(ctx, b.store)

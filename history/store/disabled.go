@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -26,7 +26,7 @@ type omittingQuerier struct {
 
 // fail aborts the read. The error counts as temporary, because another node may have a cache.
 func (q omittingQuerier) fail(ctx context.Context) error {
-	return querylimit.AbortIncomplete(ctx, q.reason, true)
+	return readbudget.AbortIncomplete(ctx, q.reason, true)
 }
 
 func (q omittingQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // The memory of a label call follows its result, not the number of blocks.
@@ -31,7 +31,7 @@ func TestLabelValuesReserveTheirResult(t *testing.T) {
 		}
 		f.upload(bucket.Block{}, b, b+1, all...)
 	}
-	budget := querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	budget := readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
 	defer budget.Close()
 	list := func(name string, limit int) (values []string, reserved int64) {
 		ctx, read := budget.Begin(t.Context(), "labels", "")
@@ -45,13 +45,13 @@ func TestLabelValuesReserveTheirResult(t *testing.T) {
 	}
 	all, reserved := list("replaced", 0)
 	require.Len(t, all, numBlocks*numSeries)
-	require.InEpsilon(t, querylimit.LabelBytes(all), reserved, 0.2)
+	require.InEpsilon(t, readbudget.LabelBytes(all), reserved, 0.2)
 
 	values, reserved := list("replaced", 100)
 	require.Equal(t, all[:100], values)
-	require.Less(t, reserved, querylimit.LabelBytes(all)/10)
+	require.Less(t, reserved, readbudget.LabelBytes(all)/10)
 
 	values, reserved = list("lasting", 0)
 	require.Len(t, values, numSeries)
-	require.Less(t, reserved, querylimit.LabelBytes(all)/10)
+	require.Less(t, reserved, readbudget.LabelBytes(all)/10)
 }

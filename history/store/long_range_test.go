@@ -35,7 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // longHistory is a bucket of consecutive blocks that counts its downloads.
@@ -54,7 +54,7 @@ type historyShape struct {
 }
 
 func newLongHistory(tb testing.TB, shape historyShape) *longHistory {
-	budget := querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	budget := readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	tb.Cleanup(func() { _ = budget.Close() })
 	opts := promql.EngineOpts{MaxSamples: 1e8, Timeout: time.Hour, Parser: parser.NewParser(parser.Options{})}
 	h := &longHistory{Bucket: objstore.NewInMemBucket(), tb: tb, engine: query.New(opts, query.Options{Budget: budget})}

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/panics"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -85,7 +85,7 @@ func (q *bucketQuerier) fail(ctx context.Context, err error) error {
 		end = max(end, min(b.MaxTime-1, q.maxt))
 	}
 	err = fmt.Errorf("samples before %s cannot be read from object storage: %w", timeutil.FormatMillis(end+1), err)
-	return querylimit.AbortIncomplete(ctx, err, !errors.Is(err, ErrCorrupt))
+	return readbudget.AbortIncomplete(ctx, err, !errors.Is(err, ErrCorrupt))
 }
 
 // each opens the blocks of the closed range concurrently and calls f for each. With partial, a

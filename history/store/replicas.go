@@ -17,7 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/storage/blockdedup"
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -144,6 +144,6 @@ func batchedReserve(ctx context.Context) func(bytes int64) error {
 		if unreserved.Add(bytes) < reserveBatchBytes {
 			return nil
 		}
-		return querylimit.Reserve(ctx, unreserved.Swap(0))
+		return readbudget.Reserve(ctx, unreserved.Swap(0))
 	}
 }

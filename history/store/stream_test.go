@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -49,7 +49,7 @@ func TestFastPaths(t *testing.T) {
 	f, local := newFixture(t, 30_000, nil), newFixture(t, 0, nil)
 	local.add(bucket.Block{Owner: bucket.Own}, counting(30_000, 60_000))
 	f.samples.SampleAndChunkQueryable = blockStorage{f: local}
-	budget := querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	budget := readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	defer budget.Close()
 	engine := query.New(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})}, query.Options{Budget: budget})
 	evaluate := func(e promql.QueryEngine, text string, start, end time.Time, step time.Duration) string {

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -188,7 +188,7 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 	if reusable && g.cache.add(key, cachedRead{mint, series, bytes}, isRule(ctx)) {
 		return series, nil
 	}
-	return series, querylimit.Reserve(ctx, bytes)
+	return series, readbudget.Reserve(ctx, bytes)
 }
 
 // isAlert reports whether s is a series of ALERTS. It ends where the cluster stores the alert's other

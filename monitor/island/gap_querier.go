@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -58,7 +58,7 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 	}
 	local, differ := combine(local)
 	if differ && q.source.strict {
-		return storage.ErrSeriesSet(querylimit.AbortIncomplete(ctx, errIslandsDiffer, true))
+		return storage.ErrSeriesSet(readbudget.AbortIncomplete(ctx, errIslandsDiffer, true))
 	}
 	if differ {
 		warnings.Add(errIslandsDiffer)
@@ -84,7 +84,7 @@ func (q *gapQuerier) judge(ctx context.Context, p unmerged, err error) error {
 	switch {
 	case p.optional:
 	case q.source.strict:
-		return querylimit.AbortIncomplete(ctx, err, true)
+		return readbudget.AbortIncomplete(ctx, err, true)
 	case isRule(ctx) && q.gap.failsRule(err):
 		return err
 	}
@@ -92,7 +92,7 @@ func (q *gapQuerier) judge(ctx context.Context, p unmerged, err error) error {
 }
 
 func isRule(ctx context.Context) bool {
-	read := querylimit.FromContext(ctx)
+	read := readbudget.FromContext(ctx)
 	return read != nil && read.IsRule()
 }
 

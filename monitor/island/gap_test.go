@@ -29,7 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -147,7 +147,7 @@ func TestReadersSeeTheMerge(t *testing.T) {
 
 // Each reader learns of a gap that cannot be read, and one reader's failure does not affect the next.
 func TestUnreadableGap(t *testing.T) {
-	budget := querylimit.New(querylimit.Options{Memory: testnode.MemoryPolicy(1 << 30), Logger: slog.New(slog.DiscardHandler)})
+	budget := readbudget.New(readbudget.Options{Memory: testnode.MemoryPolicy(1 << 30), Logger: slog.New(slog.DiscardHandler)})
 	defer func() { require.NoError(t, budget.Close()) }()
 	broken := func(w http.ResponseWriter) { w.WriteHeader(http.StatusInternalServerError) }
 	tooLarge := func(w http.ResponseWriter) {
@@ -165,9 +165,9 @@ func TestUnreadableGap(t *testing.T) {
 		"query":                    {fail: broken},
 		"federation":               {strict: true, fails: true, fail: broken},
 		"federation, node cut off": {strict: true, optional: true, fail: broken},
-		"rule after the outage":    {kind: querylimit.KindRule, fails: true, fail: broken},
-		"rule later":               {age: recoveryTimeout, kind: querylimit.KindRule, fail: broken},
-		"rule that reads too much": {age: recoveryTimeout, kind: querylimit.KindRule, fails: true, fail: tooLarge},
+		"rule after the outage":    {kind: readbudget.KindRule, fails: true, fail: broken},
+		"rule later":               {age: recoveryTimeout, kind: readbudget.KindRule, fail: broken},
+		"rule that reads too much": {age: recoveryTimeout, kind: readbudget.KindRule, fails: true, fail: tooLarge},
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))

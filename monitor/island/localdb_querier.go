@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/storage/querier"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // heldChunks is the value of querier.Source.Held. It covers a window for most series.
@@ -49,7 +49,7 @@ func (db *DB) Querier(mint, maxt int64) (storage.Querier, error) {
 	if err != nil {
 		return nil, err
 	}
-	return querylimit.Pinning(q, pinnedParts{db, p}), nil
+	return readbudget.Pinning(q, pinnedParts{db, p}), nil
 }
 
 // pinnedParts is the blocks and tables that a querier may keep.
@@ -58,10 +58,10 @@ type pinnedParts struct {
 	opened *parts
 }
 
-// BlocksWrites implements querylimit.Pinned. No scrape waits for the memory of a table.
+// BlocksWrites implements readbudget.Pinned. No scrape waits for the memory of a table.
 func (pinnedParts) BlocksWrites() (generation uint32, blocks bool) { return 0, false }
 
-// BlocksCleanup implements querylimit.Pinned. The upkeep waits for the queriers of a removed block,
+// BlocksCleanup implements readbudget.Pinned. The upkeep waits for the queriers of a removed block,
 // and the node cannot enter island mode while it waits for those of a merged store.
 func (p pinnedParts) BlocksCleanup() bool {
 	current := p.db.parts.Load()

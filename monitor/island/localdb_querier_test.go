@@ -14,17 +14,17 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 func TestSlowClientDoesNotKeepAMergedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		budget := querylimit.New(querylimit.Options{Logger: slog.New(slog.DiscardHandler)})
+		budget := readbudget.New(readbudget.Options{Logger: slog.New(slog.DiscardHandler)})
 		defer budget.Close()
 		i := activeIsland(t, 8<<20)
 		s := i.store.Load()
 		write(t, s, "a", 1)
-		ctx, read := budget.Begin(t.Context(), querylimit.KindExport, "")
+		ctx, read := budget.Begin(t.Context(), readbudget.KindExport, "")
 		defer read.End()
 		q, err := i.Source().Querier(0, math.MaxInt64)
 		require.NoError(t, err)
@@ -42,7 +42,7 @@ func TestSlowClientDoesNotKeepAMergedStore(t *testing.T) {
 
 func TestSlowClientDoesNotStopTheUpkeep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		budget := querylimit.New(querylimit.Options{Logger: slog.New(slog.DiscardHandler)})
+		budget := readbudget.New(readbudget.Options{Logger: slog.New(slog.DiscardHandler)})
 		defer budget.Close()
 		d := newTestDB(t, 2*testMinFree)
 		for range 3 {
@@ -53,7 +53,7 @@ func TestSlowClientDoesNotStopTheUpkeep(t *testing.T) {
 		}
 		limited, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		ctx, read := budget.Begin(limited, querylimit.KindExport, "")
+		ctx, read := budget.Begin(limited, readbudget.KindExport, "")
 		defer read.End()
 		q, err := d.Querier(0, math.MaxInt64)
 		require.NoError(t, err)

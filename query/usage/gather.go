@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const (
@@ -99,7 +99,7 @@ func (t *Tracker) Gather(ctx context.Context, ask func(ctx context.Context, node
 			s.series[name] = 0
 		}
 	}
-	return s, querylimit.Reserve(ctx, reportBytesPerMetric*int64(len(s.series)))
+	return s, readbudget.Reserve(ctx, reportBytesPerMetric*int64(len(s.series)))
 }
 
 func (t *Tracker) addRecent(ctx context.Context, s *Snapshot, ask func(context.Context, string) (NodeUsage, error)) {

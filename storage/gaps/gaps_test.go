@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // emptyStorage calls opened whenever a querier is opened.
@@ -71,7 +71,7 @@ func TestEachReaderLearnsOfItsGaps(t *testing.T) {
 					continue
 				}
 				require.EqualError(t, err, name)
-				require.Equal(t, c.status, err.(*querylimit.Error).Status())
+				require.Equal(t, c.status, err.(*readbudget.Error).Status())
 			}
 		})
 	}

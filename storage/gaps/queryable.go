@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -73,7 +73,7 @@ type refusal struct{ gap Gap }
 
 func (r refusal) abort(ctx context.Context) error {
 	temporary := r.gap.Closing || r.gap.Kind == Unlisted
-	return querylimit.AbortIncomplete(ctx, errors.New(r.gap.Text), temporary)
+	return readbudget.AbortIncomplete(ctx, errors.New(r.gap.Text), temporary)
 }
 
 func (r refusal) LabelValues(ctx context.Context, _ string, _ *storage.LabelHints, _ ...*labels.Matcher) ([]string, annotations.Annotations, error) {

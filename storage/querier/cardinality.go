@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // CardinalitySeries describes the part of a series that is in a time range.
@@ -88,7 +88,7 @@ func CountSeries(ctx context.Context, source storage.Queryable, r CardinalityReq
 			}
 			more := t.memory - reserved + reserveStep
 			reserved += more
-			return querylimit.Reserve(ctx, int64(more))
+			return readbudget.Reserve(ctx, int64(more))
 		})
 		if err != nil {
 			return nil, err
@@ -96,7 +96,7 @@ func CountSeries(ctx context.Context, source storage.Queryable, r CardinalityReq
 	}
 	t.addPairBytes()
 	status := t.status(r)
-	return status, querylimit.Reserve(ctx, status.responseBytes())
+	return status, readbudget.Reserve(ctx, status.responseBytes())
 }
 
 func matchesAny(selectors [][]*labels.Matcher, ls labels.Labels) bool {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -20,11 +20,11 @@ import (
 // concurrent use.
 type labelResult struct {
 	limit int              // math.MaxInt if there is none.
-	read  *querylimit.Read // May be nil.
+	read  *readbudget.Read // May be nil.
 
 	mu     sync.Mutex
 	sorted []string
-	meter  *querylimit.Meter
+	meter  *readbudget.Meter
 	// The reservation follows the peak of the used bytes, so that each source reuses that of the
 	// previous one.
 	used, peak int64
@@ -32,7 +32,7 @@ type labelResult struct {
 }
 
 func newLabelResult(ctx context.Context, hints *storage.LabelHints) *labelResult {
-	r := &labelResult{limit: math.MaxInt, read: querylimit.FromContext(ctx)}
+	r := &labelResult{limit: math.MaxInt, read: readbudget.FromContext(ctx)}
 	if hints != nil && hints.Limit > 0 {
 		r.limit = hints.Limit
 	}
@@ -134,7 +134,7 @@ func (r *labelResult) add(more []string, mapped bool) error {
 	defer r.mu.Unlock()
 	more = r.missingLocked(more) // Another source may have added some of them meanwhile.
 	more = more[:min(len(more), r.limit)]
-	if err := r.reserveLocked(querylimit.LabelBytes(more)); err != nil || len(more) == 0 {
+	if err := r.reserveLocked(readbudget.LabelBytes(more)); err != nil || len(more) == 0 {
 		return err
 	}
 	if mapped {
@@ -146,7 +146,7 @@ func (r *labelResult) add(more []string, mapped bool) error {
 		r.sorted = seriesutil.Insert(r.sorted, more, strings.Compare)
 	}
 	if len(r.sorted) > r.limit {
-		r.used -= querylimit.LabelBytes(r.sorted[r.limit:])
+		r.used -= readbudget.LabelBytes(r.sorted[r.limit:])
 		r.sorted = slices.Delete(r.sorted, r.limit, len(r.sorted))
 	}
 	return nil

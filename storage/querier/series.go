@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -311,7 +311,7 @@ func (i *iterator) failure() error {
 }
 
 var (
-	_ querylimit.SourceCounter = (*series)(nil)
-	_ querylimit.SourceCounter = (*overlappingSeries)(nil)
-	_ querylimit.SourceCounter = (*labelsOnlySeries)(nil)
+	_ readbudget.SourceCounter = (*series)(nil)
+	_ readbudget.SourceCounter = (*overlappingSeries)(nil)
+	_ readbudget.SourceCounter = (*labelsOnlySeries)(nil)
 )

@@ -28,7 +28,7 @@ import (
 	"time"
 )
 
-// Read is the part of querylimit.Read that this package uses.
+// Read is the part of readbudget.Read that this package uses.
 type Read interface {
 	Memory() (reserved, peak int64, waiting bool)
 	Cancel()

@@ -32,7 +32,7 @@ import (
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/expiry"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // These are the defaults of the flags.
@@ -64,7 +64,7 @@ func (p *process) call(ctx context.Context, method, uri string, header http.Head
 
 func (p *process) newAPI() http.Handler {
 	registry, logger := prometheus.NewRegistry(), p.m.w.logger
-	p.budget = querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
+	p.budget = readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	parse := parser.NewParser(parser.Options{})
 	c := api.Config{
 		FSM: p.fsm, Cluster: api.ClusterOf(p.cluster, lacksNothing), Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,

@@ -46,7 +46,7 @@ import (
 	"github.com/deucaliondb/deucalion/server/shutdown"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/expiry"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
@@ -95,7 +95,7 @@ type process struct {
 
 	apiOnce sync.Once // sets the next two fields; see api
 	handler http.Handler
-	budget  *querylimit.Budget
+	budget  *readbudget.Budget
 
 	configUsers  []func(*config.Config) error // the components that apply a configuration, in order
 	bucketDenied atomic.Bool                  // whether all requests to the object storage fail

@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // Path is the route of the API.
@@ -77,7 +77,7 @@ type RuleReport struct {
 // Options holds the dependencies of Evaluate.
 type Options struct {
 	Engine        promql.QueryEngine
-	Budget        *querylimit.Budget
+	Budget        *readbudget.Budget
 	Memory        *Memory
 	LookbackDelta time.Duration
 	// Source is the storage that rules query, and Stored has the samples that must be preserved.

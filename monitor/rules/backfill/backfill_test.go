@@ -32,7 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const minute = int64(60_000)
@@ -48,7 +48,7 @@ func newStorage(t *testing.T) *teststorage.TestStorage {
 }
 
 func newOptions(t *testing.T, db storage.Queryable, maxSamples int) Options {
-	budget := querylimit.New(querylimit.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	budget := readbudget.New(readbudget.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
 	t.Cleanup(func() { _ = budget.Close() })
 	return Options{
 		Engine: query.New(engineOptions(maxSamples), query.Options{Budget: budget}), Budget: budget, LookbackDelta: 5 * time.Minute,
@@ -270,7 +270,7 @@ func TestSplitsLargeQueries(t *testing.T) {
 
 	ctx, read := newOptions(t, db, 10).Budget.Begin(t.Context(), Path, "x")
 	defer read.End()
-	require.True(t, exceedsQueryLimit(querylimit.Reserve(ctx, math.MaxInt64)))
+	require.True(t, exceedsQueryLimit(readbudget.Reserve(ctx, math.MaxInt64)))
 }
 
 func TestSliceEndsAtMemoryLimit(t *testing.T) {
@@ -303,7 +303,7 @@ type fakeSource struct {
 	storage.LabelQuerier
 	storage.SeriesSet
 	warnings annotations.Annotations
-	reads    []*querylimit.Read
+	reads    []*readbudget.Read
 }
 
 func (f *fakeSource) Querier(int64, int64) (storage.Querier, error) { return f, nil }
@@ -311,7 +311,7 @@ func (*fakeSource) Close() error                                    { return nil
 func (f *fakeSource) Warnings() annotations.Annotations             { return f.warnings }
 
 func (f *fakeSource) Select(ctx context.Context, _ bool, _ *storage.SelectHints, _ ...*labels.Matcher) storage.SeriesSet {
-	f.reads = append(f.reads, querylimit.FromContext(ctx))
+	f.reads = append(f.reads, readbudget.FromContext(ctx))
 	return f
 }
 

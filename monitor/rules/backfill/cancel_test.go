@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 func TestCanceledQueryIsNotRetried(t *testing.T) {
@@ -24,6 +24,6 @@ func TestCanceledQueryIsNotRetried(t *testing.T) {
 		return storage.NoopQuerier(), nil
 	})
 	_, err := oneRule(t, "x").Evaluate(t.Context(), o, 0, 99*minute)
-	require.ErrorIs(t, err, querylimit.ErrCanceled)
+	require.ErrorIs(t, err, readbudget.ErrCanceled)
 	require.Equal(t, 1, canceled)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/storage/querylimit"
 	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // evaluationError is a failure that the data causes, such as a many-to-many match. Live evaluation
@@ -79,9 +79,9 @@ func classify(result *promql.Result) error {
 
 // exceedsQueryLimit reports whether a query may succeed with a shorter range.
 func exceedsQueryLimit(err error) bool {
-	rejection, rejected := errors.AsType[*querylimit.Error](err)
+	rejection, rejected := errors.AsType[*readbudget.Error](err)
 	if rejected { // A wait for memory or for the bucket unwraps to a timeout, which must not count.
-		return errors.Is(rejection, querylimit.ErrTooLarge)
+		return errors.Is(rejection, readbudget.ErrTooLarge)
 	}
 	return errors.Is(err, ErrTooLarge) || errors.As(err, new(promql.ErrTooManySamples)) || errors.As(err, new(promql.ErrQueryTimeout))
 }

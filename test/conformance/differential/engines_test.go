@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // never is a timeout that no test reaches.
@@ -57,7 +57,7 @@ func execStock(t testing.TB, data promstorage.Queryable, q request, observe obse
 // execOurs evaluates q with our engine. Each query has its own budget, so that it can be repeated
 // without the queries before it.
 func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (method query.Method) {
-	budget := querylimit.New(querylimit.Options{
+	budget := readbudget.New(readbudget.Options{
 		MaxWait: never, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 
 		Memory: memory.NewWithHeap(&emptyHeap{limit: memory.LimitFor(cmp.Or(q.memory, 64<<30))}),
@@ -67,11 +67,11 @@ func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (
 	e.SetQueryLimits(uint64(q.limits.series), uint64(q.limits.samplesRead), 0)
 	ctx := query.WithCacheable(t.Context())
 	if !q.rule {
-		var read *querylimit.Read
+		var read *readbudget.Read
 		ctx, read = budget.Begin(ctx, "query", q.expr.text)
 		defer read.End()
 	}
-	data := budget.Charge(store, querylimit.SeriesAPIFootprint)
+	data := budget.Charge(store, readbudget.SeriesAPIFootprint)
 	repeat := func() {
 		for i := 0; q.repeated && i < 2; i++ {
 			exec(ctx, e, data, q, func(promql.Query, *promql.Result) {})

@@ -19,7 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // outcome is all that a client can observe of a query. A failed query has only an error.
@@ -115,4 +115,4 @@ func is[E error](err error) bool {
 }
 
 // refused reports whether our engine has rejected a query that was given little memory.
-func refused(q request, err error) bool { return q.memory > 0 && is[*querylimit.Error](err) }
+func refused(q request, err error) bool { return q.memory > 0 && is[*readbudget.Error](err) }

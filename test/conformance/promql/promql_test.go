@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/query"
-	"github.com/deucaliondb/deucalion/storage/querylimit"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 const noResetHints = "the NotCounterReset hint depends on the chunk layout, which differs between nodes"
@@ -45,7 +45,7 @@ var skippedEvals = map[string]map[string]string{
 
 func TestPromQL(t *testing.T) {
 	n := startFollower(t, startCluster(t))
-	budget := querylimit.New(querylimit.Options{
+	budget := readbudget.New(readbudget.Options{
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
@@ -72,7 +72,7 @@ func TestPromQL(t *testing.T) {
 			left += len(out)
 			promqltest.RunTestWithStorage(t, without(t, string(text), out), engine, func(tb testing.TB) storage.Storage {
 				n.empty(tb)
-				return charged{n, budget.Charge(n, querylimit.SeriesAPIFootprint)}
+				return charged{n, budget.Charge(n, readbudget.SeriesAPIFootprint)}
 			})
 		})
 	}

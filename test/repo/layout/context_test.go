@@ -49,9 +49,9 @@ var contextValues = map[string]string{
 	"query.query.run":       "promql.Engine, to its QueryTracker",
 	"query/usage.WithSaved": "Prometheus's v1.API and promql.QueryEngine",
 
-	"storage/querylimit.Budget.Begin":   "promql.Engine and storage.Querier",
-	"storage/querylimit.Unmetered":      "storage.Querier",
-	"storage/querylimit.WithFootprint":  "storage.Querier",
+	"storage/readbudget.Budget.Begin":   "promql.Engine and storage.Querier",
+	"storage/readbudget.Unmetered":      "storage.Querier",
+	"storage/readbudget.WithFootprint":  "storage.Querier",
 	"storage/querystats.Recorder.Begin": "http.Handler and promql.Query",
 	"storage/seriesutil.WithArena":      "storage.Querier",
 	"storage/seriesutil.replaceFlags":   "storage.Querier",

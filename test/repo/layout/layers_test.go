@@ -34,7 +34,7 @@ var tiers = []tier{
 	{0, []string{"ui"}},
 	{1, []string{
 		"storage/blockfile storage/selectorset storage/seriesutil",
-		"storage/querylimit storage/compaction storage/diskbudget storage/expiry storage/querystats",
+		"storage/readbudget storage/compaction storage/diskbudget storage/expiry storage/querystats",
 		"storage/memtable storage/querier storage/blockdedup storage/gaps",
 		"storage/blocks",
 		"storage",

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package querylimit
+package readbudget
 
 // poolDrainCycles is the number of garbage collections after which the PromQL engine's pools have
 // released the buffers of finished queries.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package querylimit
+package readbudget
 
 // This file aborts the reads that are in the way of other work. A client decides how long its
 // response takes, and the read keeps everything that it has meanwhile. That is allowed for as long

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package querylimit keeps queries and other read requests within the memory limit of the process.
+// Package readbudget keeps queries and other read requests within the memory limit of the process.
 //
 // Each read reserves its estimated memory from a shared Budget before allocating it. A read that
 // does not fit waits for others to finish, and a read that would not fit even alone is rejected.
@@ -12,7 +12,7 @@
 // memory of PromQL queries; other reads are charged for the series that they select.
 //
 // A read yields to writes, and a slow client to other clients (yield.go).
-package querylimit
+package readbudget
 
 import (
 	"cmp"
