@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -29,7 +30,7 @@ type AdminOptions struct {
 	// PushedConfig stores and activates pushed configuration.
 	PushedConfig config.Service
 	// Backups records backups, even if none are scheduled.
-	Backups *BackupSchedule
+	Backups *schedule.Schedule
 	// Bucket is nil if the node has no object storage.
 	Bucket BucketAdmin
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"regexp"
 	"time"
+
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 )
 
 // backupID limits the IDs and names that callers can put into the replicated store.
@@ -21,7 +23,7 @@ func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult,
 	}
 	turn, err := a.cfg.Admin.Backups.Begin(r.Context(), id)
 	switch {
-	case errors.Is(err, ErrNoSchedule):
+	case errors.Is(err, schedule.ErrNoSchedule):
 		return adminResult{}, badData(err)
 	case err != nil:
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
@@ -31,7 +33,7 @@ func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult,
 
 // endBackup records a verified backup, releases a turn, or both.
 func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	result := BackupResult{Turn: r.FormValue("turn"), Name: r.FormValue("name"), PruningFailed: r.FormValue("pruning_failed") == "true"}
+	result := schedule.Result{Turn: r.FormValue("turn"), Name: r.FormValue("name"), PruningFailed: r.FormValue("pruning_failed") == "true"}
 	if result.Turn+result.Name == "" || !backupID.MatchString(result.Turn) || !backupID.MatchString(result.Name) {
 		return adminResult{}, badData(errors.New("provide turn, name or both, each with 1 to 64 letters, digits, '.', '_' or '-'"))
 	}

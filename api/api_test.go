@@ -42,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -116,7 +117,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Gatherer:   registry,
 	}
 	stubServer(&cfg)
-	cfg.Admin.Backups = api.NewBackupSchedule(api.BackupScheduleOptions{
+	cfg.Admin.Backups = schedule.New(schedule.Options{
 		NodeID: n.ID(), Cluster: storeCluster{n}, State: n.FSM, Now: time.Now, Logger: cfg.Logger, Registerer: registry,
 	})
 	cfg.RuleGroups.Store = newRuleStore(&cfg)

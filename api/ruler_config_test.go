@@ -24,7 +24,7 @@ import (
 
 const rulesPath = "/config/v1/rules"
 
-// storeCluster implements rulestore.Cluster and api.BackupCluster.
+// storeCluster implements rulestore.Cluster and schedule.Cluster.
 type storeCluster struct{ api.Requests }
 
 func (c storeCluster) Put(ctx context.Context, term uint64, changes kv.Changes) error {

@@ -6,12 +6,12 @@ package server
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 )
 
 // startBackupSchedule returns the schedule that "deucalion backup" consults and reports to.
-func startBackupSchedule(env Env, repl *Replication, interval time.Duration, selfContained *bool) *api.BackupSchedule {
-	schedule := api.NewBackupSchedule(api.BackupScheduleOptions{
+func startBackupSchedule(env Env, repl *Replication, interval time.Duration, selfContained *bool) *schedule.Schedule {
+	s := schedule.New(schedule.Options{
 		NodeID: repl.Cluster.ID(), Interval: interval, SelfContained: selfContained, Cluster: repl.Cluster.Requests, State: repl.FSM,
 		Now: func() time.Time {
 			now, _ := repl.Cluster.Clock.TrustedTime()
@@ -19,6 +19,6 @@ func startBackupSchedule(env Env, repl *Replication, interval time.Duration, sel
 		},
 		Logger: env.ComponentLogger("backup schedule"), Registerer: env.Registerer,
 	})
-	env.Shutdown.Go(schedule.Run)
-	return schedule
+	env.Shutdown.Go(s.Run)
+	return s
 }

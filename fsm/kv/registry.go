@@ -199,7 +199,7 @@ var (
 	DeletedSnapshots = newJSONMap("snapshot/deleted/")
 )
 
-// Keys owned by api.BackupSchedule.
+// Keys owned by schedule.Schedule.
 var (
 	// LastBackup holds the name and the start of the last verified backup.
 	LastBackup = newJSONKey("backup/last")

@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/expiry"
@@ -91,7 +92,7 @@ func (p *process) newAPI() http.Handler {
 	}
 	stubServer(&c)
 	c.Admin.Quarantine, c.RuleGroups.Files = p.suspects, p.rules.FileGroups
-	c.Admin.Backups = api.NewBackupSchedule(api.BackupScheduleOptions{
+	c.Admin.Backups = schedule.New(schedule.Options{
 		NodeID: p.m.id, Cluster: p.cluster.Requests, State: p.fsm, Now: time.Now, Logger: logger, Registerer: registry,
 	})
 	c.Reads.Timeout = time.Minute

@@ -16,8 +16,8 @@ import (
 
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
@@ -40,10 +40,10 @@ func newBackupReporter(node client.Endpoint, logger *slog.Logger) *backupReporte
 }
 
 // begin asks for the turn. If it is granted, it is renewed until end is called.
-func (r *backupReporter) begin(ctx context.Context) (*api.BackupTurn, error) {
+func (r *backupReporter) begin(ctx context.Context) (*schedule.Turn, error) {
 	r.turn = rand.Text()
-	ask := func(ctx context.Context) (*api.BackupTurn, error) {
-		return reportBackup[api.BackupTurn](ctx, r, "begin", url.Values{"turn": {r.turn}})
+	ask := func(ctx context.Context) (*schedule.Turn, error) {
+		return reportBackup[schedule.Turn](ctx, r, "begin", url.Values{"turn": {r.turn}})
 	}
 	turn, err := ask(ctx)
 	if err != nil || !turn.Granted {
@@ -53,7 +53,7 @@ func (r *backupReporter) begin(ctx context.Context) (*api.BackupTurn, error) {
 	ctx, cancel := context.WithCancel(progress.With(ctx, nil)) // A renewal is no progress.
 	var renewer sync.WaitGroup
 	renewer.Go(func() {
-		for ticks := time.Tick(api.RenewBackupTurnEvery); ; {
+		for ticks := time.Tick(schedule.RenewTurnEvery); ; {
 			select {
 			case <-ctx.Done():
 				return

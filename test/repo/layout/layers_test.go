@@ -76,7 +76,7 @@ var tiers = []tier{
 		"history/bucket history/migrate",
 		"history/client history/store",
 		"history/changes history/retentionpreview history/shipper",
-		"history/backup",
+		"history/backup history/backup/schedule",
 	}},
 	{6, []string{"api/*pb api/web", "api/remotewrite api/thanos", "api"}},
 	{7, []string{

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package schedule
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 // retryInterval is the pause after a failure to record the start of the schedule.
 const retryInterval = 10 * time.Second
 
-func (s *BackupSchedule) registerMetrics() {
+func (s *Schedule) registerMetrics() {
 	gauge := func(name, help string, milliseconds func() int64) {
 		promauto.With(s.opts.Registerer).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help},
 			func() float64 { return float64(milliseconds()) / 1000 })
@@ -47,7 +47,7 @@ func (s *BackupSchedule) registerMetrics() {
 
 // Run records since when this node has an interval, until ctx is done. The first backup is not overdue
 // until an interval later, and a restart must not extend that time.
-func (s *BackupSchedule) Run(ctx context.Context) {
+func (s *Schedule) Run(ctx context.Context) {
 	for warned := false; ctx.Err() == nil; {
 		changed := s.opts.State.Changed(kv.BackupsScheduledSince.Prefix())
 		var retry <-chan time.Time
@@ -66,7 +66,7 @@ func (s *BackupSchedule) Run(ctx context.Context) {
 	}
 }
 
-func (s *BackupSchedule) recordSince(ctx context.Context) error {
+func (s *Schedule) recordSince(ctx context.Context) error {
 	since := kv.BackupsScheduledSince.Key(s.opts.NodeID)
 	isScheduled := s.opts.Interval > 0
 	if since.Exists(s.opts.State) == isScheduled {

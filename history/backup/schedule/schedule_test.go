@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api_test
+package schedule_test
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/fsm/kv"
+	"github.com/deucaliondb/deucalion/history/backup/schedule"
 )
 
 const day = 24 * time.Hour
@@ -59,14 +59,14 @@ func (*backupStore) Wait(context.Context, uint64) error { return nil }
 func (*backupStore) Changed(string) <-chan struct{}     { return nil }
 
 type backupNode struct {
-	*api.BackupSchedule
+	*schedule.Schedule
 	t        *testing.T
 	registry *prometheus.Registry
 }
 
 func start(t *testing.T, s *backupStore, interval time.Duration) backupNode {
 	n := backupNode{t: t, registry: prometheus.NewRegistry()}
-	n.BackupSchedule = api.NewBackupSchedule(api.BackupScheduleOptions{
+	n.Schedule = schedule.New(schedule.Options{
 		NodeID: "a", Interval: interval, Cluster: s, State: s, Now: time.Now, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
 	})
 	go n.Run(t.Context())
@@ -106,7 +106,7 @@ func TestOneBackupPerInterval(t *testing.T) {
 						require.Less(t, time.Since(time.Now().Truncate(day)), time.Minute, "the first attempt must find a winner")
 						backups.Add(1)
 						time.Sleep(time.Minute)
-						require.NoError(t, n.End(t.Context(), api.BackupResult{Turn: id, Name: id, Duration: time.Minute}))
+						require.NoError(t, n.End(t.Context(), schedule.Result{Turn: id, Name: id, Duration: time.Minute}))
 					}
 					time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour)))
 				}
@@ -123,10 +123,10 @@ func TestAnotherMachineTakesOver(t *testing.T) {
 		s := &backupStore{values: kv.Snapshot{}}
 		n := start(t, s, day)
 		require.True(t, n.granted("fails"))
-		require.NoError(t, n.End(t.Context(), api.BackupResult{Turn: "fails"}))
+		require.NoError(t, n.End(t.Context(), schedule.Result{Turn: "fails"}))
 		for range 60 {
 			require.True(t, n.granted("dies"))
-			time.Sleep(api.RenewBackupTurnEvery)
+			time.Sleep(schedule.RenewTurnEvery)
 			require.False(t, n.granted("waits"))
 		}
 		time.Sleep(5 * time.Minute)
@@ -142,8 +142,8 @@ func TestManualBackupIsReportedButReplacesNoScheduledOne(t *testing.T) {
 		n := start(t, s, day)
 		time.Sleep(2 * time.Hour)
 		began := time.Now().Add(-time.Minute).Unix()
-		require.NoError(t, n.End(t.Context(), api.BackupResult{Name: "quick", Duration: time.Minute}))
-		require.NoError(t, n.End(t.Context(), api.BackupResult{Name: "slow", Duration: time.Hour}))
+		require.NoError(t, n.End(t.Context(), schedule.Result{Name: "quick", Duration: time.Minute}))
+		require.NoError(t, n.End(t.Context(), schedule.Result{Name: "slow", Duration: time.Hour}))
 		require.Equal(t, began, start(t, s, day).timestamp("last_success"))
 		require.JSONEq(t, `{"name":"quick","start":946691941001}`, string(s.Value("backup/last")), "later releases read this format")
 		require.True(t, n.granted("scheduled"))
@@ -161,7 +161,7 @@ func TestStartOfScheduleSurvivesRestarts(t *testing.T) {
 		stopped := start(t, s, 0)
 		require.Zero(t, stopped.timestamp("scheduled_since"))
 		_, err := stopped.Begin(t.Context(), "id")
-		require.ErrorIs(t, err, api.ErrNoSchedule)
+		require.ErrorIs(t, err, schedule.ErrNoSchedule)
 		since = time.Now().Unix()
 		require.Equal(t, since, start(t, s, day).timestamp("scheduled_since"))
 	})

@@ -1,13 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
-
-// The code in backupschedule*.go records the last verified backup of a cluster, and lets one of the
+// Package schedule records the last verified backup of a cluster, and lets one of the
 // timers on its machines take a backup per interval.
 //
 // The interval is a flag of each node, so that the cluster expects backups even if no attempt ever
 // reaches it. Everything else is in the replicated store.
+package schedule
 
 import (
 	"context"
@@ -23,10 +22,10 @@ import (
 )
 
 const (
-	// RenewBackupTurnEvery is how often a running backup must call Begin again to keep its turn.
-	RenewBackupTurnEvery = time.Minute
+	// RenewTurnEvery is how often a running backup must call Begin again to keep its turn.
+	RenewTurnEvery = time.Minute
 	// turnTTL is how long the turn of a killed backup keeps the other machines waiting.
-	turnTTL = 5 * RenewBackupTurnEvery
+	turnTTL = 5 * RenewTurnEvery
 	// timeout limits each call. It is longer than a leader election.
 	timeout = 20 * time.Second
 	// maxBackoff limits the random pause of two callers that have asked at the same time.
@@ -36,44 +35,44 @@ const (
 // ErrNoSchedule is returned by Begin on a node without an interval.
 var ErrNoSchedule = errors.New("this node has no backup schedule; start all nodes with --backup.interval, or remove the job that passes --if-due")
 
-// BackupCluster is the part of *replication.Path that a BackupSchedule uses. The methods are documented
+// Cluster is the part of *replication.Path that a Schedule uses. The methods are documented
 // there.
-type BackupCluster interface {
+type Cluster interface {
 	kv.Writer
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// BackupState is the part of *fsm.FSM that a BackupSchedule uses. The methods are documented there.
-type BackupState interface {
+// State is the part of *fsm.FSM that a Schedule uses. The methods are documented there.
+type State interface {
 	kv.Reader
 	kv.Watcher
 	Wait(ctx context.Context, index uint64) error
 }
 
-// BackupScheduleOptions has the dependencies of a BackupSchedule.
-type BackupScheduleOptions struct {
+// Options has the dependencies of a Schedule.
+type Options struct {
 	NodeID string
 	// Interval is the time between scheduled backups, or 0 if there are none.
 	Interval time.Duration
-	// SelfContained is the value of BackupTurn.SelfContained.
+	// SelfContained is the value of Turn.SelfContained.
 	SelfContained *bool
 
-	Cluster    BackupCluster
-	State      BackupState
+	Cluster    Cluster
+	State      State
 	Now        func() time.Time
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// BackupSchedule is one node's access to the backup schedule. Safe for concurrent use.
-type BackupSchedule struct{ opts BackupScheduleOptions }
+// Schedule is one node's access to the backup schedule. Safe for concurrent use.
+type Schedule struct{ opts Options }
 
 // record describes a verified backup.
 type record struct {
 	Name string `json:"name"`
 	// Start is when the backup began, in Unix milliseconds. It may lack all later samples.
 	Start int64 `json:"start"`
-	// PruningFailed is BackupResult.PruningFailed.
+	// PruningFailed is Result.PruningFailed.
 	PruningFailed bool `json:"pruning_failed,omitempty"`
 }
 
@@ -82,8 +81,8 @@ var (
 	lastScheduled = kv.BindJSON[record](kv.LastScheduledBackup)
 )
 
-// BackupTurn is the answer to Begin.
-type BackupTurn struct {
+// Turn is the answer to Begin.
+type Turn struct {
 	Granted bool `json:"granted"`
 	// Reason says why the turn was not granted.
 	Reason string `json:"reason,omitempty"`
@@ -93,9 +92,9 @@ type BackupTurn struct {
 	SelfContained *bool `json:"self_contained,omitempty"`
 }
 
-// NewBackupSchedule returns a BackupSchedule, and registers its metrics.
-func NewBackupSchedule(o BackupScheduleOptions) *BackupSchedule {
-	s := &BackupSchedule{o}
+// New returns a Schedule, and registers its metrics.
+func New(o Options) *Schedule {
+	s := &Schedule{o}
 	s.registerMetrics()
 	return s
 }
@@ -105,9 +104,9 @@ func NewBackupSchedule(o BackupScheduleOptions) *BackupSchedule {
 //
 // The store has no conditional writes. Each caller therefore writes its turn before it reads those of
 // the others, so that of two concurrent callers, at least one sees the other and withdraws.
-func (s *BackupSchedule) Begin(ctx context.Context, id string) (BackupTurn, error) {
+func (s *Schedule) Begin(ctx context.Context, id string) (Turn, error) {
 	if s.opts.Interval == 0 {
-		return BackupTurn{}, ErrNoSchedule
+		return Turn{}, ErrNoSchedule
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -117,27 +116,27 @@ func (s *BackupSchedule) Begin(ctx context.Context, id string) (BackupTurn, erro
 			return turn, err
 		}
 		if err := s.claim(ctx, id); err != nil {
-			return BackupTurn{}, err
+			return Turn{}, err
 		}
 		turn, err = s.decide(ctx, id)
 		if err != nil || turn.Granted {
 			return turn, err
 		}
-		if err := s.End(ctx, BackupResult{Turn: id}); err != nil {
-			return BackupTurn{}, err
+		if err := s.End(ctx, Result{Turn: id}); err != nil {
+			return Turn{}, err
 		}
 		select {
 		case <-ctx.Done():
-			return BackupTurn{}, ctx.Err()
+			return Turn{}, ctx.Err()
 		case <-time.After(rand.N(maxBackoff)):
 		}
 	}
 }
 
 // decide returns the answer for the run id that follows from the cluster's current state.
-func (s *BackupSchedule) decide(ctx context.Context, id string) (BackupTurn, error) {
+func (s *Schedule) decide(ctx context.Context, id string) (Turn, error) {
 	if err := s.catchUp(ctx); err != nil {
-		return BackupTurn{}, err
+		return Turn{}, err
 	}
 	// Read the turns first, because the end of a run removes its turn and records its backup at once.
 	turns := kv.BackupTurns.List(s.opts.State)
@@ -148,14 +147,14 @@ func (s *BackupSchedule) decide(ctx context.Context, id string) (BackupTurn, err
 	lastPeriod := time.UnixMilli(last.Start).Truncate(s.opts.Interval)
 	if lastPeriod.Equal(period) {
 		next := period.Add(s.opts.Interval).UTC().Format(time.RFC3339)
-		return BackupTurn{Reason: fmt.Sprintf("backup %s covers this interval, and the next is due at %s", last.Name, next)}, nil
+		return Turn{Reason: fmt.Sprintf("backup %s covers this interval, and the next is due at %s", last.Name, next)}, nil
 	}
 	for _, t := range turns {
 		if t.ID != id && isLive(t.Value, now) {
-			return BackupTurn{Reason: "another scheduled backup is running"}, nil
+			return Turn{Reason: "another scheduled backup is running"}, nil
 		}
 	}
-	return BackupTurn{Granted: true, Previous: last.Name, SelfContained: s.opts.SelfContained}, nil
+	return Turn{Granted: true, Previous: last.Name, SelfContained: s.opts.SelfContained}, nil
 }
 
 // isLive reports whether a turn was renewed recently. A time in the future comes from a wrong clock.
@@ -164,7 +163,7 @@ func isLive(renewed int64, now time.Time) bool {
 }
 
 // claim writes the turn of the run id, and removes the expired turns.
-func (s *BackupSchedule) claim(ctx context.Context, id string) error {
+func (s *Schedule) claim(ctx context.Context, id string) error {
 	var changes kv.Changes
 	now := s.opts.Now()
 	for _, t := range kv.BackupTurns.List(s.opts.State) {
@@ -176,8 +175,8 @@ func (s *BackupSchedule) claim(ctx context.Context, id string) error {
 	return s.opts.Cluster.Put(ctx, kv.Unfenced, changes)
 }
 
-// BackupResult is the outcome of a run.
-type BackupResult struct {
+// Result is the outcome of a run.
+type Result struct {
 	// Turn is the ID that the run passed to Begin. It is empty if the run was not scheduled.
 	Turn string
 	// Name is the name of the verified backup. It is empty if the run has failed.
@@ -190,7 +189,7 @@ type BackupResult struct {
 
 // End records a verified backup, and releases the turn of a scheduled run. Only a scheduled backup
 // covers its interval, because any other may have gone to somebody's laptop.
-func (s *BackupSchedule) End(ctx context.Context, r BackupResult) error {
+func (s *Schedule) End(ctx context.Context, r Result) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := s.catchUp(ctx); err != nil {
@@ -215,7 +214,7 @@ func (s *BackupSchedule) End(ctx context.Context, r BackupResult) error {
 }
 
 // catchUp waits until this node has applied all committed changes.
-func (s *BackupSchedule) catchUp(ctx context.Context) error {
+func (s *Schedule) catchUp(ctx context.Context) error {
 	index, err := s.opts.Cluster.ReadIndex(ctx)
 	if err != nil {
 		return err
