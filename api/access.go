@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	"google.golang.org/grpc/codes"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
@@ -132,7 +133,7 @@ func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 		fmt.Fprintf(w, forbiddenPage, html.EscapeString(err.Error()))
 	default:
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-		respondError(w, apiError{error: err, code: http.StatusForbidden})
+		httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusForbidden})
 	}
 }
 

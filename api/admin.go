@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/history/backup/schedule"
@@ -47,10 +48,7 @@ type AdminOptions struct {
 // 2.0 offered over gRPC.
 type admin struct{ *API }
 
-// headerWarning carries the warnings of an admin call whose response has no body in Prometheus.
-const headerWarning = "X-Deucalion-Warning"
-
-// headerNote is like headerWarning, for what does not make the call incomplete. Scripts repeat a
+// headerNote is like httpapi.HeaderWarning, for what does not make the call incomplete. Scripts repeat a
 // cleanup until it has no warning.
 const headerNote = "X-Deucalion-Note"
 
@@ -110,9 +108,9 @@ func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
 func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		if !a.cfg.Admin.Enable {
-			respondError(w, apiError{error: client.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
+			httpapi.RespondError(w, httpapi.Error{Err: client.ErrAdminDisabled, Code: http.StatusInternalServerError, Type: "unavailable"})
 			return
 		}
 		// The request has been read. Clear the read deadline, which would cancel a long-running
@@ -130,26 +128,26 @@ func respondWith(call adminCall) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		res, err := call(w, r)
 		if res.index != 0 {
-			w.Header().Set(headerIndex, strconv.FormatUint(res.index, 10))
+			w.Header().Set(httpapi.HeaderIndex, strconv.FormatUint(res.index, 10))
 		}
 		if res.note != "" {
 			w.Header().Set(headerNote, res.note)
 		}
 		switch {
 		case err != nil:
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 		case res.data == nil:
 			for _, warning := range res.warnings {
-				w.Header().Add(headerWarning, warning)
+				w.Header().Add(httpapi.HeaderWarning, warning)
 			}
 			w.WriteHeader(http.StatusNoContent)
 		default:
-			respond(w, res.data, res.warnings...)
+			httpapi.Respond(w, res.data, res.warnings...)
 		}
 	}
 }
 
 // postCommitError wraps an error that occurred after the call's entry was committed at index.
 func postCommitError(index uint64, code int, err error) error {
-	return apiError{error: fmt.Errorf("accepted by the cluster at index %d, but: %w", index, err), code: code}
+	return httpapi.Error{Err: fmt.Errorf("accepted by the cluster at index %d, but: %w", index, err), Code: code}
 }

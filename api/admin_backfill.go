@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -32,7 +33,7 @@ import (
 func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {
 	now, report := time.Now(), backfill.Report{}
 	if report.Start, report.End, err = backfillRange(r, now); err != nil {
-		return res, badData(err)
+		return res, httpapi.BadData(err)
 	}
 	if err := checkBackfillSize(r.Form["rules"], r.Form["filename"]); err != nil {
 		return res, err
@@ -61,7 +62,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
 		limits := a.cfg.Admin.Imports.Limits(a.cfg.Retention.Choice())
 		if limits.IsDefault() && report.Start < imports.OldestUsual(now) {
-			return res, badData(fmt.Errorf("%w for the series that match no rule of its policy, which would drop the older results; "+
+			return res, httpapi.BadData(fmt.Errorf("%w for the series that match no rule of its policy, which would drop the older results; "+
 				"add a rule that keeps them, set --storage.tsdb.retention.time, or choose a later start", imports.ErrDefaultRetention))
 		}
 		report.Warnings = append(report.Warnings, "left out samples that the retention policy expires; to keep them, change the policy and backfill again")
@@ -77,21 +78,21 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *backfill.Report, local imports.Retention, now time.Time) (*backfill.Slice, error) {
 	plan, err := backfill.NewPlan(groups.selected, a.cfg.PrometheusConfig().GlobalConfig, a.cfg.Parser, slices.Concat(groups.unselected, groups.loaded)...)
 	if err != nil {
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	}
 	previous, err := plan.ParseState(r.FormValue("state"))
 	if err != nil {
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	}
 	report.Fingerprint, report.Warnings = plan.Fingerprint(a.cfg.FSM.Settings().ClusterID), append([]string{}, plan.Warnings...)
 	report.Revision = fmt.Sprintf("%d-%.16s", a.cfg.FSM.LastDelete(), a.cfg.FSM.RetentionPolicy().Hash())
 	retained, err := a.limitToRetention(report, local, now)
 	if err != nil {
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	}
 	policy := a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli())
 	if err := plan.LimitToInput(report, policy, a.cfg.LookbackDelta); err != nil {
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	}
 	slice, err := plan.Evaluate(r.Context(), backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
@@ -101,9 +102,9 @@ func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *bac
 	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)
 	switch {
 	case lacksHistory:
-		return nil, badData(fmt.Errorf("%w; %s", missing, groups.howToAdd(missing.Groups)))
+		return nil, httpapi.BadData(fmt.Errorf("%w; %s", missing, groups.howToAdd(missing.Groups)))
 	case errors.Is(err, backfill.ErrTooLarge), errors.Is(err, context.Canceled), errors.As(err, new(promql.ErrTooManySamples)):
-		return nil, apiError{error: err, code: http.StatusUnprocessableEntity}
+		return nil, httpapi.Error{Err: err, Code: http.StatusUnprocessableEntity}
 	}
 	return slice, err
 }
@@ -123,12 +124,12 @@ func backfillRange(r *http.Request, now time.Time) (mint, maxt int64, _ error) {
 	return max(start.UnixMilli(), 0), min(end.UnixMilli(), now.UnixMilli()), nil
 }
 
-// parsePastTime is like parseTime, but also accepts an age, and a UTC date with an optional time.
+// parsePastTime is like httpapi.ParseTime, but also accepts an age, and a UTC date with an optional time.
 func parsePastTime(name, s string, now time.Time) (time.Time, error) {
 	if s == "now" {
 		return now, nil
 	}
-	if t, err := parseTime(s); err == nil {
+	if t, err := httpapi.ParseTime(s); err == nil {
 		return t, nil
 	}
 	if age, err := model.ParseDuration(strings.TrimPrefix(strings.TrimPrefix(s, "now-"), "-")); err == nil {
@@ -186,7 +187,7 @@ func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []s
 	imported, err := a.cfg.Admin.Imports.ImportBlocks(ctx, imports.Options{}, dir)
 	switch {
 	case errors.Is(err, imports.ErrRejected):
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	case err != nil:
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/query"
@@ -42,7 +43,7 @@ func checkBackfillSize(files, names []string) error {
 		if len(text) > maxBackfillFile || total > maxBackfillFiles {
 			err := fmt.Errorf("%.1000s exceeds the limit of %d bytes for one file or %d bytes for all; "+
 				"pass only the groups to backfill, or load them and select them by name", backfillFileName(names, i), maxBackfillFile, maxBackfillFiles)
-			return apiError{error: err, code: http.StatusRequestEntityTooLarge}
+			return httpapi.Error{Err: err, Code: http.StatusRequestEntityTooLarge}
 		}
 	}
 	return nil
@@ -58,7 +59,7 @@ func backfillFileName(names []string, i int) string {
 func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) {
 	selection, err := parseGroupSelection(r.Form)
 	if err != nil {
-		return groups, badData(err)
+		return groups, httpapi.BadData(err)
 	}
 	stored, err := rulestore.List(a.cfg.FSM, "")
 	if err != nil {
@@ -73,7 +74,7 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 		groups.loaded, where = candidates, "the rule files have"
 		candidates, err = parseBackfillFiles(r.Form["rules"], r.Form["filename"])
 		if err != nil {
-			return groups, badData(err)
+			return groups, httpapi.BadData(err)
 		}
 	}
 	for _, g := range candidates {
@@ -84,7 +85,7 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 		}
 	}
 	if err := selection.checkFound(groups.selected); err != nil {
-		return groups, badData(fmt.Errorf("%s %w", where, err))
+		return groups, httpapi.BadData(fmt.Errorf("%s %w", where, err))
 	}
 	return groups, nil
 }

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/history/backup/schedule"
 )
 
@@ -19,14 +20,14 @@ var backupID = regexp.MustCompile(`^[0-9A-Za-z._-]{0,64}$`)
 func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("turn")
 	if id == "" || !backupID.MatchString(id) {
-		return adminResult{}, badData(errors.New("the parameter turn must have 1 to 64 letters, digits, '.', '_' or '-'"))
+		return adminResult{}, httpapi.BadData(errors.New("the parameter turn must have 1 to 64 letters, digits, '.', '_' or '-'"))
 	}
 	turn, err := a.cfg.Admin.Backups.Begin(r.Context(), id)
 	switch {
 	case errors.Is(err, schedule.ErrNoSchedule):
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	case err != nil:
-		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable}
 	}
 	return adminResult{data: turn}, nil
 }
@@ -35,20 +36,20 @@ func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult,
 func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	result := schedule.Result{Turn: r.FormValue("turn"), Name: r.FormValue("name"), PruningFailed: r.FormValue("pruning_failed") == "true"}
 	if result.Turn+result.Name == "" || !backupID.MatchString(result.Turn) || !backupID.MatchString(result.Name) {
-		return adminResult{}, badData(errors.New("provide turn, name or both, each with 1 to 64 letters, digits, '.', '_' or '-'"))
+		return adminResult{}, httpapi.BadData(errors.New("provide turn, name or both, each with 1 to 64 letters, digits, '.', '_' or '-'"))
 	}
 	if result.Name != "" {
 		var err error
 		result.Duration, err = time.ParseDuration(r.FormValue("duration"))
 		if err != nil || result.Duration < 0 {
-			return adminResult{}, badData(errors.New("the parameter duration must be the time since the backup began, such as 90s"))
+			return adminResult{}, httpapi.BadData(errors.New("the parameter duration must be the time since the backup began, such as 90s"))
 		}
 		if r.FormValue("cluster_id") != a.cfg.FSM.Settings().ClusterID {
-			return adminResult{}, badData(errors.New("the parameter cluster_id does not name this cluster"))
+			return adminResult{}, httpapi.BadData(errors.New("the parameter cluster_id does not name this cluster"))
 		}
 	}
 	if err := a.cfg.Admin.Backups.End(r.Context(), result); err != nil {
-		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable}
 	}
 	return adminResult{data: struct{}{}}, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
@@ -31,11 +32,11 @@ type BucketAdmin interface {
 func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 	return func(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 		if a.cfg.Admin.Bucket == nil {
-			return adminResult{}, badData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
+			return adminResult{}, httpapi.BadData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
 		if errors.Is(err, shipper.ErrInvalid) {
-			err = badData(err)
+			err = httpapi.BadData(err)
 		}
 		return adminResult{data: data}, err
 	}
@@ -65,11 +66,11 @@ func (a admin) bucketForget(r *http.Request) (any, error) {
 func (a admin) bucketInherit(r *http.Request) (any, error) {
 	source := r.FormValue("source")
 	if source == "" {
-		return nil, badData(errors.New(`missing parameter "source"`))
+		return nil, httpapi.BadData(errors.New(`missing parameter "source"`))
 	}
 	var deletes []bucket.Mask
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
-		return nil, badData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
+		return nil, httpapi.BadData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
 	}
 	added, err := a.cfg.Admin.Bucket.InheritDeletes(r.Context(), source, deletes)
 	return map[string]int{"inherited": added}, err
@@ -82,7 +83,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 		unknown := !slices.Contains(known, name)
 		wronglyRepeated := name != "block" && len(values) > 1
 		if unknown || wronglyRepeated {
-			return nil, badData(fmt.Errorf("unknown or repeated parameter %q; the parameters are %v", name, known))
+			return nil, httpapi.BadData(fmt.Errorf("unknown or repeated parameter %q; the parameters are %v", name, known))
 		}
 	}
 	request := shipper.AdoptRequest{Plan: r.FormValue("plan")}
@@ -99,14 +100,14 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 			err = errors.New("the selector has no matchers")
 		}
 		if err != nil {
-			return nil, badData(fmt.Errorf(`invalid parameter "match", expected a selector such as {cluster="eu1"}: %w`, err))
+			return nil, httpapi.BadData(fmt.Errorf(`invalid parameter "match", expected a selector such as {cluster="eu1"}: %w`, err))
 		}
 	}
 	for name, to := range map[string]*bool{"dry_run": &request.DryRun, "discard_deletes": &request.DiscardDeletes} {
 		if r.Form.Has(name) {
 			*to, err = strconv.ParseBool(r.FormValue(name))
 			if err != nil {
-				return nil, badData(fmt.Errorf("invalid parameter %q: %w", name, err))
+				return nil, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", name, err))
 			}
 		}
 	}
@@ -119,7 +120,7 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 func parseBlockID(text string) (ulid.ULID, error) {
 	id, err := ulid.ParseStrict(text)
 	if err != nil {
-		return id, badData(fmt.Errorf("invalid block %q, expected a ULID as listed by `deucalion bucket ls`", text))
+		return id, httpapi.BadData(fmt.Errorf("invalid block %q, expected a ULID as listed by `deucalion bucket ls`", text))
 	}
 	return id, nil
 }

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -44,7 +45,7 @@ func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResu
 func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if id == "" {
-		return adminResult{}, badData(errors.New("no id parameter provided"))
+		return adminResult{}, httpapi.BadData(errors.New("no id parameter provided"))
 	}
 	force, err := optionalBool(r, "force")
 	if err != nil {
@@ -55,7 +56,7 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		return adminResult{}, err
 	}
 	if ifUnreachable && a.isRunning(r.Context(), id) {
-		return adminResult{}, apiError{error: fmt.Errorf("node %s is running, so it was not removed", id), code: http.StatusConflict}
+		return adminResult{}, httpapi.Error{Err: fmt.Errorf("node %s is running, so it was not removed", id), Code: http.StatusConflict}
 	}
 	remove := a.cluster.Membership.RemovePeer
 	if force {
@@ -83,7 +84,7 @@ func (a admin) isRunning(ctx context.Context, id string) bool {
 func optionalBool(r *http.Request, name string) (bool, error) {
 	value, err := strconv.ParseBool(cmp.Or(r.FormValue(name), "false"))
 	if err != nil {
-		return false, badData(fmt.Errorf("invalid parameter %q: %w", name, err))
+		return false, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", name, err))
 	}
 	return value, nil
 }
@@ -91,9 +92,9 @@ func optionalBool(r *http.Request, name string) (bool, error) {
 func membershipError(err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrUnknownNode):
-		return apiError{error: err, code: http.StatusNotFound}
+		return httpapi.Error{Err: err, Code: http.StatusNotFound}
 	case errors.Is(err, cluster.ErrRejected):
-		return apiError{error: err, code: http.StatusConflict}
+		return httpapi.Error{Err: err, Code: http.StatusConflict}
 	}
 	return err
 }
@@ -114,7 +115,7 @@ type ConsistencyChecker interface {
 func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	ranges, err := repeatedRangeParams(r)
 	if err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	requested := slices.Clone(ranges)
 	if r.FormValue("partial") == "true" {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/config"
 )
@@ -27,15 +28,17 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 			data, err := call(r, request)
 			switch {
 			case errors.Is(err, config.ErrInvalid):
-				err = badData(err)
+				err = httpapi.BadData(err)
 			case errors.Is(err, config.ErrConflict):
-				err = apiError{error: err, code: http.StatusConflict}
+				err = httpapi.Error{Err: err, Code: http.StatusConflict}
 			}
 			return adminResult{data: data}, err
 		})
 	}
 	// A request holds several copies of its files, so only a few run at once.
-	limited := func(h http.HandlerFunc) http.HandlerFunc { return limitConcurrency(maxConcurrentPushes, h).ServeHTTP }
+	limited := func(h http.HandlerFunc) http.HandlerFunc {
+		return httpapi.LimitConcurrency(maxConcurrentPushes, h).ServeHTTP
+	}
 	guard, whenEnabled := admin(a).guard, admin(a).whenEnabled
 	handle("GET", "/admin/config/history", guard(serve(a.history)))
 	handle("POST", "/admin/config/push", limited(guard(serve(a.push))))
@@ -87,14 +90,14 @@ func decodePush(w http.ResponseWriter, r *http.Request) (request config.Request,
 	if r.Method != http.MethodPost {
 		return request, nil
 	}
-	body, err := readRuleBody(w, r, config.MaxRequestBytes)
+	body, err := httpapi.ReadBody(w, r, config.MaxRequestBytes)
 	if err != nil {
 		return request, err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&request); err != nil {
-		return request, badData(fmt.Errorf("invalid request: %w", err))
+		return request, httpapi.BadData(fmt.Errorf("invalid request: %w", err))
 	}
 	return request, nil
 }

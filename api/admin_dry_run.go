@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
@@ -30,9 +31,9 @@ const (
 // previewDelete reports the samples that deleteSeries would remove. It has its own route, because
 // Prometheus would ignore a parameter of delete_series, and delete the samples.
 func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
+	selectors, mint, maxt, err := httpapi.SelectionParams(r, a.cfg.Parser)
 	if err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
 	defer cancel()
@@ -48,7 +49,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		Selectors: selectors, Mint: mint, Maxt: maxt,
 		MaxCounted: MaxCounted, Newest: max(a.cfg.FSM.MaxTime(), time.Now().UnixMilli()),
 	}
-	result, err := a.countDelete(ctx, d, queryText(r))
+	result, err := a.countDelete(ctx, d, httpapi.QueryText(r))
 	if err != nil {
 		return adminResult{}, fmt.Errorf("cannot count the samples in this time range: %w", err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -48,12 +49,12 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if s := r.FormValue("since"); s != "" {
 		var err error
 		if since, err = strconv.ParseUint(s, 10, 64); err != nil {
-			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %w", "since", err))
+			return adminResult{}, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", "since", err))
 		}
 	}
-	mint, maxt, err := rangeParams(r)
+	mint, maxt, err := httpapi.RangeParams(r)
 	if err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	if err := a.awaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
@@ -151,16 +152,16 @@ func (a admin) hidesSamples() bool {
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
 // With long_term=true, it includes the samples in long-term storage.
 func (a admin) export(w http.ResponseWriter, r *http.Request) {
-	mint, maxt, err := rangeParams(r)
+	mint, maxt, err := httpapi.RangeParams(r)
 	if err == nil && mint >= maxt {
 		err = errors.New("end timestamp must be after start time")
 	}
 	if err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	if err := a.sendBlock(w, r, tsdb.BlockMeta{MinTime: mint, MaxTime: maxt}); err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 	}
 }
 
@@ -193,8 +194,8 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 		return nil
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	guard := newStallGuard(r.Context(), w) // A stalled client would block all other exports.
-	defer guard.close()
+	guard := httpapi.NewStallGuard(r.Context(), w) // A stalled client would block all other exports.
+	defer guard.Close()
 	if err := client.Pack(guard, dir); err != nil {
 		// Abort, so that the client cannot mistake a partial archive for a complete one.
 		panic(http.ErrAbortHandler)
@@ -219,7 +220,7 @@ func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool
 	}
 	dir, m, err := a.cfg.Admin.Imports.Export(ctx, a.cfg.Admin.Stored, m)
 	if err != nil { // The bucket may be down, or not listed yet.
-		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
+		err = httpapi.Error{Err: cmp.Or(context.Cause(ctx), err), Code: http.StatusServiceUnavailable}
 	}
 	return dir, m, err
 }

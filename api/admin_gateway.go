@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 const (
@@ -41,7 +42,7 @@ func (s adminServer) gatewayRoutes(handle func(path string, h http.HandlerFunc))
 func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, s.cfg.Site.CORSOrigin, r)
-		w.Header().Set(headerNode, s.id)
+		w.Header().Set(httpapi.HeaderNode, s.id)
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxGatewayBody))
 		if err != nil {
 			respondStatus(w, status.Error(codes.InvalidArgument, fmt.Sprintf("read body: %v", err)))
@@ -66,7 +67,7 @@ func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 			return
 		}
 		// Re-encoding also removes protojson's random whitespace.
-		writeJSON(w, http.StatusOK, json.RawMessage(text))
+		httpapi.WriteJSON(w, http.StatusOK, json.RawMessage(text))
 	}
 }
 
@@ -101,7 +102,7 @@ func respondStatus(w http.ResponseWriter, err error) {
 	if httpCode == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
-	writeJSON(w, httpCode, struct {
+	httpapi.WriteJSON(w, httpCode, struct {
 		Error string     `json:"error"`
 		Code  codes.Code `json:"code"`
 	}{s.Message(), s.Code()})

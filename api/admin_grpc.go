@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
 
@@ -50,10 +51,10 @@ func (s adminServer) run(ctx context.Context, call func(context.Context) (adminR
 	res, err := call(ctx)
 	if res.index != 0 {
 		// SetHeader fails only outside a gRPC call, that is, when called through the HTTP gateway.
-		_ = grpc.SetHeader(ctx, metadata.Pairs(headerIndex, strconv.FormatUint(res.index, 10)))
+		_ = grpc.SetHeader(ctx, metadata.Pairs(httpapi.HeaderIndex, strconv.FormatUint(res.index, 10)))
 	}
 	if err != nil {
-		return adminResult{}, status.Error(cmp.Or(grpcCodes[toAPIError(err).code], codes.Internal), err.Error())
+		return adminResult{}, status.Error(cmp.Or(grpcCodes[httpapi.Classify(err).Code], codes.Internal), err.Error())
 	}
 	return res, nil
 }
@@ -80,11 +81,11 @@ func (s adminServer) DeleteSeries(ctx context.Context, r *adminpb.SeriesDeleteRe
 	_, err := s.run(ctx, func(ctx context.Context) (adminResult, error) {
 		mint, maxt, err := timeRange(r.GetMinTime(), r.GetMaxTime())
 		if err != nil {
-			return adminResult{}, badData(err)
+			return adminResult{}, httpapi.BadData(err)
 		}
 		selector, err := parseAdminMatchers(r.GetMatchers())
 		if err != nil {
-			return adminResult{}, badData(err)
+			return adminResult{}, httpapi.BadData(err)
 		}
 		return s.deleteSelected(ctx, [][]*labels.Matcher{selector}, mint, maxt)
 	})
@@ -133,7 +134,7 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 		}
 		out = append(out, matcher)
 	}
-	if selectsAll(out) {
+	if httpapi.SelectsAll(out) {
 		return nil, errors.New("at least one matcher must exclude some series")
 	}
 	return out, nil

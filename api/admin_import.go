@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 )
 
@@ -37,7 +38,7 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	params := r.URL.Query()
 	dedup, err := imports.ParseDedup(params.Get("dedup"))
 	if err != nil {
-		return res, badData(err)
+		return res, httpapi.BadData(err)
 	}
 	ctx, options := r.Context(), imports.Options{Dedup: dedup, Waivers: &imports.Waivers{}, Choice: a.cfg.Retention.Choice()}
 	isSet := func(name string) bool { return params.Get(name) == "true" }
@@ -61,11 +62,11 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	case err == nil:
 		return res, nil
 	case errors.Is(err, imports.ErrRejected):
-		return res, badData(err)
+		return res, httpapi.BadData(err)
 	case res.index > 0:
 		return res, postCommitError(res.index, http.StatusInternalServerError, err)
 	}
-	return res, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "10"}
+	return res, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable, RetryAfter: "10"}
 }
 
 // idleTimeoutBody is a request body that fails if no data arrives for importIdleTimeout or if ctx

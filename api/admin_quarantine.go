@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
@@ -31,15 +32,15 @@ func (a admin) listQuarantine(http.ResponseWriter, *http.Request) (adminResult, 
 func (a admin) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if all := r.FormValue("all") == "true"; all == (id != "") || len(r.Form["id"]) > 1 {
-		return adminResult{}, badData(errors.New("provide either one id parameter or all=true"))
+		return adminResult{}, httpapi.BadData(errors.New("provide either one id parameter or all=true"))
 	}
 	a.logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)
 	lifted, err := a.cfg.Admin.Quarantine.Lift(r.Context(), id)
 	switch {
 	case errors.Is(err, quarantine.ErrNotQuarantined):
-		return adminResult{}, apiError{error: fmt.Errorf(`%w; "deucalion quarantine ls" lists the IDs`, err), code: http.StatusNotFound}
+		return adminResult{}, httpapi.Error{Err: fmt.Errorf(`%w; "deucalion quarantine ls" lists the IDs`, err), Code: http.StatusNotFound}
 	case err != nil: // No Retry-After, because this node no longer lists the work.
-		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable}
 	}
 	return quarantineResult(lifted), nil
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
@@ -25,21 +26,21 @@ const maxRefusalBytes = 16 << 10
 func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id, run := r.FormValue("id"), r.FormValue("run")
 	if id == "" || run == "" {
-		return adminResult{}, badData(errors.New("the parameters id and run are required; /api/v1/cluster has them as id and restart.run"))
+		return adminResult{}, httpapi.BadData(errors.New("the parameters id and run are required; /api/v1/cluster has them as id and restart.run"))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
 	if !slices.ContainsFunc(a.cluster.Reporter.PollMembers(ctx), func(s peers.Status) bool { return s.ID == id }) {
-		return adminResult{}, apiError{error: fmt.Errorf("%s is not a cluster member", id), code: http.StatusNotFound}
+		return adminResult{}, httpapi.Error{Err: fmt.Errorf("%s is not a cluster member", id), Code: http.StatusNotFound}
 	}
 	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
-		return adminResult{}, apiError{error: nodeError{id, err}, code: http.StatusServiceUnavailable}
+		return adminResult{}, httpapi.Error{Err: nodeError{id, err}, Code: http.StatusServiceUnavailable}
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNoContent {
 		return adminResult{}, nil
 	}
 	reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxRefusalBytes)) // The status matters more than a read error.
-	return adminResult{}, apiError{error: errors.New(strings.TrimSpace(string(reason))), code: resp.StatusCode}
+	return adminResult{}, httpapi.Error{Err: errors.New(strings.TrimSpace(string(reason))), Code: resp.StatusCode}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -28,12 +29,12 @@ import (
 func (a admin) snapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if s := r.FormValue("skip_head"); s != "" {
 		if _, err := strconv.ParseBool(s); err != nil {
-			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
+			return adminResult{}, httpapi.BadData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
 		}
 	}
 	e := r.FormValue("chunk_encoding")
 	if e != "" && e != config.FloatChunkEncodingXOR {
-		return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %q; use %q, or omit it to keep the stored encoding", "chunk_encoding", e, config.FloatChunkEncodingXOR))
+		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid parameter %q: %q; use %q, or omit it to keep the stored encoding", "chunk_encoding", e, config.FloatChunkEncodingXOR))
 	}
 	return a.makeSnapshot(r.Context(), e != "")
 }

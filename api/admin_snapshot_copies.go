@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 )
@@ -31,18 +32,18 @@ func (a admin) snapshotPeerRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1"+snapshotsPath, func(w http.ResponseWriter, _ *http.Request) {
 		copies, err := a.cfg.FSM.UserSnapshots().Copies()
 		if err != nil {
-			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusInternalServerError})
 			return
 		}
-		respond(w, copies)
+		httpapi.Respond(w, copies)
 	})
 	mux.HandleFunc("POST /api/v1"+deleteSnapshotPath, func(w http.ResponseWriter, r *http.Request) {
 		existed, err := a.cfg.FSM.UserSnapshots().Remove(r.FormValue("name"))
 		if err != nil {
-			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusInternalServerError})
 			return
 		}
-		respond(w, existed)
+		httpapi.Respond(w, existed)
 	})
 }
 
@@ -68,7 +69,7 @@ func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []nodeErr
 func (a admin) deleteSnapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	name := r.FormValue("name")
 	if !usersnapshot.ValidName(name) || len(r.Form["name"]) != 1 {
-		return adminResult{}, badData(errors.New(`invalid parameter "name": provide the name of one snapshot, such as 20270101T033007Z-dc698217e8885376`))
+		return adminResult{}, httpapi.BadData(errors.New(`invalid parameter "name": provide the name of one snapshot, such as 20270101T033007Z-dc698217e8885376`))
 	}
 	a.logger.Info("Received request to delete a user snapshot", "snapshot", name, "client", r.RemoteAddr)
 	return a.deleteEverywhere(r.Context(), name)
@@ -92,7 +93,7 @@ func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, 
 	slices.Sort(deletion.Nodes)
 	if len(deletion.Nodes) == 0 && len(failures) == 0 {
 		err := fmt.Errorf(`no node has the snapshot %s; "deucalion snapshot list" shows the names`, name)
-		return adminResult{}, apiError{error: err, code: http.StatusNotFound}
+		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusNotFound}
 	}
 
 	var changes kv.Changes
@@ -103,7 +104,7 @@ func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, 
 		if markErr != nil {
 			err := fmt.Errorf("deleted %d copies of snapshot %s, but %w; repeat the call later, because the cluster has not recorded it: %w",
 				len(deletion.Nodes), name, failure, markErr)
-			return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+			return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable}
 		}
 		res.warnings = append(res.warnings, fmt.Sprintf("%v; it deletes its copy as soon as it can", failure))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -30,11 +31,11 @@ const (
 // After it returns, no node serves the deleted samples.
 func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if err := rejectDryRun(r.Form); err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
-	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
+	selectors, mint, maxt, err := httpapi.SelectionParams(r, a.cfg.Parser)
 	if err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	return a.deleteSelected(r.Context(), selectors, mint, maxt)
 }
@@ -43,7 +44,7 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 	if a.cfg.Admin.ChangesFull() {
 		err := errors.New("too many deletes are waiting to be applied to object storage " +
 			"(see deucalion_ship_failures_total): try again later")
-		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
+		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable, RetryAfter: "60"}
 	}
 	e := entry.EncodeDelete(entry.Delete{ID: requestID(), Selectors: selectors, Mint: mint, Maxt: maxt})
 	res, _, err := a.onAllNodes(ctx, e, entry.Mode{}, "", deleteTimeout)
@@ -64,7 +65,7 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 // of deleted series, on every node.
 func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if err := rejectDryRun(r.Form); err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	return a.clean(r.Context())
 }
@@ -139,7 +140,7 @@ func (a admin) commit(ctx context.Context, data []byte, mode entry.Mode) (adminR
 	}
 	res := adminResult{index: result.Index}
 	if result.Err != "" {
-		return res, apiError{error: errors.New(result.Err), code: http.StatusInternalServerError}
+		return res, httpapi.Error{Err: errors.New(result.Err), Code: http.StatusInternalServerError}
 	}
 	return res, nil
 }

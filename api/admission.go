@@ -4,14 +4,12 @@
 package api
 
 import (
-	"cmp"
-	"context"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
@@ -21,25 +19,28 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 	return func(w http.ResponseWriter, r *http.Request) {
 		query := text(r)
 		if err := a.refuseDenied(r, kind, query); err != nil {
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 			return
 		}
 		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, query)
 		defer read.End()
 		if rejection := read.Refusal(); rejection != nil {
-			respondError(w, rejection)
+			httpapi.RespondError(w, rejection)
 			return
 		}
 		ctx, recorded := a.recordRequest(ctx, r, kind, query, read)
 		defer recorded.End()
-		guard := newReadGuard(ctx, w, kind)
-		defer guard.close()
+		guard := httpapi.NewReadGuard(ctx, w, httpapi.ReadOptions{
+			MayPause:      kind == remoteReadRoute, // Prometheus opens all streams of a query before it reads one.
+			ReportsCancel: kind == exportRoute,     // Otherwise its client would resume.
+		})
+		defer guard.Close()
 		response := newCancelWriter(guard, recorded)
 		defer response.finish()
 		defer a.abortOnPanic(r, response)
 		var task *cpu.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
-			ctx, task = a.schedule(ctx, read)
+			ctx, task = a.scheduler.Schedule(ctx, read)
 			defer task.End()
 		}
 		next(&admissionStatusWriter{response, read, task}, r.WithContext(ctx))
@@ -60,21 +61,6 @@ func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
 		a.logPanic(r, p)
 	}
 	panic(http.ErrAbortHandler)
-}
-
-// schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
-// scheduler. read may be nil if the task never calls cpu.Block.
-func (a *API) schedule(ctx context.Context, read *readbudget.Read) (context.Context, *cpu.Task) {
-	if engine, ok := a.cfg.Engine.(*query.Engine); ok {
-		return engine.Schedule(ctx, read)
-	}
-	return ctx, nil
-}
-
-// queryText returns the query or the selectors of a request.
-func queryText(r *http.Request) string {
-	f := form(r)
-	return cmp.Or(f.Get("query"), strings.Join(f["match[]"], " "))
 }
 
 // admissionStatusWriter replaces a 500 status with that of the admission error if the read was

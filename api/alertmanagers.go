@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -38,5 +39,5 @@ func listAlertmanagers(w http.ResponseWriter, r *http.Request) {
 	for _, u := range evaluation.DroppedAlertmanagers() {
 		dropped = append(dropped, listedAlertmanager{URL: redact.URLs(u.String())})
 	}
-	respond(w, alertmanagerList{Active: active, Dropped: dropped, DiscoveryErrors: evaluation.DiscoveryErrors()})
+	httpapi.Respond(w, alertmanagerList{Active: active, Dropped: dropped, DiscoveryErrors: evaluation.DiscoveryErrors()})
 }

@@ -23,6 +23,7 @@ import (
 	promgate "github.com/prometheus/prometheus/util/gate"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -113,6 +114,7 @@ type API struct {
 	backfilled  *backfill.Memory      // accounts for those results
 	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
 	previewing  atomic.Bool           // whether a preview of a retention policy is running
+	scheduler   httpapi.Scheduler
 	metrics     *metrics
 	prometheus  *v1.API
 	local       *route.Router // the routes below /api/v1 that describe only this node
@@ -137,6 +139,7 @@ func newAPI(cfg Config) *API {
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		catalog:     bucket.NewCatalogReader(cfg.FSM),
+		scheduler:   httpapi.NewScheduler(cfg.Engine),
 		local:       route.New(),
 	}
 	a.guardSources()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync/atomic"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
@@ -71,5 +72,5 @@ func (w *cancelWriter) finish() {
 	}
 	w.Header().Del("Content-Length")
 	w.Header()["Content-Encoding"] = w.encoding
-	respondError(w.ResponseWriter, apiError{error: readbudget.ErrCanceled, code: readbudget.ErrCanceled.Status(), typ: "canceled"})
+	httpapi.RespondError(w.ResponseWriter, httpapi.Error{Err: readbudget.ErrCanceled, Code: readbudget.ErrCanceled.Status(), Type: "canceled"})
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -138,8 +139,8 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		node, _ := newNodeStatus(m) // diagnose has reported the undecodable attributes.
 		resp.Nodes = append(resp.Nodes, node)
 	}
-	w.Header().Set(headerNode, a.id)
-	respond(w, resp, health.Warnings(resp.Findings)...)
+	w.Header().Set(httpapi.HeaderNode, a.id)
+	httpapi.Respond(w, resp, health.Warnings(resp.Findings)...)
 }
 
 // startupWarning returns the reason from /-/ready while this node has not yet caught up with a leader.

@@ -10,10 +10,11 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 // ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to
@@ -44,8 +45,6 @@ const (
 	headerFallback    = "X-Deucalion-Fallback"
 	headerServer      = "X-Deucalion-Server"
 	headerMinIndex    = "X-Deucalion-Min-Index"
-	headerIndex       = "X-Deucalion-Index"
-	headerNode        = "X-Deucalion-Node"
 	paramConsistency  = "consistency"
 
 	// maxConsistencyWait is as long as a write waits, and outlasts an election.
@@ -81,10 +80,10 @@ func DefaultReadOptions() ReadOptions {
 // serve a read from its local state without being asked to. Other responses warn in a header.
 func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		level, minIndex, err := a.parseConsistency(r)
 		if err != nil {
-			respondError(w, badData(err))
+			httpapi.RespondError(w, httpapi.BadData(err))
 			return
 		}
 		if canWarn && a.cfg.Reads.LevelIsDefault && requestedLevel(r) == "" && a.isLastPod() {
@@ -96,11 +95,11 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 			level = a.cfg.Reads.Level
 		}
 		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 			return
 		}
 		index, _ := a.cfg.FSM.Applied()
-		w.Header().Set(headerIndex, strconv.FormatUint(index, 10))
+		w.Header().Set(httpapi.HeaderIndex, strconv.FormatUint(index, 10))
 		if !canWarn {
 			a.setOutageWarning(w)
 		}
@@ -114,7 +113,7 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 func (a *API) setOutageWarning(w http.ResponseWriter) {
 	warning := a.outageWarning()
 	if warning != "" {
-		w.Header().Set(headerWarning, warning)
+		w.Header().Set(httpapi.HeaderWarning, warning)
 	}
 }
 
@@ -148,7 +147,7 @@ func requestedLevel(r *http.Request) string {
 	if header != "" && !fromBalancer {
 		return header
 	}
-	return cmp.Or(form(r).Get(paramConsistency), header)
+	return cmp.Or(httpapi.Form(r).Get(paramConsistency), header)
 }
 
 // headerLevel returns the consistency level in the headers of r, or "" if there is none.
@@ -162,7 +161,7 @@ func headerLevel(r *http.Request) string {
 
 // relaxedByBalancer reports whether r has the level Local only because a load balancer has set it.
 func relaxedByBalancer(r *http.Request) bool {
-	return fallsBackToIsland(r) && headerLevel(r) == string(Local) && form(r).Get(paramConsistency) == ""
+	return fallsBackToIsland(r) && headerLevel(r) == string(Local) && httpapi.Form(r).Get(paramConsistency) == ""
 }
 
 func fallsBackToIsland(r *http.Request) bool {
@@ -173,13 +172,6 @@ func fallsBackToIsland(r *http.Request) bool {
 // The server's name is the only header that HAProxy can change when it retries a waiting read.
 func usesFallbackServer(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get(headerServer), "fallback:")
-}
-
-// form returns the parameters of r. It ignores parse errors, because parseForms has already
-// rejected API requests that have any.
-func form(r *http.Request) url.Values {
-	_ = r.ParseForm()
-	return r.Form
 }
 
 func requestsLocal(r *http.Request) bool { return requestedLevel(r) == string(Local) }

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/util/httputil"
+
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 var errCrossOrigin = errors.New("cross-origin request rejected because it would modify the server: allow the origin with " +
@@ -39,7 +41,7 @@ func (a *API) rejectCrossOrigin(next http.Handler) http.Handler {
 		trusted := origin != "" && (origin == own || !allowsAny && allowed.MatchString(origin))
 		if !trusted && protection.Check(r) != nil {
 			httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r) // Let the page read the error.
-			respondError(w, apiError{error: errCrossOrigin, code: http.StatusForbidden})
+			httpapi.RespondError(w, httpapi.Error{Err: errCrossOrigin, Code: http.StatusForbidden})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -70,7 +72,7 @@ var _ http.Flusher = (*corsWriter)(nil)
 func (w *corsWriter) WriteHeader(code int) {
 	if !w.wrote {
 		w.wrote = true
-		appendHeader(w.Header(), "Access-Control-Expose-Headers", headerIndex+", "+headerNode)
+		appendHeader(w.Header(), "Access-Control-Expose-Headers", httpapi.HeaderIndex+", "+httpapi.HeaderNode)
 		appendHeader(w.Header(), "Access-Control-Allow-Headers", headerConsistency+", "+headerMinIndex)
 	}
 	w.ResponseWriter.WriteHeader(code)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -43,7 +44,7 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	if rule == nil {
 		return nil
 	}
-	return apiError{error: rule.Refuse(), code: http.StatusUnprocessableEntity, typ: "denied"}
+	return httpapi.Error{Err: rule.Refuse(), Code: http.StatusUnprocessableEntity, Type: "denied"}
 }
 
 // isOperator reports whether the caller is trusted with other users' queries; see queryLists.restrict.
@@ -63,7 +64,7 @@ type AddedDenyRule struct {
 func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	rule, err := parseDenyRule(r)
 	if err != nil {
-		return adminResult{}, badData(err)
+		return adminResult{}, httpapi.BadData(err)
 	}
 	if err := a.cluster.Node.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
 		return adminResult{}, err
@@ -77,7 +78,7 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (_ kv.Changes, err error) {
 		rule.Target, err = a.denyEvidence(recent, current).Resolve(rule.Target)
 		if err != nil {
-			return kv.Changes{}, badData(err)
+			return kv.Changes{}, httpapi.BadData(err)
 		}
 		plan, err = a.planDenyRule(rule, current)
 		if err == nil && r.FormValue("allow_all") != "true" {
@@ -129,7 +130,7 @@ func parseDenyRule(r *http.Request) (deny.Rule, error) {
 	}
 	lifetime := deny.DefaultDuration
 	if r.Form.Has("for") {
-		lifetime = durationOrZero(r.FormValue("for"))
+		lifetime = httpapi.DurationOrZero(r.FormValue("for"))
 	}
 	if lifetime < time.Second || lifetime > deny.MaxDuration {
 		return deny.Rule{}, fmt.Errorf(`invalid parameter "for": %.40q is not a duration between 1s and %s`,
@@ -165,11 +166,11 @@ func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active) (plan denyPl
 		}
 	}
 	if err := checkDenyLimits(rules); err != nil {
-		return plan, badData(err)
+		return plan, httpapi.BadData(err)
 	}
 	plan.compiled, err = rule.Compile()
 	if err != nil {
-		return plan, badData(fmt.Errorf("invalid deny rule: %w", err))
+		return plan, httpapi.BadData(fmt.Errorf("invalid deny rule: %w", err))
 	}
 	deny.Stored.Set(&plan.changes, rule.ID, rule)
 	return plan, nil
@@ -213,13 +214,13 @@ func (a admin) doubtDenyRule(rule deny.Rule, c deny.Compiled) error {
 		return nil
 	}
 	err := fmt.Errorf("%s; the rule needs a confirmation (--allow-all, or allow_all=true in the API)", doubt)
-	return apiError{error: err, code: http.StatusPreconditionRequired, typ: "unconfirmed"}
+	return httpapi.Error{Err: err, Code: http.StatusPreconditionRequired, Type: "unconfirmed"}
 }
 
 // removeDenyRule removes the rule in the id parameter, and returns it.
 func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if len(r.Form["id"]) != 1 {
-		return adminResult{}, badData(errors.New("provide one id parameter"))
+		return adminResult{}, httpapi.BadData(errors.New("provide one id parameter"))
 	}
 	id := r.FormValue("id")
 	var removed deny.Rule
@@ -227,7 +228,7 @@ func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResu
 		i := slices.IndexFunc(current, func(rule *deny.Active) bool { return rule.ID == id })
 		if i < 0 {
 			err := fmt.Errorf(`no deny rule has the ID %.40q; it may have expired, and "deucalion deny list" shows the others`, id)
-			return c, apiError{error: err, code: http.StatusNotFound}
+			return c, httpapi.Error{Err: err, Code: http.StatusNotFound}
 		}
 		removed = current[i].Rule
 		deny.Stored.Delete(&c, id)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 )
 
@@ -43,7 +44,7 @@ func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
 		}
 		rules = append(rules, rule)
 	}
-	respond(w, rules, warnings...)
+	httpapi.Respond(w, rules, warnings...)
 }
 
 // sumDenyCounts adds up the counts of the live nodes, by the ID of the rule.
@@ -73,5 +74,5 @@ func (a *API) ownDenyCounts(w http.ResponseWriter, _ *http.Request) {
 	for _, rule := range a.cfg.FSM.DenyRules().Rules {
 		counts[rule.ID] = rule.Denied()
 	}
-	respond(w, counts)
+	httpapi.Respond(w, counts)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -35,13 +36,13 @@ type exportRequest struct {
 }
 
 func (a *API) parseExport(r *http.Request) (e exportRequest, err error) {
-	params := form(r)
+	params := httpapi.Form(r)
 	// VictoriaMetrics has other formats, and a client that asks for one cannot read JSON lines.
 	format := params.Get("format")
 	if format != "" && format != "json" {
 		return e, fmt.Errorf(`the format %q is not supported; remove the parameter "format" to get JSON lines`, format)
 	}
-	e.selectors, e.mint, e.maxt, err = parseDelete(r, a.cfg.Parser)
+	e.selectors, e.mint, e.maxt, err = httpapi.SelectionParams(r, a.cfg.Parser)
 	if err != nil || !params.Has("after") {
 		return e, err
 	}
@@ -60,7 +61,7 @@ func (a *API) parseExport(r *http.Request) (e exportRequest, err error) {
 func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	request, err := a.parseExport(r)
 	if err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/stream+json")
@@ -70,7 +71,7 @@ func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		out.finish()
 	case !out.started:
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 	case querystats.FromContext(r.Context()).Canceled():
 		out.fail(readbudget.ErrCanceled)
 	default:

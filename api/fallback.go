@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
@@ -45,7 +46,7 @@ func (a *API) isImposed(r *http.Request, level ConsistencyLevel) bool {
 	// A balancer that sets headerFallback also sets headerConsistency, so its client's value is
 	// unknown.
 	hasOwnHeader := r.Header.Get(headerConsistency) != "" && r.Header.Get(headerFallback) == ""
-	clientChose := hasOwnHeader || form(r).Get(paramConsistency) != ""
+	clientChose := hasOwnHeader || httpapi.Form(r).Get(paramConsistency) != ""
 	return level == Local && a.cfg.Reads.Level != Local && !clientChose
 }
 
@@ -67,7 +68,7 @@ func (e missedError) Error() string {
 // Retry-After, because a load balancer would try all nodes, and then respond with a status of its
 // own.
 func (missedError) Unwrap() error {
-	return apiError{error: promql.ErrQueryTimeout("waiting for a quorum"), code: http.StatusServiceUnavailable}
+	return httpapi.Error{Err: promql.ErrQueryTimeout("waiting for a quorum"), Code: http.StatusServiceUnavailable}
 }
 
 // findMissed returns a missedError if a selector depends on samples up to maxt that this node has

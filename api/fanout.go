@@ -13,8 +13,7 @@ import (
 	"slices"
 	"time"
 
-	promgate "github.com/prometheus/prometheus/util/gate"
-
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -36,7 +35,7 @@ const (
 // own targets, and only one node evaluates rules. The paths are under /api/v1. No other paths are
 // served, because peer requests bypass the authentication in the web configuration.
 func (a fanout) peerHandler() http.Handler {
-	limited := http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, a.local))
+	limited := http.StripPrefix("/api/v1", httpapi.LimitConcurrency(maxConcurrentPeerRequests, a.local))
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
 	admin(a).snapshotPeerRoutes(mux)
@@ -46,24 +45,12 @@ func (a fanout) peerHandler() http.Handler {
 		mux.Handle("GET /api/v1"+path, a.ownTargets())
 	}
 	for _, path := range ruleRoutes {
-		list := a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP))
+		list := a.scheduler.InTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP))
 		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list))
 	}
 	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(limited))
 	mux.Handle("GET /api/v1"+fileGroupsPath, limited)
 	return mux
-}
-
-// limitConcurrency runs at most n requests at once. The others wait.
-func limitConcurrency(n int, next http.Handler) http.Handler {
-	gate := promgate.New(n)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := gate.Start(r.Context()); err != nil {
-			return // The client has gone away.
-		}
-		defer gate.Done()
-		next.ServeHTTP(w, r)
-	})
 }
 
 // fanout sends a request to all nodes and collects their responses.
@@ -117,7 +104,7 @@ func (a fanout) members() []string {
 	return ids
 }
 
-// fetch requests path from one node, which may be this one. It returns API errors as apiError.
+// fetch requests path from one node, which may be this one. It returns API errors as httpapi.Error.
 func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMessage, error) {
 	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodGet, "/api/v1"+path+"?"+query, nil, nil)
 	if err != nil {
@@ -142,14 +129,14 @@ type peerStatusError int
 
 func (e peerStatusError) Error() string { return fmt.Sprintf("%d %s", int(e), http.StatusText(int(e))) }
 
-// peerError returns the error in a node's response. It returns API errors as apiError.
+// peerError returns the error in a node's response. It returns API errors as httpapi.Error.
 func peerError(status int, body []byte) error {
-	var response envelope
+	var response httpapi.Envelope
 	if json.Unmarshal(body, &response) != nil || response.Error == "" {
 		// This is not an API error. For example, the node is not ready.
 		return peerStatusError(status)
 	}
-	return apiError{error: errors.New(response.Error), code: status, typ: response.ErrorType}
+	return httpapi.Error{Err: errors.New(response.Error), Code: status, Type: response.ErrorType}
 }
 
 // combineErrors returns the error for a request that failed on all nodes: the first admission or
@@ -159,9 +146,9 @@ func combineErrors(errs []error) error {
 		if admissionErr := (*readbudget.Error)(nil); errors.As(err, &admissionErr) {
 			return admissionErr
 		}
-		if apiErr := (apiError{}); errors.As(err, &apiErr) && apiErr.code < http.StatusInternalServerError {
+		if apiErr := (httpapi.Error{}); errors.As(err, &apiErr) && apiErr.Code < http.StatusInternalServerError {
 			return apiErr
 		}
 	}
-	return apiError{error: errors.Join(errs...), code: http.StatusServiceUnavailable, retryAfter: "1"}
+	return httpapi.Error{Err: errors.Join(errs...), Code: http.StatusServiceUnavailable, RetryAfter: "1"}
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -85,8 +86,8 @@ func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		h.failed.Inc()
-		classified, _ := errors.AsType[apiError](err)
-		http.Error(w, err.Error(), cmp.Or(classified.code, http.StatusInternalServerError))
+		classified, _ := errors.AsType[httpapi.Error](err)
+		http.Error(w, err.Error(), cmp.Or(classified.Code, http.StatusInternalServerError))
 		return
 	}
 	format := federationFormat(r.Header)

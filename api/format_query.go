@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
 
@@ -19,8 +20,8 @@ func (a *API) formatQuery(w http.ResponseWriter, r *http.Request) {
 		text, err = query.Format(expr)
 	}
 	if err != nil {
-		respondError(w, badData(fmt.Errorf("invalid parameter %q: %w", "query", err)))
+		httpapi.RespondError(w, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", "query", err)))
 		return
 	}
-	respond(w, text)
+	httpapi.Respond(w, text)
 }

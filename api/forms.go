@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 // maxFormMemory is the size above which the files of a form, which no handler reads, go to disk.
@@ -27,7 +29,7 @@ func (a *API) parseForms(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer a.removeFiles(r)
 		if err := readForm(w, r, strings.TrimPrefix(r.URL.Path, prefix)); err != nil {
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -37,8 +39,10 @@ func (a *API) parseForms(next http.Handler) http.Handler {
 // readForm applies the limits of path to r, and fills r.Form.
 func readForm(w http.ResponseWriter, r *http.Request, path string) error {
 	rule := bodyRuleOf(path)
-	if err := rule.limitBody(w, r); err != nil {
-		return err
+	if rule.maxBytes != ownLimit {
+		if err := httpapi.LimitBody(w, r, rule.maxBytes); err != nil {
+			return err
+		}
 	}
 	if rule.raw {
 		r.Form = r.URL.Query()
@@ -61,7 +65,7 @@ func readForm(w http.ResponseWriter, r *http.Request, path string) error {
 		err = r.ParseForm()
 	}
 	if err != nil {
-		return bodyError(fmt.Errorf("error parsing form values: %w", err))
+		return httpapi.BodyError(fmt.Errorf("error parsing form values: %w", err))
 	}
 	if err := readRest(r); err != nil {
 		return err
@@ -81,7 +85,7 @@ func readRest(r *http.Request) error {
 		_, err = io.Copy(io.Discard, r.Body)
 	}
 	if err != nil {
-		return bodyError(fmt.Errorf("read the request: %w", err))
+		return httpapi.BodyError(fmt.Errorf("read the request: %w", err))
 	}
 	r.Body = io.NopCloser(bytes.NewReader(rest))
 	return nil

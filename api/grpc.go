@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
@@ -83,7 +84,7 @@ type guardedStream struct {
 }
 
 func (s guardedStream) SendMsg(m any) error {
-	timer := time.AfterFunc(stallTimeout, s.disconnect)
+	timer := time.AfterFunc(httpapi.StallTimeout, s.disconnect)
 	defer timer.Stop()
 	return s.ServerStream.SendMsg(m)
 }

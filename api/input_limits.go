@@ -4,13 +4,12 @@
 package api
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
 
@@ -81,18 +80,6 @@ func bodyRuleOf(path string) bodyRule {
 	return bodyRule{maxBytes: smallBody}
 }
 
-// limitBody returns an error if r declares too long a body, and otherwise limits reading it.
-func (b bodyRule) limitBody(w http.ResponseWriter, r *http.Request) error {
-	switch {
-	case b.maxBytes == ownLimit:
-		return nil
-	case r.ContentLength <= b.maxBytes:
-		r.Body = http.MaxBytesReader(w, r.Body, b.maxBytes)
-		return nil
-	}
-	return bodyTooLarge(b.maxBytes)
-}
-
 // checkParams returns an error if the parameters are too large for a handler to parse or to quote.
 func (b bodyRule) checkParams(form url.Values) error {
 	total := 0
@@ -104,14 +91,14 @@ func (b bodyRule) checkParams(form url.Values) error {
 			total += len(name) + len(value)
 		}
 		if total > smallBody {
-			return tooLarge(fmt.Errorf("with %.100q, the parameters exceed the limit of %d bytes", name, smallBody))
+			return httpapi.TooLarge(fmt.Errorf("with %.100q, the parameters exceed the limit of %d bytes", name, smallBody))
 		}
 	}
 	if err := query.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
-		return tooLarge(err)
+		return httpapi.TooLarge(err)
 	}
 	if err := checkRegexps(form); err != nil {
-		return badData(err)
+		return httpapi.BadData(err)
 	}
 	return nil
 }
@@ -130,18 +117,4 @@ func checkRegexps(form url.Values) error {
 		expansion.AddPattern(pattern)
 	}
 	return expansion.Check()
-}
-
-func tooLarge(err error) error { return apiError{error: err, code: http.StatusRequestEntityTooLarge} }
-
-func bodyTooLarge(limit int64) error {
-	return tooLarge(fmt.Errorf("the request exceeds the limit of %d bytes", limit))
-}
-
-// bodyError returns the response for an error from reading a request body.
-func bodyError(err error) error {
-	if exceeded, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return bodyTooLarge(exceeded.Limit)
-	}
-	return badData(err)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/metadata"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
@@ -21,10 +22,10 @@ const metadataSortBytes = 4
 // comes from the replicated state, so that every node returns the metadata that any node has
 // ingested.
 func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
-	limit, err := optionalInt(r, "limit")
-	perMetric, errPer := optionalInt(r, "limit_per_metric")
+	limit, err := httpapi.OptionalInt(r, "limit")
+	perMetric, errPer := httpapi.OptionalInt(r, "limit_per_metric")
 	if err := cmp.Or(err, errPer); err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	if metric := r.FormValue("metric"); metric != "" {
@@ -36,7 +37,7 @@ func (a *API) metadata(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := readbudget.Reserve(r.Context(), metadataSortBytes*int64(a.cfg.FSM.MetadataCount())); err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
 	writeMetadata(w, limit, perMetric, a.cfg.FSM.AllMetadata())

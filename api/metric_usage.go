@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query/usage"
 )
 
@@ -29,7 +30,7 @@ const (
 	defaultUsageLimit = "1000"
 )
 
-var errNoUsage = apiError{error: errors.New("this server does not record the usage of metrics"), code: http.StatusNotImplemented}
+var errNoUsage = httpapi.Error{Err: errors.New("this server does not record the usage of metrics"), Code: http.StatusNotImplemented}
 
 // metricUsage serves the reports of package usage.
 type metricUsage struct{ *API }
@@ -42,16 +43,16 @@ func (a metricUsage) routes(handle func(methods, path string, h http.HandlerFunc
 func (a metricUsage) report(w http.ResponseWriter, r *http.Request) {
 	filter, err := parseUsageFilter(r)
 	if err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	snapshot, err := a.gather(r.Context())
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
 	report := snapshot.Report(filter)
-	respond(w, report, report.Warnings...)
+	httpapi.Respond(w, report, report.Warnings...)
 }
 
 func parseUsageFilter(r *http.Request) (f usage.Filter, err error) {
@@ -81,19 +82,19 @@ func parseUsageFilter(r *http.Request) (f usage.Filter, err error) {
 }
 
 func (a metricUsage) dropRules(w http.ResponseWriter, r *http.Request) {
-	names := form(r)["metric[]"]
+	names := httpapi.Form(r)["metric[]"]
 	rules, err := usage.NewDropRules(names)
 	if err != nil {
-		respondError(w, badData(fmt.Errorf(`invalid parameter "metric[]": %w`, err)))
+		httpapi.RespondError(w, httpapi.BadData(fmt.Errorf(`invalid parameter "metric[]": %w`, err)))
 		return
 	}
 	snapshot, err := a.gather(r.Context())
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
 	rules.Warnings = snapshot.DropWarnings(names)
-	respond(w, rules, rules.Warnings...)
+	httpapi.Respond(w, rules, rules.Warnings...)
 }
 
 func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
@@ -112,7 +113,7 @@ func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
 // serveLocal serves this node's part of a report to another node.
 func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
 	if a.cfg.Usage == nil {
-		respondError(w, errNoUsage)
+		httpapi.RespondError(w, errNoUsage)
 		return
 	}
 	var loaded []rules.Rule
@@ -121,10 +122,10 @@ func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
 	}
 	uses, err := a.cfg.Usage.Recent(r.Context(), loaded)
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
-	respond(w, usage.NodeUsage{LastUses: uses, RemoteWrite: len(a.cfg.PrometheusConfig().RemoteWriteConfigs) > 0})
+	httpapi.Respond(w, usage.NodeUsage{LastUses: uses, RemoteWrite: len(a.cfg.PrometheusConfig().RemoteWriteConfigs) > 0})
 }
 
 // recordLookups records the selectors of the routes that return labels or exemplars. Listing the
@@ -136,7 +137,7 @@ func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.Hand
 		return markSavedQueries(next)
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
-		texts := form(r)["match[]"]
+		texts := httpapi.Form(r)["match[]"]
 		switch {
 		case path == "/query_exemplars":
 			texts = r.Form["query"]

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
 
@@ -113,14 +114,14 @@ func (w *optionsWriter) Write(b []byte) (int, error) {
 // memory admission.
 func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
 	canWarn := strings.HasPrefix(kind, "/api/v1/")
-	return a.whenReady(a.withConsistency(canWarn, a.withAdmission(kind, queryText, next)))
+	return a.whenReady(a.withConsistency(canWarn, a.withAdmission(kind, httpapi.QueryText, next)))
 }
 
 // markCacheable lets a range query use the result cache, unless it asks for statistics, which must
 // describe the evaluation of the whole query.
 func markCacheable(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if form(r).Get("stats") == "" {
+		if httpapi.Form(r).Get("stats") == "" {
 			r = r.WithContext(query.WithCacheable(r.Context()))
 		}
 		next(w, r)

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -35,14 +36,14 @@ func (a queryLists) peerRoutes(mux *http.ServeMux) {
 		recorder = querystats.New(a.id)
 	}
 	mux.HandleFunc("GET /api/v1/status/active_queries", func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, recorder.Active())
+		httpapi.Respond(w, recorder.Active())
 	})
 	mux.HandleFunc("GET /api/v1/status/top_queries", func(w http.ResponseWriter, r *http.Request) {
 		period, _, _ := rankingParams(r) // The sender has validated them.
-		respond(w, recorder.Totals(period))
+		httpapi.Respond(w, recorder.Totals(period))
 	})
 	mux.HandleFunc("GET /api/v1"+longQueriesPath, func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, recorder.LongQueries())
+		httpapi.Respond(w, recorder.LongQueries())
 	})
 	mux.HandleFunc("POST /api/v1/admin/queries/cancel", func(w http.ResponseWriter, r *http.Request) {
 		query, found := recorder.Cancel(r.FormValue("id"))
@@ -50,7 +51,7 @@ func (a queryLists) peerRoutes(mux *http.ServeMux) {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}
-		writeJSON(w, http.StatusOK, query)
+		httpapi.WriteJSON(w, http.StatusOK, query)
 	})
 }
 
@@ -67,7 +68,7 @@ func (a queryLists) restrict(next http.HandlerFunc) http.HandlerFunc {
 func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
 	lists, warnings, err := gatherQueries[querystats.ActiveList](a, r, "/status/active_queries")
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
 	all, omitted := []querystats.Active{}, 0
@@ -79,25 +80,25 @@ func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
 		warnings = append(warnings, fmt.Sprintf("too many active queries: %d are not listed", omitted))
 	}
 	querystats.SortActive(all)
-	respond(w, all, warnings...)
+	httpapi.Respond(w, all, warnings...)
 }
 
 // top serves /status/top_queries.
 func (a queryLists) top(w http.ResponseWriter, r *http.Request) {
 	period, n, err := rankingParams(r)
 	if err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	totals, warnings, err := gatherQueries[querystats.Totals](a, r, "/status/top_queries")
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
-	if durationOrZero(r.FormValue("maxLifetime")) > period {
+	if httpapi.DurationOrZero(r.FormValue("maxLifetime")) > period {
 		warnings = append(warnings, "the rankings cover only the last hour")
 	}
-	respond(w, querystats.Rank(totals, period, n), warnings...)
+	httpapi.Respond(w, querystats.Rank(totals, period, n), warnings...)
 }
 
 // rankingParams parses the parameters of top_queries, and lowers them to their limits.
@@ -105,7 +106,7 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 	period, n = querystats.DefaultLifetime, defaultTopQueries
 	lifetime, topN := r.FormValue("maxLifetime"), r.FormValue("topN")
 	if lifetime != "" {
-		period = durationOrZero(lifetime)
+		period = httpapi.DurationOrZero(lifetime)
 	}
 	if topN != "" {
 		n, err = strconv.Atoi(topN)
@@ -145,17 +146,17 @@ func (a queryLists) cancel(w http.ResponseWriter, r *http.Request) {
 	id := strings.TrimSpace(r.FormValue("id"))
 	node, _, ok := querystats.ParseID(id)
 	if !ok || len(r.Form["id"]) != 1 {
-		respondError(w, badData(errors.New(`invalid parameter "id": provide the ID of one active query, such as n1-5f0c2a9be3d14c07`)))
+		httpapi.RespondError(w, httpapi.BadData(errors.New(`invalid parameter "id": provide the ID of one active query, such as n1-5f0c2a9be3d14c07`)))
 		return
 	}
 	query, err := a.cancelOn(r.Context(), node, id)
 	switch {
 	case err != nil:
-		respondError(w, fmt.Errorf("node %s has not confirmed that query %s is canceled: %w", node, id, err))
+		httpapi.RespondError(w, fmt.Errorf("node %s has not confirmed that query %s is canceled: %w", node, id, err))
 	case query == nil:
-		respondError(w, apiError{error: fmt.Errorf("no active query has the ID %q; it may have finished", id), code: http.StatusNotFound})
+		httpapi.RespondError(w, httpapi.Error{Err: fmt.Errorf("no active query has the ID %q; it may have finished", id), Code: http.StatusNotFound})
 	default:
-		respond(w, query)
+		httpapi.Respond(w, query)
 	}
 }
 

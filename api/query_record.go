@@ -7,12 +7,9 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
-	"time"
 
-	"github.com/prometheus/common/model"
-
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -48,7 +45,7 @@ func requestedRange(params url.Values) querystats.Range {
 		if text == "" {
 			return 0
 		}
-		t, err := parseTime(text)
+		t, err := httpapi.ParseTime(text)
 		if err != nil {
 			return 0
 		}
@@ -60,19 +57,7 @@ func requestedRange(params url.Values) querystats.Range {
 	}
 	span := querystats.Range{Start: millis(params.Get("start")), End: millis(params.Get("end"))}
 	if params.Has("step") {
-		span.Step = durationOrZero(params.Get("step")).Milliseconds()
+		span.Step = httpapi.DurationOrZero(params.Get("step")).Milliseconds()
 	}
 	return span
-}
-
-// durationOrZero parses a number of seconds or a duration such as 5m. It returns 0 unless the value
-// is valid and positive.
-func durationOrZero(text string) time.Duration {
-	const maxSeconds = 1 << 33 // A Duration overflows soon after.
-	seconds, err := strconv.ParseFloat(text, 64)
-	if err == nil && seconds > 0 && seconds < maxSeconds {
-		return time.Duration(seconds * float64(time.Second))
-	}
-	d, _ := model.ParseDuration(text)
-	return time.Duration(d)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -79,13 +80,13 @@ func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	selectors, err := remoteReadSelectors(request)
 	if err != nil {
-		respondPlainError(w, badData(err))
+		respondPlainError(w, httpapi.BadData(err))
 		return
 	}
 	h.withAdmission(remoteReadRoute, func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
 		if err := h.respond(w, r, request); err != nil {
-			classified, _ := errors.AsType[apiError](err)
-			http.Error(w, err.Error(), cmp.Or(classified.code, http.StatusInternalServerError))
+			classified, _ := errors.AsType[httpapi.Error](err)
+			http.Error(w, err.Error(), cmp.Or(classified.Code, http.StatusInternalServerError))
 		}
 	})(w, r)
 }
@@ -105,7 +106,7 @@ func (h *remoteRead) respond(w http.ResponseWriter, r *http.Request, request *pr
 	defer h.queries.Dec()
 	responseType, err := remote.NegotiateResponseType(request.AcceptedResponseTypes)
 	if err != nil {
-		return badData(err)
+		return httpapi.BadData(err)
 	}
 	if responseType == prompb.ReadRequest_STREAMED_XOR_CHUNKS {
 		return h.respondWithChunks(w, r, request.Queries)

@@ -16,22 +16,23 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
 
-// decodeReadRequest reads and decodes the body of a remote read request. It returns an apiError.
+// decodeReadRequest reads and decodes the body of a remote read request. It returns an httpapi.Error.
 func decodeReadRequest(r *http.Request) (*prompb.ReadRequest, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return nil, bodyError(err)
+		return nil, httpapi.BodyError(err)
 	}
 	if err := checkReadSize(body); err != nil {
-		return nil, tooLarge(err)
+		return nil, httpapi.TooLarge(err)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	request, err := remote.DecodeReadRequest(r)
 	if err != nil {
-		return nil, badData(err)
+		return nil, httpapi.BadData(err)
 	}
 	return request, nil
 }

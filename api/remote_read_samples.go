@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
@@ -38,7 +39,7 @@ func (h *remoteRead) respondWithSamples(ctx context.Context, w http.ResponseWrit
 		}
 	}
 	if s2.MaxEncodedLen(len(response.encoded)) < 0 {
-		return badData(s2.ErrTooLarge)
+		return httpapi.BadData(s2.ErrTooLarge)
 	}
 	w.Header().Set("Content-Type", "application/x-protobuf")
 	w.Header().Set("Content-Encoding", "snappy")
@@ -114,7 +115,7 @@ func (r *sampleResponse) readSeries(series storage.Series) error {
 		}
 		r.samples += count
 		if r.limit > 0 && r.samples > r.limit {
-			return badData(fmt.Errorf("exceeded sample limit (%d)", r.limit))
+			return httpapi.BadData(fmt.Errorf("exceeded sample limit (%d)", r.limit))
 		}
 		if err := r.meter.Charge(int64(count*floatReadBytes) + int64(histogramBytes*histogramReadCopies)); err != nil {
 			return err

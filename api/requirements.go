@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 )
@@ -50,7 +51,7 @@ func (a *API) enforceRequirements(next http.Handler) http.Handler {
 			writeGRPCStatus(w, codes.Unavailable, err)
 			return
 		}
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		notReady(w, err, "Service Unavailable\n"+err.Error()+"\n")
 	})
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
+
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 // withPooledGzip takes over gzip compression from one of Prometheus's handlers. Those allocate a
@@ -66,7 +68,7 @@ func newCompressorPool(level int) *sync.Pool {
 	pool := &sync.Pool{}
 	pool.New = func() any {
 		w, _ := gzip.NewWriterLevel(nil, level) // Fails only for an invalid level.
-		return &compressor{w, bufio.NewWriterSize(nil, stallBytes), pool}
+		return &compressor{w, bufio.NewWriterSize(nil, httpapi.StallBytes), pool}
 	}
 	return pool
 }
@@ -141,7 +143,7 @@ type sizedResponse struct {
 func (w *sizedResponse) WriteHeader(code int) { w.code = code }
 
 func (w *sizedResponse) Write(p []byte) (int, error) {
-	if w.code == http.StatusOK && len(p) > bufferedBytes && w.Header().Get("Content-Encoding") == "" {
+	if w.code == http.StatusOK && len(p) > httpapi.BufferedBytes && w.Header().Get("Content-Encoding") == "" {
 		w.Header().Set("Content-Length", strconv.Itoa(len(p)))
 	}
 	if w.code == http.StatusOK {
@@ -166,7 +168,7 @@ var responseBuffers [21]sync.Pool
 // newResponseBuffer returns an empty buffer with a capacity of at least size bytes.
 func newResponseBuffer(size int) []byte {
 	class := bits.Len(uint(size))
-	if size <= bufferedBytes || class >= len(responseBuffers) {
+	if size <= httpapi.BufferedBytes || class >= len(responseBuffers) {
 		return make([]byte, 0, size)
 	}
 	if b, ok := responseBuffers[class].Get().(*[]byte); ok {
@@ -177,7 +179,7 @@ func newResponseBuffer(size int) []byte {
 
 func recycleResponseBuffer(b []byte) {
 	class := bits.Len(uint(cap(b)))
-	if cap(b) == 1<<class-1 && cap(b) > bufferedBytes && class < len(responseBuffers) {
+	if cap(b) == 1<<class-1 && cap(b) > httpapi.BufferedBytes && class < len(responseBuffers) {
 		responseBuffers[class].Put(new(b))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -102,7 +103,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 			"a policy takes effect once all nodes support it and a majority has loaded it", a.id, s.NodePolicy))
 	}
 	s.Warnings = append(s.Warnings, a.retentionDifferences(r.Context())...)
-	respond(w, s)
+	httpapi.Respond(w, s)
 }
 
 // retentionDifferences describes the nodes whose retention settings are not in effect.
@@ -116,23 +117,23 @@ func (a *API) retentionDifferences(ctx context.Context) []string {
 func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	text, err := io.ReadAll(io.LimitReader(r.Body, expiry.MaxFileBytes+1))
 	if err != nil {
-		return adminResult{}, badData(fmt.Errorf("read the policy: %w", err))
+		return adminResult{}, httpapi.BadData(fmt.Errorf("read the policy: %w", err))
 	}
 	if len(r.PostForm) > 0 {
-		return adminResult{}, badData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
+		return adminResult{}, httpapi.BadData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
 	}
 	if err := query.CheckExpansion(expiry.Selectors(text)...); err != nil {
-		return adminResult{}, badData(fmt.Errorf("invalid retention policy: %w", err))
+		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
 	}
 	rules, err := expiry.Parse(text)
 	if err != nil {
-		return adminResult{}, badData(fmt.Errorf("invalid retention policy: %w", err))
+		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
 	}
 	if err := a.awaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
 	if !a.previewing.CompareAndSwap(false, true) {
-		return adminResult{}, apiError{error: errors.New("another preview is running on this node"), code: http.StatusServiceUnavailable, typ: "unavailable"}
+		return adminResult{}, httpapi.Error{Err: errors.New("another preview is running on this node"), Code: http.StatusServiceUnavailable, Type: "unavailable"}
 	}
 	defer a.previewing.Store(false)
 	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/config"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/redact"
@@ -72,7 +73,7 @@ func (a *API) routes() (http.Handler, error) {
 			h = withPooledGzip(h)
 		}
 		if slices.Contains(labelRoutes, name) && name != "/series" {
-			h = a.withLookback(h)
+			h = httpapi.WithLookback(a.cfg.LookbackDelta, h)
 		}
 		if slices.Contains(readRoutes, name) {
 			h = a.read("/api/v1"+name, metricUsage{a}.recordLookups(name, h))
@@ -94,7 +95,7 @@ func (a *API) routes() (http.Handler, error) {
 			}
 		}
 		if slices.Contains(ruleRoutes, name) {
-			h = a.serveOrForwardRules(a.inTurns(maxConcurrentLists, withPooledGzip(h)))
+			h = a.serveOrForwardRules(a.scheduler.InTurns(maxConcurrentLists, withPooledGzip(h)))
 		}
 		return a.metrics.instrument("/api/v1"+name, h)
 	})
@@ -110,7 +111,7 @@ func (a *API) routes() (http.Handler, error) {
 // tell otherwise whose flags, configuration or error it sees.
 func (a *API) withNodeHeader(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		next.ServeHTTP(w, r)
 	})
 }
@@ -128,13 +129,13 @@ func (a *API) ownRoutes(mux router) error {
 		}
 	}
 	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
-	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, queryText, withAnyGzip(a.export)))))
+	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, withAnyGzip(a.export)))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.targets(path))
 	}
 	handle("GET", "/status/config", a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
+		httpapi.Respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
 	handle("GET", "/status/retention", a.withCORSAndCompression(a.whenReady(a.retentionStatus)))
 	handle("GET", "/status/deny_rules", a.withCORSAndCompression(a.whenReady(a.listDenyRules)))
@@ -144,7 +145,7 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
 	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))
 	handle("GET", "/status/active_queries", a.withCORSAndCompression(queryLists{a}.restrict(queryLists{a}.active)))
-	rankings := limitConcurrency(maxConcurrentRankings, http.HandlerFunc(queryLists{a}.top))
+	rankings := httpapi.LimitConcurrency(maxConcurrentRankings, http.HandlerFunc(queryLists{a}.top))
 	handle("GET", "/status/top_queries", a.withCORSAndCompression(queryLists{a}.restrict(rankings.ServeHTTP)))
 	admin{a}.routes(handle)
 	pushedConfig{a}.routes(handle)

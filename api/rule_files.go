@@ -13,13 +13,14 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // fileGroupsPath is served only to other nodes.
 const fileGroupsPath = "/rule_file_groups"
 
-var errRuleFile = badData(errors.New("the namespace is the path of a rule file; edit the file and reload, or choose another namespace"))
+var errRuleFile = httpapi.BadData(errors.New("the namespace is the path of a rule file; edit the file and reload, or choose another namespace"))
 
 // fileGroups returns the groups of rule files that id selects. They come from the same node as
 // /api/v1/rules, because the paths and contents of the files can differ between nodes.
@@ -54,5 +55,5 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 
 func (a ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	respond(w, a.cfg.RuleGroups.Files(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
+	httpapi.Respond(w, a.cfg.RuleGroups.Files(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
 }

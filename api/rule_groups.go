@@ -8,11 +8,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -34,9 +34,9 @@ type RuleGroupOptions struct {
 }
 
 // The status is not 404, which mimirtool takes for an empty list or a completed deletion.
-var errRulesAPIDisabled = apiError{
-	error: errors.New("the rules API is disabled on this node; start it with --web.enable-rules-api"),
-	code:  http.StatusNotImplemented,
+var errRulesAPIDisabled = httpapi.Error{
+	Err:  errors.New("the rules API is disabled on this node; start it with --web.enable-rules-api"),
+	Code: http.StatusNotImplemented,
 }
 
 // ruleGroups serves the stored rule groups under /api/v1. rulerConfig serves them to Mimir's
@@ -46,23 +46,23 @@ type ruleGroups struct{ *API }
 // serveJSON returns a handler that runs call if the rules API is enabled.
 func (a ruleGroups) serveJSON(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
 	return a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		if !a.cfg.RuleGroups.Enable {
-			respondError(w, errRulesAPIDisabled)
+			httpapi.RespondError(w, errRulesAPIDisabled)
 			return
 		}
 		data, err := call(w, r)
 		if err != nil {
-			respondError(w, classifyRuleError(err))
+			httpapi.RespondError(w, classifyRuleError(err))
 			return
 		}
-		respond(w, data)
+		httpapi.Respond(w, data)
 	}))
 }
 
 func classifyRuleError(err error) error {
 	if errors.Is(err, rulestore.ErrInvalid) {
-		return badData(err)
+		return httpapi.BadData(err)
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func classifyRuleError(err error) error {
 func (a ruleGroups) awaitGroups(r *http.Request) error {
 	level, minIndex, err := a.parseConsistency(r)
 	if err != nil {
-		return badData(err)
+		return httpapi.BadData(err)
 	}
 	if requestedLevel(r) == "" {
 		level = Linearizable
@@ -114,7 +114,7 @@ func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult
 		return adminResult{}, err
 	}
 	if len(c.Delete) > 0 {
-		return adminResult{}, badData(errors.New("a restore cannot delete rule groups"))
+		return adminResult{}, httpapi.BadData(errors.New("a restore cannot delete rule groups"))
 	}
 	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
 }
@@ -125,12 +125,12 @@ func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rule
 		return c, err
 	}
 	defer a.ruleParsers.Done()
-	body, err := readRuleBody(w, r, maxRuleChangeBytes)
+	body, err := httpapi.ReadBody(w, r, maxRuleChangeBytes)
 	if err != nil {
 		return c, err
 	}
 	if c, err = rulestore.DecodeChange(bytes.NewReader(body)); err != nil {
-		return c, badData(fmt.Errorf("invalid change of rule groups: %w", err))
+		return c, httpapi.BadData(fmt.Errorf("invalid change of rule groups: %w", err))
 	}
 	return c, nil
 }
@@ -145,29 +145,17 @@ func (a ruleGroups) awaitParser(ctx context.Context) error {
 	return nil
 }
 
-// readRuleBody reads a request body of at most limit bytes.
-func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
-	if err := (bodyRule{maxBytes: limit}).limitBody(w, r); err != nil {
-		return nil, err
-	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return nil, bodyError(fmt.Errorf("read the request: %w", err))
-	}
-	return body, nil
-}
-
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
 func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
 	stored := append([]rulestore.Status{}, rulesFor(r.Context()).StoredGroups()...)
-	respond(w, map[string]any{"stored": stored})
+	httpapi.Respond(w, map[string]any{"stored": stored})
 }
 
 // buildInfoWithFeatures serves /api/v1/status/buildinfo while the rules API is enabled. Grafana
 // offers its rule editor only if it finds this feature, whose value must be a string.
 func (a *API) buildInfoWithFeatures(w http.ResponseWriter, _ *http.Request) {
-	respond(w, struct {
+	httpapi.Respond(w, struct {
 		*v1.PrometheusVersion
 		Features map[string]string `json:"features"`
 	}{a.cfg.Status.BuildInfo, map[string]string{"ruler_config_api": "true"}})

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -27,8 +28,8 @@ const (
 // Grafana searches a 404 response for these texts. Without them, it concludes that the server has
 // no rules API.
 var (
-	errNoRuleGroup  = apiError{error: errors.New("group does not exist"), code: http.StatusNotFound}
-	errNoRuleGroups = apiError{error: errors.New("no rule groups found"), code: http.StatusNotFound}
+	errNoRuleGroup  = httpapi.Error{Err: errors.New("group does not exist"), Code: http.StatusNotFound}
+	errNoRuleGroups = httpapi.Error{Err: errors.New("no rule groups found"), Code: http.StatusNotFound}
 )
 
 // rulerConfig serves the stored rule groups with the ruler configuration API of Grafana Mimir.
@@ -80,7 +81,7 @@ func segmentsAfter(u *url.URL, base string) ([]string, bool) {
 
 // serve serves a request whose path ends with names: nothing, a namespace, or also a group.
 func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []string) error {
-	w.Header().Set(headerNode, a.id)
+	w.Header().Set(httpapi.HeaderNode, a.id)
 	if !a.cfg.RuleGroups.Enable {
 		return errRulesAPIDisabled
 	}
@@ -90,12 +91,12 @@ func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []strin
 		names = names[:len(names)-1]
 	}
 	if len(names) > 2 || slices.Contains(names, "") {
-		return badData(errors.New("the path must end with /{namespace} or /{namespace}/{group}; escape a slash in a name as %2F"))
+		return httpapi.BadData(errors.New("the path must end with /{namespace} or /{namespace}/{group}; escape a slash in a name as %2F"))
 	}
 	allowed := [][]string{{"GET", "HEAD"}, {"GET", "HEAD", "POST", "DELETE"}, {"GET", "HEAD", "DELETE"}}[len(names)]
 	if !slices.Contains(allowed, r.Method) {
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		return apiError{code: http.StatusMethodNotAllowed, error: fmt.Errorf(
+		return httpapi.Error{Code: http.StatusMethodNotAllowed, Err: fmt.Errorf(
 			"method not allowed; to set a group, POST it to %s/{namespace}, with a slash in the namespace escaped as %%2F", rulerConfigPath)}
 	}
 	names = append(names, "", "")
@@ -136,7 +137,7 @@ func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulestore.ID
 
 // set ignores the content type, because neither Grafana nor mimirtool sends one.
 func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace string) error {
-	body, err := readRuleBody(w, r, rulestore.MaxGroupBytes)
+	body, err := httpapi.ReadBody(w, r, rulestore.MaxGroupBytes)
 	if err != nil {
 		return err
 	}
@@ -177,18 +178,18 @@ func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulestore
 
 // respondAccepted acknowledges a committed change. Grafana requires a JSON object in the body.
 func respondAccepted(w http.ResponseWriter) {
-	writeJSON(w, http.StatusAccepted, envelope{Status: "success"})
+	httpapi.WriteJSON(w, http.StatusAccepted, httpapi.Envelope{Status: "success"})
 }
 
-// respondPlainError is like respondError, but sends plain text, which the clients show as it is.
+// respondPlainError is like httpapi.RespondError, but sends plain text, which the clients show as it is.
 func respondPlainError(w http.ResponseWriter, err error) {
-	f := toAPIError(err)
-	if f.retryAfter != "" {
-		w.Header().Set("Retry-After", f.retryAfter)
+	f := httpapi.Classify(err)
+	if f.RetryAfter != "" {
+		w.Header().Set("Retry-After", f.RetryAfter)
 	}
 	// http.Error would drop the Content-Encoding of a compressed response.
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(f.code)
+	w.WriteHeader(f.Code)
 	fmt.Fprintln(w, err)
 }

@@ -19,8 +19,12 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
+
+// maxConcurrentLists limits how many lists one of Prometheus's handlers builds at once.
+const maxConcurrentLists = 2
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
 type Ruler interface {
@@ -68,7 +72,7 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 		})
 		if err != nil {
 			httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-			respondError(w, apiError{error: err, code: http.StatusServiceUnavailable, typ: "unavailable", retryAfter: "1"})
+			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable, Type: "unavailable", RetryAfter: "1"})
 		}
 	})
 }
@@ -82,7 +86,7 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
-	w.Header().Set(headerNode, a.id)
+	w.Header().Set(httpapi.HeaderNode, a.id)
 	if strings.HasSuffix(r.URL.Path, "/alertmanagers") {
 		next = a.withCORSAndCompression(listAlertmanagers)
 	}
@@ -160,7 +164,7 @@ func (a *API) forwardToLeader(deadline time.Time, leader string, w http.Response
 func (a *API) requireRuleEvaluator(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := a.serveOwnRules(time.Now().Add(ruleTimeout), w, r, next.ServeHTTP); err != nil {
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 		}
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/util/notifications"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -35,20 +36,20 @@ func (a *API) version(w http.ResponseWriter, _ *http.Request) {
 func (a *API) tsdbStatus(w http.ResponseWriter, r *http.Request) {
 	limit, err := strconv.Atoi(cmp.Or(r.FormValue("limit"), strconv.Itoa(defaultCardinalityLimit)))
 	if err != nil || limit < 1 {
-		respondError(w, badData(errors.New("limit must be a positive number")))
+		httpapi.RespondError(w, httpapi.BadData(errors.New("limit must be a positive number")))
 		return
 	}
 	if limit > maxCardinalityLimit {
-		respondError(w, badData(fmt.Errorf("limit must not exceed %d", maxCardinalityLimit)))
+		httpapi.RespondError(w, httpapi.BadData(fmt.Errorf("limit must not exceed %d", maxCardinalityLimit)))
 		return
 	}
 	s, err := a.cfg.FSM.Stats(model.MetricNameLabel, limit)
 	if err != nil {
-		respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+		httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusInternalServerError})
 		return
 	}
 	top := s.IndexPostingStats
-	respond(w, v1.TSDBStatus{
+	httpapi.Respond(w, v1.TSDBStatus{
 		HeadStats: v1.HeadStats{
 			NumSeries: s.NumSeries, NumLabelPairs: top.NumLabelPairs, ChunkCount: int64(a.cfg.FSM.Storage().MemtableChunks()),
 			MinTime: s.MinTime, MaxTime: s.MaxTime,

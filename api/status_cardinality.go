@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/timestamp"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/querier"
@@ -35,7 +36,7 @@ const (
 func (a *API) withCardinality(plain http.HandlerFunc) http.HandlerFunc {
 	own := a.withCORSAndCompression(a.read(cardinalityRoute, a.cardinality))
 	return func(w http.ResponseWriter, r *http.Request) {
-		if slices.ContainsFunc(cardinalityParams, form(r).Has) {
+		if slices.ContainsFunc(cardinalityParams, httpapi.Form(r).Has) {
 			own(w, r)
 		} else {
 			plain(w, r)
@@ -47,7 +48,7 @@ func (a *API) withCardinality(plain http.HandlerFunc) http.HandlerFunc {
 func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 	request, err := a.parseCardinality(r)
 	if err != nil {
-		respondError(w, badData(err))
+		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
 	warnings := a.limitToLocalStorage(&request)
@@ -59,11 +60,11 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 	}
 	status, err := a.countSeries(r.Context(), request)
 	if err != nil {
-		respondError(w, err)
+		httpapi.RespondError(w, err)
 		return
 	}
 	status.Warnings = warnings
-	respond(w, status, warnings...)
+	httpapi.Respond(w, status, warnings...)
 }
 
 // countSeries takes turns with the queries, and has their timeout.
@@ -72,12 +73,12 @@ func (a *API) countSeries(ctx context.Context, request querier.CardinalityReques
 	defer cancel()
 	read := readbudget.FromContext(ctx)
 	defer read.ReleaseTurn()
-	ctx, task := a.schedule(ctx, read)
+	ctx, task := a.scheduler.Schedule(ctx, read)
 	defer task.End()
 	status, err := querier.CountSeries(ctx, a.cfg.FSM.Storage(), request)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("the series could not be counted within --query.timeout: select fewer series or a shorter time range")
-		return nil, apiError{error: err, code: http.StatusGatewayTimeout}
+		return nil, httpapi.Error{Err: err, Code: http.StatusGatewayTimeout}
 	}
 	return status, cmp.Or(read.Err(), err)
 }
@@ -144,10 +145,10 @@ func dateParam(r *http.Request) (mint, maxt int64, err error) {
 	return day.UnixMilli(), day.AddDate(0, 0, 1).UnixMilli() - 1, nil
 }
 
-// recentRangeParams is like rangeParams, but by default the range ends with the newest sample and
+// recentRangeParams is like httpapi.RangeParams, but by default the range ends with the newest sample and
 // has the length defaultCardinalityRange.
 func recentRangeParams(r *http.Request, newest int64) (mint, maxt int64, err error) {
-	mint, maxt, err = rangeParams(r)
+	mint, maxt, err = httpapi.RangeParams(r)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -162,7 +163,7 @@ func recentRangeParams(r *http.Request, newest int64) (mint, maxt int64, err err
 		mint = min(maxt, now) - defaultCardinalityRange.Milliseconds()
 	}
 	if mint > maxt {
-		return 0, 0, errEndBeforeStart
+		return 0, 0, httpapi.ErrEndBeforeStart
 	}
 	return mint, maxt, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -47,23 +48,23 @@ var targetRoutes = map[string]func(*API, *http.Request) (data any, warnings []st
 // targets returns the handler for one of targetRoutes.
 func (a *API) targets(path string) http.HandlerFunc {
 	serve := a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(headerNode, a.id)
+		w.Header().Set(httpapi.HeaderNode, a.id)
 		data, warnings, err := targetRoutes[path](a, r)
 		list, isList := data.(streamedList)
 		switch {
 		case err != nil:
-			respondError(w, err)
+			httpapi.RespondError(w, err)
 		case isList:
 			respondWithList(w, list, warnings)
 		default:
-			respond(w, data, warnings...)
+			httpapi.Respond(w, data, warnings...)
 		}
 	}))
 	// There are two queues, so that the web UI does not wait for clients that list all targets.
-	complete := a.inTurns(maxConcurrentCollections, serve)
-	narrowed := a.inTurns(maxConcurrentCollections, serve)
-	return a.withAdmission("/api/v1"+path, queryText, func(w http.ResponseWriter, r *http.Request) {
-		if slices.ContainsFunc(narrowingParams, form(r).Has) {
+	complete := a.scheduler.InTurns(maxConcurrentCollections, serve)
+	narrowed := a.scheduler.InTurns(maxConcurrentCollections, serve)
+	return a.withAdmission("/api/v1"+path, httpapi.QueryText, func(w http.ResponseWriter, r *http.Request) {
+		if slices.ContainsFunc(narrowingParams, httpapi.Form(r).Has) {
 			narrowed(w, r)
 			return
 		}
@@ -96,7 +97,7 @@ func respondWithList(w http.ResponseWriter, list streamedList, warnings []string
 func (a *API) listTargets(r *http.Request) (data any, warnings []string, err error) {
 	filter, err := ParseTargetFilter(r.URL.Query())
 	if err != nil {
-		return nil, nil, badData(err)
+		return nil, nil, httpapi.BadData(err)
 	}
 	nodes, warnings, err := collect(a, r, func(id string) *Targets { return NewTargets(id, filter) })
 	if err != nil {
@@ -114,9 +115,9 @@ func (a *API) keepDroppedTargets(pool string) uint {
 }
 
 func (a *API) listTargetMetadata(r *http.Request) (data any, warnings []string, err error) {
-	limit, err := optionalInt(r, "limit")
+	limit, err := httpapi.OptionalInt(r, "limit")
 	if err != nil {
-		return nil, nil, badData(err)
+		return nil, nil, httpapi.BadData(err)
 	}
 	nodes, warnings, err := collect(a, r, func(string) *TargetMetadata { return &TargetMetadata{Limit: limit} })
 	if err != nil {

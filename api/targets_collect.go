@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
@@ -37,7 +38,7 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	task := cpu.TaskFromContext(r.Context())
 	task.Release()
 	defer task.Yield(r.Context())
-	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.ListTimeout)
 	defer cancel()
 	c := &collection{api: a, url: r.URL, shares: map[string][]byte{}}
 	ids, start := fanout{a}.members(), time.Now()
@@ -92,7 +93,7 @@ func (c *collection) reserve(ctx context.Context, size int) error {
 
 // fetch passes the responses of one node to a collector.
 func (c *collection) fetch(ctx context.Context, id string, into collector) error {
-	ctx, task := c.api.schedule(ctx, readbudget.FromContext(ctx))
+	ctx, task := c.api.scheduler.Schedule(ctx, readbudget.FromContext(ctx))
 	defer task.End()
 	if id != c.api.id {
 		return c.fetchFromPeer(ctx, id, into)
@@ -166,14 +167,14 @@ func addResponse(ctx context.Context, into collector, status int, body []byte) e
 	return err
 }
 
-// watchedBody fires a timer if a read blocks for stallTimeout.
+// watchedBody fires a timer if a read blocks for httpapi.StallTimeout.
 type watchedBody struct {
 	io.ReadCloser
 	silence *time.Timer
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
-	b.silence.Reset(stallTimeout)
+	b.silence.Reset(httpapi.StallTimeout)
 	defer b.silence.Stop()
 	return b.ReadCloser.Read(p)
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
 // 0.9.0 sends its share, and the targets that have just left it, only if a request has these headers.
@@ -26,12 +28,12 @@ var _ v1.TargetRetriever = (*TargetBatch)(nil)
 
 // ownTargets serves one of targetRoutes to another node.
 func (a *API) ownTargets() http.Handler {
-	return http.StripPrefix("/api/v1", a.whenReady(a.inTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
+	return http.StripPrefix("/api/v1", a.whenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
 		// The header goes out first, so that the caller can tell a busy node from a dead one.
 		w.Header().Set("Content-Type", FrameContentType)
 		w.WriteHeader(http.StatusOK)
 		control := http.NewResponseController(w)
-		_ = control.SetWriteDeadline(time.Now().Add(listTimeout)) // Fails only without a connection.
+		_ = control.SetWriteDeadline(time.Now().Add(httpapi.ListTimeout)) // Fails only without a connection.
 		_ = control.Flush()
 		stream := a.newTargetStream(r.Context(), r.URL, func(frame *FrameWriter) error { return frame.Send(w) })
 		start := time.Now()
@@ -78,7 +80,7 @@ func (s *targetStream) sendStock(targets v1.TargetRetriever) {
 
 func (s *targetStream) sendData(data any) {
 	if s.err == nil {
-		respond(&s.frames, data)
+		httpapi.Respond(&s.frames, data)
 		s.err = s.send(&s.frames)
 	}
 }

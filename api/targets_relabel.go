@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -37,7 +38,7 @@ func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err er
 		return nil, nil, err
 	}
 	if invalid != nil {
-		return nil, nil, badData(invalid)
+		return nil, nil, httpapi.BadData(invalid)
 	}
 	scheme := model.UTF8Validation
 	if cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool); err == nil {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
@@ -70,9 +71,9 @@ type queryCallKey struct{}
 func withQueryCall(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx := httputil.ContextFromRequest(httputil.ContextWithPath(r.Context(), r.URL.Path), r)
-		guard := newStallGuard(ctx, w)
-		defer guard.close()
-		next(w, r.WithContext(context.WithValue(ctx, queryCallKey{}, queryCall{r.Clone(ctx), guard.disconnect})))
+		guard := httpapi.NewStallGuard(ctx, w)
+		defer guard.Close()
+		next(w, r.WithContext(context.WithValue(ctx, queryCallKey{}, queryCall{r.Clone(ctx), guard.Disconnect})))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
 )
 
@@ -51,7 +52,7 @@ func (r queryResponse) sendResult(query promql.Query, result *promql.Result) err
 			return err
 		}
 		batch, bytes = append(batch, encoded), bytes+len(encoded)
-		if int64(len(batch)) >= r.batchSize || bytes >= stallBytes {
+		if int64(len(batch)) >= r.batchSize || bytes >= httpapi.StallBytes {
 			if err := r.sendSeries(batch); err != nil {
 				return err
 			}

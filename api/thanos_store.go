@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/internal/cpu"
@@ -74,7 +75,7 @@ func (s *storeServer) beginRead(
 		return nil, nil, err
 	}
 	recorded.SetQueued(false)
-	ctx, task := s.schedule(ctx, read)
+	ctx, task := s.scheduler.Schedule(ctx, read)
 	return ctx, func(err *error) { task.End(); end(err); s.gate.Done() }, nil
 }
 
@@ -305,7 +306,7 @@ func (s *storeServer) labels(
 	if !canMatch {
 		return nil, nil, nil
 	}
-	q, warnings, err := s.open(s.labelStart(mint), maxt)
+	q, warnings, err := s.open(httpapi.LabelStart(mint, s.cfg.LookbackDelta), maxt)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,9 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package httpapi
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -14,20 +15,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/timestamp"
 	"github.com/prometheus/prometheus/promql/parser"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// parseDelete parses the parameters of delete_series as Prometheus does.
-func parseDelete(r *http.Request, parse parser.Parser) (selectors [][]*labels.Matcher, mint, maxt int64, err error) {
+// SelectionParams parses match[], start and end as Prometheus does for delete_series.
+func SelectionParams(r *http.Request, parse parser.Parser) (selectors [][]*labels.Matcher, mint, maxt int64, err error) {
 	if len(r.Form["match[]"]) == 0 {
 		return nil, 0, 0, errors.New("no match[] parameter provided")
 	}
-	mint, maxt, err = rangeParams(r)
+	mint, maxt, err = RangeParams(r)
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -36,21 +36,21 @@ func parseDelete(r *http.Request, parse parser.Parser) (selectors [][]*labels.Ma
 		if err != nil {
 			return nil, 0, 0, fmt.Errorf("invalid parameter %q: %w", "match[]", err)
 		}
-		if selectsAll(matchers) {
+		if SelectsAll(matchers) {
 			return nil, 0, 0, errors.New("match[] must contain at least one non-empty matcher")
 		}
 		selectors = append(selectors, matchers)
 	}
 	if mint > maxt {
-		return nil, 0, 0, errEndBeforeStart
+		return nil, 0, 0, ErrEndBeforeStart
 	}
 	return selectors, mint, maxt, nil
 }
 
-// selectsAll reports whether a selector matches every series, such as {} or {job=~".*"}. Such a
+// SelectsAll reports whether a selector matches every series, such as {} or {job=~".*"}. Such a
 // selector usually comes from an empty variable in a script. To delete everything on purpose, use
 // {__name__=~".+"}.
-func selectsAll(matchers []*labels.Matcher) bool {
+func SelectsAll(matchers []*labels.Matcher) bool {
 	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !matchesAll(m) })
 }
 
@@ -71,9 +71,9 @@ func matchesAll(m *labels.Matcher) bool {
 	return true
 }
 
-// rangeParams returns the start and end parameters in milliseconds. A missing parameter leaves that
+// RangeParams returns the start and end parameters in milliseconds. A missing parameter leaves that
 // side of the range open.
-func rangeParams(r *http.Request) (mint, maxt int64, err error) {
+func RangeParams(r *http.Request) (mint, maxt int64, err error) {
 	start, err := timeParam(r, "start", v1.MinTime)
 	if err != nil {
 		return 0, 0, err
@@ -82,37 +82,15 @@ func rangeParams(r *http.Request) (mint, maxt int64, err error) {
 	return timestamp.FromTime(start), timestamp.FromTime(end), err
 }
 
-var errEndBeforeStart = errors.New("end timestamp must not be before start time")
-
-// repeatedRangeParams is like rangeParams, but start and end may be repeated to give several
-// ranges.
-func repeatedRangeParams(r *http.Request) (out []entry.TimeRange, err error) {
-	starts, ends := r.Form["start"], r.Form["end"]
-	for i := range max(1, len(starts), len(ends)) {
-		one := &http.Request{Form: url.Values{}}
-		for name, all := range map[string][]string{"start": starts, "end": ends} {
-			if i < len(all) {
-				one.Form.Set(name, all[i])
-			}
-		}
-		mint, maxt, err := rangeParams(one)
-		if err == nil && maxt < mint {
-			err = errEndBeforeStart
-		}
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, entry.TimeRange{Mint: mint, Maxt: maxt})
-	}
-	return out, nil
-}
+// ErrEndBeforeStart rejects an inverted time range.
+var ErrEndBeforeStart = errors.New("end timestamp must not be before start time")
 
 func timeParam(r *http.Request, name string, fallback time.Time) (time.Time, error) {
 	s := r.FormValue(name)
 	if s == "" {
 		return fallback, nil
 	}
-	t, err := parseTime(s)
+	t, err := ParseTime(s)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("invalid parameter %q: invalid time value for '%s': %w", name, name, err)
 	}
@@ -146,8 +124,8 @@ var extremeTimes = map[string]time.Time{
 	v1.MaxTime.Format(time.RFC3339Nano): v1.MaxTime,
 }
 
-// parseTime parses fractional Unix seconds or RFC 3339.
-func parseTime(text string) (time.Time, error) {
+// ParseTime parses fractional Unix seconds or RFC 3339.
+func ParseTime(text string) (time.Time, error) {
 	extreme, isExtreme := extremeTimes[text]
 	sec, numberErr := strconv.ParseFloat(text, 64)
 	date, dateErr := time.Parse(time.RFC3339Nano, text)
@@ -162,8 +140,8 @@ func parseTime(text string) (time.Time, error) {
 	return fromSeconds(sec) // It rejects the infinity that results from an overflow.
 }
 
-// optionalInt returns the named parameter as an integer, or -1 if it is absent.
-func optionalInt(r *http.Request, name string) (int, error) {
+// OptionalInt returns the named parameter as an integer, or -1 if it is absent.
+func OptionalInt(r *http.Request, name string) (int, error) {
 	s := r.FormValue(name)
 	if s == "" {
 		return -1, nil
@@ -173,4 +151,29 @@ func optionalInt(r *http.Request, name string) (int, error) {
 		return 0, errors.New(name + " must be a number")
 	}
 	return n, nil
+}
+
+// Form returns the parameters of r. It ignores parse errors, because package api has already
+// rejected API requests that have any.
+func Form(r *http.Request) url.Values {
+	_ = r.ParseForm()
+	return r.Form
+}
+
+// QueryText returns the query or the selectors of a request.
+func QueryText(r *http.Request) string {
+	f := Form(r)
+	return cmp.Or(f.Get("query"), strings.Join(f["match[]"], " "))
+}
+
+// DurationOrZero parses a number of seconds or a duration such as 5m. It returns 0 unless the value
+// is valid and positive.
+func DurationOrZero(text string) time.Duration {
+	const maxSeconds = 1 << 33 // A Duration overflows soon after.
+	seconds, err := strconv.ParseFloat(text, 64)
+	if err == nil && seconds > 0 && seconds < maxSeconds {
+		return time.Duration(seconds * float64(time.Second))
+	}
+	d, _ := model.ParseDuration(text)
+	return time.Duration(d)
 }

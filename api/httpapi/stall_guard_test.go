@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package httpapi
 
 import (
 	"context"
@@ -30,11 +30,11 @@ func TestStallGuard(t *testing.T) {
 		pause, abortAfter, want time.Duration
 		err                     error
 	}{
-		"slow client":    {stallTimeout / 2, time.Hour, 2 * stallTimeout, nil},
-		"stalled client": {2 * stallTimeout, time.Hour, stallTimeout, os.ErrDeadlineExceeded},
-		"aborted read":   {stallTimeout / 2, time.Second, time.Second, os.ErrDeadlineExceeded},
+		"slow client":    {StallTimeout / 2, time.Hour, 2 * StallTimeout, nil},
+		"stalled client": {2 * StallTimeout, time.Hour, StallTimeout, os.ErrDeadlineExceeded},
+		"aborted read":   {StallTimeout / 2, time.Second, time.Second, os.ErrDeadlineExceeded},
 		"error response": {time.Second, 0, 4 * time.Second, nil},
-		"late abort":     {stallTimeout * 2 / 3, 0, stallTimeout, os.ErrDeadlineExceeded},
+		"late abort":     {StallTimeout * 2 / 3, 0, StallTimeout, os.ErrDeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			server, client := net.Pipe()
@@ -42,15 +42,15 @@ func TestStallGuard(t *testing.T) {
 			defer reading.Wait()
 			defer server.Close()
 			reading.Go(func() {
-				for err := error(nil); err == nil; _, err = io.CopyN(io.Discard, client, stallBytes) {
+				for err := error(nil); err == nil; _, err = io.CopyN(io.Discard, client, StallBytes) {
 					time.Sleep(c.pause)
 				}
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), c.abortAfter)
 			defer cancel()
-			guard, began := newStallGuard(ctx, pipeWriter{Conn: server}), time.Now()
-			defer guard.close()
-			_, err := guard.Write(make([]byte, 4*stallBytes))
+			guard, began := NewStallGuard(ctx, pipeWriter{Conn: server}), time.Now()
+			defer guard.Close()
+			_, err := guard.Write(make([]byte, 4*StallBytes))
 			require.ErrorIs(t, err, c.err, name)
 			require.Equal(t, c.want, time.Since(began), name)
 		})
