@@ -23,6 +23,7 @@ import (
 	promgate "github.com/prometheus/prometheus/util/gate"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
@@ -148,7 +149,7 @@ func newAPI(cfg Config) *API {
 	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning, cfg.Status.Island})
+	a.prometheus.InstallCodec(warningCodec{encoding.Codec{}, a.stalenessWarning, cfg.Status.Island})
 	return a
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/samplefile"
 )
@@ -41,7 +42,7 @@ func newExportWriter(w io.Writer) *exportWriter {
 }
 
 func (e *exportWriter) beginSeries(ls labels.Labels) {
-	e.metric = appendLabels(e.metric[:0], ls)
+	e.metric = encoding.AppendLabels(e.metric[:0], ls)
 }
 
 func (e *exportWriter) add(ctx context.Context, x storage.Sample) error {
@@ -73,7 +74,7 @@ func (e *exportWriter) add(ctx context.Context, x storage.Sample) error {
 	case math.IsInf(x.V, -1):
 		e.values = append(e.values, `"-Infinity",`...)
 	default:
-		e.values = append(appendValue(e.values, x.V), ',')
+		e.values = append(encoding.AppendValue(e.values, x.V), ',')
 	}
 	return nil
 }
@@ -82,7 +83,7 @@ func appendInteger(b []byte, n int64) []byte {
 	if n < 0 {
 		return strconv.AppendInt(b, n, 10)
 	}
-	return appendWhole(b, uint64(n))
+	return encoding.AppendWhole(b, uint64(n))
 }
 
 func (e *exportWriter) addHistogram(h writev2.Histogram) error {

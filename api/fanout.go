@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/redact"
@@ -45,7 +46,7 @@ func (a fanout) peerHandler() http.Handler {
 		mux.Handle("GET /api/v1"+path, a.ownTargets())
 	}
 	for _, path := range ruleRoutes {
-		list := a.scheduler.InTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP))
+		list := a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(limited.ServeHTTP))
 		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list))
 	}
 	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(limited))

@@ -22,7 +22,7 @@ import (
 func withTextMetrics(g prometheus.Gatherer, stock http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
-		isPlain := cmp.Or(r.Header.Get("Accept-Encoding"), "identity") == "identity" // withPooledGzip removes gzip.
+		isPlain := cmp.Or(r.Header.Get("Accept-Encoding"), "identity") == "identity" // encoding.WithPooledGzip removes gzip.
 		if format.FormatType() != expfmt.TypeTextPlain || r.URL.RawQuery != "" || !isPlain {
 			stock.ServeHTTP(w, r)
 			return

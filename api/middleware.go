@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
@@ -66,16 +67,11 @@ func withPath(next http.Handler) http.Handler {
 
 // withCORSAndCompression adds the middleware that Prometheus applies to all of its API handlers.
 func (a *API) withCORSAndCompression(next http.HandlerFunc) http.HandlerFunc {
-	compressed := withCompression(next)
+	compressed := encoding.WithCompression(next)
 	return func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		compressed(w, r)
 	}
-}
-
-// withCompression offers the same encodings as Prometheus.
-func withCompression(next http.Handler) http.HandlerFunc {
-	return withPooledGzip(httputil.CompressionHandler{Handler: next}.ServeHTTP)
 }
 
 // handleOptions responds to OPTIONS requests outside /api/v1 with 200 and the allowed methods, as

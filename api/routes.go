@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/config"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -67,10 +68,10 @@ func (a *API) routes() (http.Handler, error) {
 	stock := route.New().WithInstrumentation(func(name string, h http.HandlerFunc) http.HandlerFunc {
 		a.paths = append(a.paths, prefix+"/api/v1"+name)
 		if slices.Contains(readRoutes, name) && !strings.HasPrefix(name, "/search/") { // A search is streamed.
-			h = withPooledGzip(withContentLength(h))
+			h = encoding.WithPooledGzip(encoding.WithContentLength(h))
 		}
 		if slices.Contains(statusRoutes, name) {
-			h = withPooledGzip(h)
+			h = encoding.WithPooledGzip(h)
 		}
 		if slices.Contains(labelRoutes, name) && name != "/series" {
 			h = httpapi.WithLookback(a.cfg.LookbackDelta, h)
@@ -95,7 +96,7 @@ func (a *API) routes() (http.Handler, error) {
 			}
 		}
 		if slices.Contains(ruleRoutes, name) {
-			h = a.serveOrForwardRules(a.scheduler.InTurns(maxConcurrentLists, withPooledGzip(h)))
+			h = a.serveOrForwardRules(a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(h)))
 		}
 		return a.metrics.instrument("/api/v1"+name, h)
 	})
@@ -129,7 +130,7 @@ func (a *API) ownRoutes(mux router) error {
 		}
 	}
 	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
-	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, withAnyGzip(a.export)))))
+	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.targets(path))
@@ -163,7 +164,7 @@ func (a *API) rootRoutes(mux router, prefix string) {
 	handle("/-/ready", a.ready)
 	handle("/ready", a.ready) // Mimir's path, which Pyrra requests before it uses the rules API.
 	metrics := withTextMetrics(a.cfg.Gatherer, promhttp.HandlerFor(a.cfg.Gatherer, promhttp.HandlerOpts{Registry: a.cfg.Registerer}))
-	handle("/metrics", withPooledGzip(promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP))
+	handle("/metrics", encoding.WithPooledGzip(promhttp.InstrumentMetricHandler(a.cfg.Registerer, metrics).ServeHTTP))
 }
 
 // dataRoutes registers the endpoints outside /api/v1 that read stored data.
@@ -171,7 +172,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 	handle := func(path, name string, h http.Handler) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
-	handle("/federate", "/federate", withCompression(newFederateHandler(federateConfig{
+	handle("/federate", "/federate", encoding.WithCompression(newFederateHandler(federateConfig{
 		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), readbudget.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
@@ -106,7 +107,7 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 // withWarning adds a warning to a successful response of one of Prometheus's handlers that has none.
 // These handlers write their JSON in one call.
 func withWarning(text string, next http.HandlerFunc) http.HandlerFunc {
-	return withPooledGzip(func(w http.ResponseWriter, r *http.Request) {
+	return encoding.WithPooledGzip(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Accept-Encoding")
 		next(warningWriter{w, text}, r)
 	})

@@ -9,13 +9,14 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
 // withHeldRules adds the field "held" to the held rules in a response of Prometheus's handler for
 // /rules, which writes its JSON in one call.
 func withHeldRules(held map[rulestore.HeldRule]rulestore.Hold, next http.HandlerFunc) http.HandlerFunc {
-	return withPooledGzip(func(w http.ResponseWriter, r *http.Request) {
+	return encoding.WithPooledGzip(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Accept-Encoding")
 		next(heldRulesWriter{w, held}, r)
 	})

@@ -78,7 +78,12 @@ var tiers = []tier{
 		"history/changes history/retentionpreview history/shipper",
 		"history/backup history/backup/schedule",
 	}},
-	{6, []string{"api/*pb api/httpapi api/web", "api/remotewrite api/thanos", "api"}},
+	{6, []string{
+		"api/*pb api/httpapi api/web",
+		"api/encoding api/remotewrite",
+		"api/thanos",
+		"api",
+	}},
 	{7, []string{
 		"server/balancer server/configpush server/configcheck server/shutdown server/startup",
 		"server/reload",

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"encoding/binary"
@@ -20,7 +20,7 @@ func appendTimestamp(b []byte, t int64) []byte {
 		b = append(b, '-')
 		millis = -millis
 	}
-	b = appendWhole(b, millis/1000)
+	b = AppendWhole(b, millis/1000)
 	fraction := millis % 1000
 	if fraction == 0 {
 		return b
@@ -29,11 +29,11 @@ func appendTimestamp(b []byte, t int64) []byte {
 }
 
 func appendQuotedValue(b []byte, f float64) []byte {
-	return append(appendValue(append(b, '"'), f), '"')
+	return append(AppendValue(append(b, '"'), f), '"')
 }
 
-// appendValue appends a sample value as Prometheus's API formats it, without the quotes.
-func appendValue(b []byte, f float64) []byte {
+// AppendValue appends a sample value as Prometheus's API formats it, without the quotes.
+func AppendValue(b []byte, f float64) []byte {
 	abs := math.Abs(f)
 	switch {
 	case abs != 0 && abs < 1e-6, abs >= 1e21:
@@ -44,7 +44,7 @@ func appendValue(b []byte, f float64) []byte {
 		b = append(b, '-')
 	}
 	whole := int64(abs)
-	b = appendWhole(b, uint64(whole))
+	b = AppendWhole(b, uint64(whole))
 	if float64(whole) == abs {
 		return b
 	}
@@ -61,13 +61,13 @@ func appendValue(b []byte, f float64) []byte {
 	return append(b, text[point:end]...)
 }
 
-// appendWhole appends n in decimal.
-func appendWhole(b []byte, n uint64) []byte {
+// AppendWhole appends n in decimal.
+func AppendWhole(b []byte, n uint64) []byte {
 	if n < 10 {
 		return append(b, '0'+byte(n))
 	}
 	if n >= 1e8 {
-		return binary.LittleEndian.AppendUint64(appendWhole(b, n/1e8), eightDigits(n%1e8)|zeroDigits)
+		return binary.LittleEndian.AppendUint64(AppendWhole(b, n/1e8), eightDigits(n%1e8)|zeroDigits)
 	}
 	digits := eightDigits(n)
 	leadingZeros := bits.TrailingZeros64(digits) / 8

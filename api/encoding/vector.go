@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"github.com/prometheus/prometheus/promql"
@@ -20,7 +20,7 @@ func encodeVectorResponse(resp v1.Response, data v1.QueryData, v promql.Vector) 
 	b := newResponseBuffer(len(before) + int(query.JSONBytes(v)) + len(after))
 	b = append(b, before...)
 	for _, s := range v {
-		b = appendLabels(append(b, `{"metric":`...), s.Metric)
+		b = AppendLabels(append(b, `{"metric":`...), s.Metric)
 		if s.H != nil {
 			b = w.histograms.appendPoint(append(b, `,"histogram":`...), s.T, s.H)
 		} else {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"math"
@@ -51,7 +51,7 @@ func BenchmarkValueFormat(b *testing.B) {
 		var out []byte
 		for b.Loop() {
 			for _, f := range values {
-				out = append(appendValue(append(out[:0], '"'), f), '"')
+				out = append(AppendValue(append(out[:0], '"'), f), '"')
 			}
 		}
 	})

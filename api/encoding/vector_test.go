@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"math"
@@ -45,7 +45,7 @@ func BenchmarkVectorEncoding(b *testing.B) {
 		vector = append(vector, promql.Sample{Metric: metric, T: 1_700_000_000_120, F: float64(i) / 7})
 	}
 	resp := &v1.Response{Status: "success", Data: &v1.QueryData{ResultType: parser.ValueTypeVector, Result: vector}}
-	for name, codec := range map[string]v1.Codec{"own": preallocatingCodec{}, "prometheus": v1.JSONCodec{}} {
+	for name, codec := range map[string]v1.Codec{"own": Codec{}, "prometheus": v1.JSONCodec{}} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				body, err := codec.Encode(resp)

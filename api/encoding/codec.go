@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"bytes"
@@ -13,11 +13,12 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// preallocatingCodec is Prometheus's JSON codec with a buffer that is allocated up front for the
+// Codec is Prometheus's JSON codec with a buffer that is allocated up front for the
 // whole response. A growing buffer would use three times as much memory.
-type preallocatingCodec struct{ v1.JSONCodec }
+type Codec struct{ v1.JSONCodec }
 
-func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
+// Encode implements v1.Codec.
+func (c Codec) Encode(resp *v1.Response) ([]byte, error) {
 	// Prometheus lists annotations in random order. Sorting makes equal answers equal byte for byte.
 	slices.Sort(resp.Warnings)
 	slices.Sort(resp.Infos)

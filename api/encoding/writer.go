@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"bufio"
@@ -13,13 +13,14 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
+	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
-// withPooledGzip takes over gzip compression from one of Prometheus's handlers. Those allocate a
+// WithPooledGzip takes over gzip compression from one of Prometheus's handlers. Those allocate a
 // compressor for each response, which costs more than a whole small query.
-func withPooledGzip(next http.HandlerFunc) http.HandlerFunc {
+func WithPooledGzip(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		preferred, _, _ := strings.Cut(r.Header.Get("Accept-Encoding"), ",")
 		if preferred != "gzip" {
@@ -30,9 +31,9 @@ func withPooledGzip(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// withAnyGzip compresses with gzip even if the client lists other encodings first, as curl does. It is
+// WithAnyGzip compresses with gzip even if the client lists other encodings first, as curl does. It is
 // for streams, whose end gzip lets the client verify.
-func withAnyGzip(next http.HandlerFunc) http.HandlerFunc {
+func WithAnyGzip(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for encoding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
 			if strings.TrimSpace(encoding) == "gzip" {
@@ -124,10 +125,10 @@ func (w *gzipResponse) close() {
 	c.pool.Put(c)
 }
 
-// withContentLength sets the length of an uncompressed response, because chunked encoding takes up
+// WithContentLength sets the length of an uncompressed response, because chunked encoding takes up
 // to twice as many system calls. next must write its body in one call, as Prometheus's API does.
 // A body from newResponseBuffer is recycled afterwards.
-func withContentLength(next http.HandlerFunc) http.HandlerFunc {
+func WithContentLength(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		sized := &sizedResponse{ResponseWriter: w}
 		next(sized, r)
@@ -182,4 +183,9 @@ func recycleResponseBuffer(b []byte) {
 	if cap(b) == 1<<class-1 && cap(b) > httpapi.BufferedBytes && class < len(responseBuffers) {
 		responseBuffers[class].Put(new(b))
 	}
+}
+
+// WithCompression offers the same encodings as Prometheus.
+func WithCompression(next http.Handler) http.HandlerFunc {
+	return WithPooledGzip(httputil.CompressionHandler{Handler: next}.ServeHTTP)
 }

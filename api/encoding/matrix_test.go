@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"crypto/sha256"
@@ -51,7 +51,7 @@ func TestMatrixEncoding(t *testing.T) {
 		resp := &v1.Response{Status: "success", Data: &v1.QueryData{ResultType: parser.ValueTypeMatrix, Result: m}, Warnings: []string{`"result":[`}}
 		want, err := v1.JSONCodec{}.Encode(resp)
 		require.NoError(t, err)
-		got, err := preallocatingCodec{}.Encode(resp)
+		got, err := Codec{}.Encode(resp)
 		require.NoError(t, err)
 		require.Equal(t, sha256.Sum256(want), sha256.Sum256(got), "round %d", round)
 		recycleResponseBuffer(got)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"errors"
@@ -113,7 +113,7 @@ func (p *matrixPart) encode() {
 }
 
 func (w *seriesWriter) appendSeries(b []byte, series promql.Series) []byte {
-	b = appendLabels(append(b, `{"metric":`...), series.Metric)
+	b = AppendLabels(append(b, `{"metric":`...), series.Metric)
 	if len(series.Floats) > 0 {
 		b = w.appendFloats(append(b, `,"values":[`...), series.Floats)
 		b = endList(b, ']')
@@ -146,7 +146,7 @@ func (w *seriesWriter) appendFloats(b []byte, points []promql.FPoint) []byte {
 			continue
 		}
 		valueStart = len(b)
-		b = append(appendValue(append(b, '"'), p.F), `"],`...)
+		b = append(AppendValue(append(b, '"'), p.F), `"],`...)
 		valueEnd = len(b)
 	}
 	return b

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package encoding
 
 import (
 	"bytes"
@@ -60,14 +60,14 @@ func encodeLabelSets(resp v1.Response, all []labels.Labels) ([]byte, error) {
 	}
 	return encodeList(resp, size, func(b []byte) []byte {
 		for _, ls := range all {
-			b = append(appendLabels(b, ls), ',')
+			b = append(AppendLabels(b, ls), ',')
 		}
 		return b
 	})
 }
 
-// appendLabels appends ls as a JSON object.
-func appendLabels(b []byte, ls labels.Labels) []byte {
+// AppendLabels appends ls as a JSON object.
+func AppendLabels(b []byte, ls labels.Labels) []byte {
 	b = append(b, '{')
 	ls.Range(func(l labels.Label) {
 		b = append(appendString(b, l.Name), ':')
