@@ -28,7 +28,6 @@
 // # Groups of files
 //
 //	admin*.go           the admin API
-//	federate*.go        /federate
 //	target*.go          the lists of targets, merged from all nodes
 //	thanos*.go          the Thanos Store and Query APIs; package thanos has the others
 //

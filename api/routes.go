@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/api/encoding"
+	"github.com/deucaliondb/deucalion/api/federate"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -172,7 +173,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 	handle := func(path, name string, h http.Handler) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
-	handle("/federate", "/federate", encoding.WithCompression(newFederateHandler(federateConfig{
+	handle("/federate", "/federate", encoding.WithCompression(federate.New(federate.Config{
 		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.Recent), readbudget.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,

@@ -1,11 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
-
-// The code in federate*.go implements Prometheus's /federate endpoint, which serves the latest
+// Package federate implements Prometheus's /federate endpoint, which serves the latest
 // sample of selected series in an exposition format. Prometheus's own handler cannot be imported
 // without its whole web server.
+package federate
 
 import (
 	"cmp"
@@ -34,8 +33,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// federateConfig holds the dependencies and options of a federateHandler.
-type federateConfig struct {
+// Config holds the dependencies and options of a Handler.
+type Config struct {
 	Queryable storage.Queryable
 	Parser    parser.Parser
 	// Lookback is the maximum age of the samples that are served.
@@ -46,16 +45,16 @@ type federateConfig struct {
 	Registerer     prometheus.Registerer
 }
 
-// federateHandler serves federation requests. Safe for concurrent use.
-type federateHandler struct {
-	cfg              federateConfig
+// Handler serves federation requests. Safe for concurrent use.
+type Handler struct {
+	cfg              Config
 	failed, warnings prometheus.Counter
 }
 
-// newFederateHandler returns a federateHandler and registers its metrics.
-func newFederateHandler(cfg federateConfig) *federateHandler {
+// New returns a Handler and registers its metrics.
+func New(cfg Config) *Handler {
 	with := promauto.With(cfg.Registerer)
-	return &federateHandler{
+	return &Handler{
 		cfg: cfg,
 		failed: with.NewCounter(prometheus.CounterOpts{
 			Name: "prometheus_web_federation_errors_total",
@@ -69,7 +68,7 @@ func newFederateHandler(cfg federateConfig) *federateHandler {
 }
 
 // ServeHTTP serves the series selected by the match[] parameters.
-func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, fmt.Sprintf("error parsing form values: %v", err), http.StatusBadRequest)
 		return
@@ -110,7 +109,7 @@ func (h *federateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // latestSamples returns the latest sample of each selected series, sorted by metric name. Stale
 // series are omitted, because no exposition format can represent a staleness marker.
-func (h *federateHandler) latestSamples(
+func (h *Handler) latestSamples(
 	ctx context.Context, selectors [][]*labels.Matcher, now time.Time,
 ) ([]promql.Sample, annotations.Annotations, error) {
 	mint, maxt := now.Add(-h.cfg.Lookback).UnixMilli(), now.UnixMilli()
