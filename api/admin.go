@@ -101,7 +101,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 
 // guard rejects requests unless the admin API is enabled and the node is ready.
 func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
-	return a.whenReady(a.whenEnabled(next))
+	return a.gate.WhenReady(a.whenEnabled(next))
 }
 
 // whenEnabled is like guard, for a call that also works on a node that is not ready.

@@ -46,7 +46,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	defer a.backfills.Done()
 	defer a.backfilled.Release()
 	// Another node may have imported the previous slice.
-	if err := a.awaitLatest(ctx); err != nil {
+	if err := a.gate.AwaitLatest(ctx); err != nil {
 		return res, err
 	}
 	groups, err := a.backfillGroups(r)

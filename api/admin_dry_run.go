@@ -41,7 +41,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, fmt.Errorf("wait for other dry runs on this node: %w", err)
 	}
 	defer a.dryRuns.Done()
-	if err := a.awaitLatest(ctx); err != nil {
+	if err := a.gate.AwaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	warnings := a.deleteWarnings(r.Form["match[]"], selectors)

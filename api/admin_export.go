@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -56,7 +57,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if err != nil {
 		return adminResult{}, httpapi.BadData(err)
 	}
-	if err := a.awaitLatest(r.Context()); err != nil {
+	if err := a.gate.AwaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
@@ -166,9 +167,9 @@ func (a admin) export(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMeta) error {
-	_, index, err := a.parseConsistency(r)
+	_, index, err := a.gate.ParseConsistency(r)
 	if err == nil {
-		err = a.awaitConsistency(r.Context(), Local, index)
+		err = a.gate.AwaitConsistency(r.Context(), readgate.Local, index)
 	}
 	if err != nil {
 		return err

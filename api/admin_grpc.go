@@ -45,7 +45,7 @@ func (s adminServer) run(ctx context.Context, call func(context.Context) (adminR
 	if !s.cfg.Admin.Enable {
 		return adminResult{}, status.Error(codes.Unavailable, "Admin APIs are disabled")
 	}
-	if err := s.checkServing(); err != nil {
+	if err := s.gate.CheckServing(); err != nil {
 		return adminResult{}, status.Error(codes.Unavailable, err.Error())
 	}
 	res, err := call(ctx)

@@ -25,6 +25,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -78,7 +79,7 @@ type Config struct {
 	Pages      PageOptions
 	Status     StatusOptions
 	Retention  RetentionOptions
-	Reads      ReadOptions
+	Reads      readgate.Options
 	RemoteRead RemoteReadLimits
 	Search     SearchOptions
 	// QueryCost enables Prometheus's experimental query cost API, with which clients can estimate
@@ -106,7 +107,6 @@ type API struct {
 	id          string // ID of this node
 	logger      *slog.Logger
 	startTime   time.Time
-	caughtUp    atomic.Bool           // whether the node has caught up at least once
 	exports     *promgate.Gate        // limits concurrent block exports, which use disk space
 	ruleParsers *promgate.Gate        // limits concurrent parsing of rule groups, which uses memory
 	dryRuns     *promgate.Gate        // limits concurrent dry runs of deletes, which use CPU
@@ -115,6 +115,7 @@ type API struct {
 	backfilled  *backfill.Memory      // accounts for those results
 	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
 	previewing  atomic.Bool           // whether a preview of a retention policy is running
+	gate        *readgate.Gate
 	scheduler   httpapi.Scheduler
 	metrics     *metrics
 	prometheus  *v1.API
@@ -143,13 +144,23 @@ func newAPI(cfg Config) *API {
 		scheduler:   httpapi.NewScheduler(cfg.Engine),
 		local:       route.New(),
 	}
+	a.gate = readgate.New(readgate.Config{
+		Options:  cfg.Reads,
+		FSM:      cfg.FSM,
+		Node:     cfg.Cluster.Node,
+		Roster:   cfg.Cluster.Roster,
+		Requests: cfg.Cluster.Requests,
+		Ruler:    cfg.Ruler,
+		Island:   cfg.Status.Island,
+		LastPod:  cfg.Status.LastPod,
+	})
 	a.guardSources()
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
 	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(warningCodec{encoding.Codec{}, a.stalenessWarning, cfg.Status.Island})
+	a.prometheus.InstallCodec(warningCodec{encoding.Codec{}, a.gate.StalenessWarning, cfg.Status.Island})
 	return a
 }
 
@@ -191,4 +202,13 @@ func (o *SiteOptions) prefix() string {
 		return strings.TrimRight(o.ExternalURL.Path, "/")
 	}
 	return strings.TrimRight("/"+strings.Trim(o.RoutePrefix, "/"), "/")
+}
+
+// guardSources makes the storages in a.cfg fail the reads that would hide a gap from a program.
+func (a *API) guardSources() {
+	c := &a.cfg
+	a.withGaps = c.Exact
+	c.Source = a.gate.Guard(c.Source)
+	c.Exact = a.gate.Guard(c.Gaps.Refuse(gaps.ForPrograms, c.Exact))
+	c.Recent = a.gate.Guard(c.Gaps.Refuse(gaps.ForPrograms, c.Recent))
 }

@@ -35,6 +35,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
@@ -108,7 +109,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 			Retention: func() string { return "15d" }, LastReload: func() (bool, time.Time) { return true, time.Now() },
 			Notifications: notifications.NewNotifications(1, registry),
 		},
-		Reads:      api.DefaultReadOptions(),
+		Reads:      readgate.DefaultOptions(),
 		RemoteRead: api.RemoteReadLimits{Samples: 1000, Concurrency: 2, BytesInFrame: 1 << 20},
 		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
 		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n, Quarantine: testnode.NewQuarantine(t)},

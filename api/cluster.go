@@ -146,7 +146,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 // startupWarning returns the reason from /-/ready while this node has not yet caught up with a leader.
 // Until then, the list of nodes does not show why the others are missing.
 func (a *API) startupWarning() string {
-	if a.hasCaughtUp() {
+	if a.gate.HasCaughtUp() {
 		return ""
 	}
 	if err := a.cluster.Node.Ready(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
@@ -48,11 +49,8 @@ func ClusterOf(n *cluster.Node, requirements func() requirement.Verdict) Cluster
 
 // Readiness is implemented by *cluster.Node.
 type Readiness interface {
-	ID() string
-	Ready() error
-	Stopping() bool
+	readgate.Node
 	Removed() error
-	HasCaughtUp() bool
 	Recovering() error
 }
 
@@ -67,8 +65,7 @@ type Roster interface {
 // Requests is implemented by *replication.Path.
 type Requests interface {
 	remotewrite.Proposer
-	CannotCatchUp(index uint64) error
-	Staleness() time.Duration
+	readgate.Requests
 	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
 }
 

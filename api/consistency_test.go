@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -21,13 +22,13 @@ func TestConsistency(t *testing.T) {
 	unknown := state{Staleness: math.MaxInt64}
 	noLeader := state{Staleness: math.MaxInt64, ReadIndexErr: cluster.ErrNoLeader, NoLeader: true}
 	const q = "/api/v1/query?query=a"
-	instances := map[api.ConsistencyLevel]*instance{
-		"":        newInstance(t, nil),
-		api.Local: newInstance(t, func(c *api.Config) { c.Reads.Level = api.Local }),
+	instances := map[readgate.Level]*instance{
+		"":             newInstance(t, nil),
+		readgate.Local: newInstance(t, func(c *api.Config) { c.Reads.Level = readgate.Local }),
 	}
 	for name, tc := range map[string]struct {
 		state  state
-		level  api.ConsistencyLevel
+		level  readgate.Level
 		target string
 		header []string
 		code   int
@@ -41,8 +42,8 @@ func TestConsistency(t *testing.T) {
 		"local by parameter":          {noLeader, "", q + "&consistency=local", nil, 200, ""},
 		"local by header":             {noLeader, "", q, []string{"X-Deucalion-Consistency", "local"}, 200, ""},
 		"header before parameter":     {stale, "", q + "&consistency=bounded", []string{"X-Deucalion-Consistency", "local"}, 200, ""},
-		"local by default":            {noLeader, api.Local, q, nil, 200, ""},
-		"bounded against default":     {stale, api.Local, q + "&consistency=bounded", nil, 503, "behind the leader"},
+		"local by default":            {noLeader, readgate.Local, q, nil, 200, ""},
+		"bounded against default":     {stale, readgate.Local, q + "&consistency=bounded", nil, 503, "behind the leader"},
 		"linearizable":                {unknown, "", q + "&consistency=linearizable", nil, 200, ""},
 		"linearizable, no leader":     {noLeader, "", q + "&consistency=linearizable", nil, 503, "read index: no leader"},
 		"unknown level":               {state{}, "", q + "&consistency=strong", nil, 400, `unknown consistency level "strong"`},

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 )
 
 var errCrossOrigin = errors.New("cross-origin request rejected because it would modify the server: allow the origin with " +
@@ -73,7 +74,7 @@ func (w *corsWriter) WriteHeader(code int) {
 	if !w.wrote {
 		w.wrote = true
 		appendHeader(w.Header(), "Access-Control-Expose-Headers", httpapi.HeaderIndex+", "+httpapi.HeaderNode)
-		appendHeader(w.Header(), "Access-Control-Allow-Headers", headerConsistency+", "+headerMinIndex)
+		appendHeader(w.Header(), "Access-Control-Allow-Headers", readgate.HeaderConsistency+", "+readgate.HeaderMinIndex)
 	}
 	w.ResponseWriter.WriteHeader(code)
 }

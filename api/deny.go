@@ -250,7 +250,7 @@ func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (k
 		return adminResult{}, fmt.Errorf("wait for other changes of the deny rules: %w", err)
 	}
 	defer a.denyChanges.Done()
-	if err := a.awaitLatest(ctx); err != nil {
+	if err := a.gate.AwaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	changes, err := plan(a.cfg.FSM.DenyRules().Rules)

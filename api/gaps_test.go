@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -126,7 +127,7 @@ func TestChosenLocalLevelReadsMissedSeries(t *testing.T) {
 	i := newIslandWithReceived(t, func(*api.Config) {})
 	require.Equal(t, http.StatusOK, i.get(instant, slices.Concat(fallback, []string{"X-Deucalion-Consistency", "local"})...).code)
 
-	i = newIslandWithReceived(t, func(c *api.Config) { c.Reads.Level = api.Local })
+	i = newIslandWithReceived(t, func(c *api.Config) { c.Reads.Level = readgate.Local })
 	require.Equal(t, http.StatusOK, i.get(instant, fallback...).code)
 	conn, _ := i.dial(t, false)
 	client := storepb.NewStoreClient(conn)

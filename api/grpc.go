@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/api/web"
@@ -54,7 +55,7 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 		}),
 	)
 	adminpb.RegisterAdminServer(s, adminServer{admin: admin{a}})
-	store := &storeServer{API: a, gate: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
+	store := &storeServer{API: a, slots: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
 	storepb.RegisterStoreServer(s, store)
 	storepb.RegisterInfoServer(s, store)
 	querypb.RegisterQueryServer(s, queryServer{API: a})
@@ -159,10 +160,10 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 }
 
 // awaitReadable applies the readiness check of /api/v1 and a consistency level to a gRPC call.
-func (a *API) awaitReadable(ctx context.Context, level ConsistencyLevel, minIndex uint64) error {
-	err := a.checkServing()
+func (a *API) awaitReadable(ctx context.Context, level readgate.Level, minIndex uint64) error {
+	err := a.gate.CheckServing()
 	if err == nil {
-		err = a.awaitConsistency(ctx, level, minIndex)
+		err = a.gate.AwaitConsistency(ctx, level, minIndex)
 	}
 	if err != nil {
 		return status.Error(codes.Unavailable, err.Error())

@@ -110,7 +110,7 @@ func (w *optionsWriter) Write(b []byte) (int, error) {
 // memory admission.
 func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
 	canWarn := strings.HasPrefix(kind, "/api/v1/")
-	return a.whenReady(a.withConsistency(canWarn, a.withAdmission(kind, httpapi.QueryText, next)))
+	return a.gate.WhenReady(a.gate.WithConsistency(canWarn, a.withAdmission(kind, httpapi.QueryText, next)))
 }
 
 // markCacheable lets a range query use the result cache, unless it asks for statistics, which must

@@ -26,7 +26,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 		cfg.PrometheusConfig,
 		cfg.Status.Flags,
 		v1.GlobalURLOptions{ListenAddress: cfg.Site.ListenAddress, Host: cfg.Site.ExternalURL.Host, Scheme: cfg.Site.ExternalURL.Scheme},
-		a.whenReady,
+		a.gate.WhenReady,
 		adminStats{fsm: a.cfg.FSM},
 		"",    // snapshot directory: the state machine creates snapshots
 		false, // admin API: implemented by this package

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 )
@@ -52,7 +53,7 @@ func (a *API) enforceRequirements(next http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set(httpapi.HeaderNode, a.id)
-		notReady(w, err, "Service Unavailable\n"+err.Error()+"\n")
+		readgate.NotReady(w, err, "Service Unavailable\n"+err.Error()+"\n")
 	})
 }
 

@@ -129,7 +129,7 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if err != nil {
 		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
 	}
-	if err := a.awaitLatest(r.Context()); err != nil {
+	if err := a.gate.AwaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
 	if !a.previewing.CompareAndSwap(false, true) {

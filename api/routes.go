@@ -63,7 +63,7 @@ func (a *API) routes() (http.Handler, error) {
 	lifecycle{a}.routes(mux, prefix)
 	a.debugRoutes(mux, prefix)
 	adminServer{admin: admin{a}}.gatewayRoutes(func(path string, h http.HandlerFunc) {
-		mux.Handle("POST "+prefix+path, a.metrics.instrument(path, a.whenReady(h)))
+		mux.Handle("POST "+prefix+path, a.metrics.instrument(path, a.gate.WhenReady(h)))
 	})
 
 	stock := route.New().WithInstrumentation(func(name string, h http.HandlerFunc) http.HandlerFunc {
@@ -86,14 +86,14 @@ func (a *API) routes() (http.Handler, error) {
 		case "/search/metric_names":
 			h = markSearch(h)
 		case "/format_query":
-			h = a.withCORSAndCompression(a.whenReady(a.formatQuery))
+			h = a.withCORSAndCompression(a.gate.WhenReady(a.formatQuery))
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
 		case "/status/tsdb":
-			h = a.withCardinality(a.withCORSAndCompression(a.whenReady(a.tsdbStatus)))
+			h = a.withCardinality(a.withCORSAndCompression(a.gate.WhenReady(a.tsdbStatus)))
 		case "/status/buildinfo":
 			if a.cfg.RuleGroups.Enable {
-				h = a.withCORSAndCompression(a.whenReady(a.buildInfoWithFeatures))
+				h = a.withCORSAndCompression(a.gate.WhenReady(a.buildInfoWithFeatures))
 			}
 		}
 		if slices.Contains(ruleRoutes, name) {
@@ -130,17 +130,17 @@ func (a *API) ownRoutes(mux router) error {
 			mux.Handle(method+" "+path, h)
 		}
 	}
-	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
-	handle("GET POST", "/export", a.whenReady(a.withConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
+	handle("POST", "/read", a.gate.WhenReady(a.gate.WithConsistency(false, a.newRemoteRead())))
+	handle("GET POST", "/export", a.gate.WhenReady(a.gate.WithConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
 		handle("GET", path, a.targets(path))
 	}
-	handle("GET", "/status/config", a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
+	handle("GET", "/status/config", a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, _ *http.Request) {
 		httpapi.Respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
-	handle("GET", "/status/retention", a.withCORSAndCompression(a.whenReady(a.retentionStatus)))
-	handle("GET", "/status/deny_rules", a.withCORSAndCompression(a.whenReady(a.listDenyRules)))
+	handle("GET", "/status/retention", a.withCORSAndCompression(a.gate.WhenReady(a.retentionStatus)))
+	handle("GET", "/status/deny_rules", a.withCORSAndCompression(a.gate.WhenReady(a.listDenyRules)))
 	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
 	handle("GET", "/sign_in", signIn)
 	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
@@ -210,8 +210,8 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	})
 	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
 	if a.cfg.Write.EnableRemoteWrite {
-		handle("POST", "/write", a.whenReady(write.ServeHTTP))
-		handle("POST PUT", "/import/prometheus", a.whenReady(write.ServeText))
+		handle("POST", "/write", a.gate.WhenReady(write.ServeHTTP))
+		handle("POST PUT", "/import/prometheus", a.gate.WhenReady(write.ServeText))
 	} else {
 		handle("POST PUT", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "the text import needs to be enabled with --web.enable-remote-write-receiver", http.StatusNotFound)
@@ -224,6 +224,6 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	if err != nil {
 		return err
 	}
-	handle("POST", "/otlp/v1/metrics", a.whenReady(otlp.ServeHTTP))
+	handle("POST", "/otlp/v1/metrics", a.gate.WhenReady(otlp.ServeHTTP))
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -45,7 +46,7 @@ type ruleGroups struct{ *API }
 
 // serveJSON returns a handler that runs call if the rules API is enabled.
 func (a ruleGroups) serveJSON(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
-	return a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+	return a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(httpapi.HeaderNode, a.id)
 		if !a.cfg.RuleGroups.Enable {
 			httpapi.RespondError(w, errRulesAPIDisabled)
@@ -72,23 +73,23 @@ func classifyRuleError(err error) error {
 // load balancer. The exception is Grafana in island mode, because it shows no alert unless it can
 // read the groups.
 func (a ruleGroups) awaitGroups(r *http.Request) error {
-	level, minIndex, err := a.parseConsistency(r)
+	level, minIndex, err := a.gate.ParseConsistency(r)
 	if err != nil {
 		return httpapi.BadData(err)
 	}
-	if requestedLevel(r) == "" {
-		level = Linearizable
+	if readgate.RequestedLevel(r) == "" {
+		level = readgate.Linearizable
 		if isGrafana(r) && a.isAlone() {
-			level = Local
+			level = readgate.Local
 		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), rulestore.Timeout)
 	defer cancel()
-	return a.awaitConsistency(ctx, level, minIndex)
+	return a.gate.AwaitConsistency(ctx, level, minIndex)
 }
 
 // isAlone reports whether this node serves its own state for lack of a quorum.
-func (a ruleGroups) isAlone() bool { return a.cfg.Status.Island() != "" || a.isLastPod() }
+func (a ruleGroups) isAlone() bool { return a.cfg.Status.Island() != "" || a.gate.IsLastPod() }
 
 // list returns all stored groups.
 func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {

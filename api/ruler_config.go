@@ -44,7 +44,7 @@ func (a rulerConfig) wrap(next http.Handler, prefix string) http.Handler {
 	for _, path := range []string{rulerConfigPath, mimirPrefix + rulerConfigPath} {
 		base, other := prefix+path, next
 		a.paths = append(a.paths, base, base+"/")
-		serve := a.metrics.instrument(path, a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+		serve := a.metrics.instrument(path, a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 			names, _ := segmentsAfter(r.URL, base)
 			if err := a.serve(w, r, names); err != nil {
 				respondPlainError(w, classifyRuleError(err))

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize/english"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -29,14 +29,12 @@ const maxConcurrentLists = 2
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
 type Ruler interface {
+	readgate.Ruler
 	// RuleGroups returns the groups that this node evaluates.
 	RuleGroups() []*rules.Group
 	// Evaluation fails unless this node evaluates the rules, as confirmed by a quorum after the call
 	// began.
 	Evaluation(ctx context.Context) (rulestore.Evaluation, error)
-	// MissesReceived reports whether a selector depends on samples up to maxt that senders cannot have
-	// delivered to this node, provided that the node is not up to date.
-	MissesReceived(ctx context.Context, selector labels.Selector, maxt int64) (bool, error)
 }
 
 // ruleRoutes are the routes served by the node that evaluates rules.
@@ -56,7 +54,7 @@ func rulesFor(ctx context.Context) rulestore.Evaluation {
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node
 // evaluates the rules, and forwards the request to the leader otherwise.
 func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
-	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+	return a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 		err := a.untilLeaderAnswers(r.Context(), func(deadline time.Time) error {
 			ownErr := a.serveOwnRules(deadline, w, r, next)
 			if ownErr == nil {

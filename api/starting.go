@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
@@ -40,7 +41,7 @@ func (s *Starting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	// The node may have lost its users or its client CA, and a sender does not retry after a denial.
 	if code != http.StatusOK && rule.Roles == web.Write {
-		notReady(w, nil, "Service Unavailable")
+		readgate.NotReady(w, nil, "Service Unavailable")
 		return
 	}
 	if code == http.StatusUnauthorized {
@@ -57,12 +58,12 @@ func (s *Starting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	isProbe := path == "/-/ready" && strings.HasPrefix(r.UserAgent(), "kube-probe/")
 	switch {
 	case stall != nil:
-		notReady(w, nil, fmt.Sprintf("%sThe start has stalled: %v.\n", text, stall))
+		readgate.NotReady(w, nil, fmt.Sprintf("%sThe start has stalled: %v.\n", text, stall))
 	case rule.HealthCheck && path == "/-/healthy":
 		fmt.Fprintf(w, "%s is Healthy.\n", appName)
 	case isProbe && s.PassProbe != nil && s.PassProbe(r.Context()):
 		fmt.Fprint(w, text)
 	default:
-		notReady(w, nil, text)
+		readgate.NotReady(w, nil, text)
 	}
 }

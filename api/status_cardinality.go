@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/timestamp"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 	"github.com/deucaliondb/deucalion/storage/querier"
@@ -69,7 +70,7 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 
 // countSeries takes turns with the queries, and has their timeout.
 func (a *API) countSeries(ctx context.Context, request querier.CardinalityRequest) (*querier.CardinalityStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.cfg.Reads.Timeout, maxConsistencyWait))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.cfg.Reads.Timeout, readgate.MaxWait))
 	defer cancel()
 	read := readbudget.FromContext(ctx)
 	defer read.ReleaseTurn()

@@ -47,7 +47,7 @@ var targetRoutes = map[string]func(*API, *http.Request) (data any, warnings []st
 
 // targets returns the handler for one of targetRoutes.
 func (a *API) targets(path string) http.HandlerFunc {
-	serve := a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+	serve := a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(httpapi.HeaderNode, a.id)
 		data, warnings, err := targetRoutes[path](a, r)
 		list, isList := data.(streamedList)

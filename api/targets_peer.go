@@ -28,7 +28,7 @@ var _ v1.TargetRetriever = (*TargetBatch)(nil)
 
 // ownTargets serves one of targetRoutes to another node.
 func (a *API) ownTargets() http.Handler {
-	return http.StripPrefix("/api/v1", a.whenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
+	return http.StripPrefix("/api/v1", a.gate.WhenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
 		// The header goes out first, so that the caller can tell a busy node from a dead one.
 		w.Header().Set("Content-Type", FrameContentType)
 		w.WriteHeader(http.StatusOK)

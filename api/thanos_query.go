@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -147,7 +148,7 @@ func (s queryServer) serve(
 ) error {
 	ctx := out.Context()
 	call := ctx.Value(queryCallKey{}).(queryCall)
-	level, minIndex, err := s.parseConsistency(call.request)
+	level, minIndex, err := s.gate.ParseConsistency(call.request)
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -159,8 +160,8 @@ func (s queryServer) serve(
 	if err := s.awaitReadable(ctx, level, minIndex); err != nil {
 		return err
 	}
-	if span.Step == 0 && s.isImposed(call.request, level) && s.outageWarning() != "" {
-		ctx = withFallback(ctx)
+	if span.Step == 0 && s.gate.IsImposed(call.request, level) && s.gate.OutageWarning() != "" {
+		ctx = readgate.WithFallback(ctx)
 	}
 	if err := s.refuseDenied(call.request, call.request.URL.Path, r.GetQuery()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
@@ -203,7 +204,7 @@ func queryStatus(err error, code codes.Code) error {
 	switch {
 	case errors.As(err, new(*readbudget.Error)):
 		return admissionStatus(err)
-	case errors.As(err, new(missedError)):
+	case errors.As(err, new(readgate.MissedError)):
 		code = codes.Unavailable
 	case errors.As(err, new(promql.ErrQueryTimeout)), errors.Is(err, context.DeadlineExceeded):
 		code = codes.DeadlineExceeded

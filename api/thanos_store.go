@@ -40,7 +40,7 @@ type storeServer struct {
 	storepb.UnimplementedStoreServer
 	storepb.UnimplementedInfoServer
 	*API
-	gate *promgate.Gate // limits concurrent reads
+	slots *promgate.Gate // limits concurrent reads
 }
 
 // beginRead admits a read. It returns the read's context and a function to call when the read has
@@ -67,7 +67,7 @@ func (s *storeServer) beginRead(
 	}
 	recorded.SetQueued(true)
 	dequeue := read.QueueBehind(storepb.Store_Series_FullMethodName)
-	err = s.gate.Start(ctx)
+	err = s.slots.Start(ctx)
 	dequeue()
 	if err != nil {
 		err = cmp.Or(admissionStatus(read.Err()), status.FromContextError(err).Err())
@@ -76,7 +76,7 @@ func (s *storeServer) beginRead(
 	}
 	recorded.SetQueued(false)
 	ctx, task := s.scheduler.Schedule(ctx, read)
-	return ctx, func(err *error) { task.End(); end(err); s.gate.Done() }, nil
+	return ctx, func(err *error) { task.End(); end(err); s.slots.Done() }, nil
 }
 
 // admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
@@ -172,8 +172,8 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	q = querier.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
-	if s.outageWarning() != "" {
-		if err := s.findMissed(ctx, stored, hints.End); err != nil {
+	if s.gate.OutageWarning() != "" {
+		if err := s.gate.FindMissed(ctx, stored, hints.End); err != nil {
 			warnings = append(warnings, err.Error())
 		}
 	}

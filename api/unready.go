@@ -6,7 +6,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -49,27 +48,6 @@ func closeIfUnavailable(ctx context.Context, err error) {
 	if status.Code(err) == codes.Unavailable {
 		_ = grpc.SetHeader(ctx, metadata.Pairs("connection", "close")) // It fails once a stream has begun.
 	}
-}
-
-// lacksQuorum reports whether this node has had current data since its start, and cannot reach a
-// quorum now.
-func (a *API) lacksQuorum() bool { return a.hasCaughtUp() && !a.cluster.Roster.HasQuorum() }
-
-// stalenessWarning returns a warning if this node has no quorum, or lags too far behind for a bounded
-// read. An island adds its own warning instead.
-func (a *API) stalenessWarning() string {
-	var state string
-	switch {
-	case !a.hasCaughtUp() || a.cfg.Status.Island() != "":
-		return ""
-	case !a.cluster.Roster.HasQuorum():
-		state = "has no quorum"
-	case a.cluster.Requests.Staleness() > a.cfg.Reads.MaxStaleness:
-		state = fmt.Sprintf("has not been up to date for more than %s", a.cfg.Reads.MaxStaleness)
-	default:
-		return ""
-	}
-	return fmt.Sprintf("Node %s %s, so this result may lack recent samples; see deucalion peers.", a.id, state)
 }
 
 // warningCodec adds a warning to the responses that contain stored data. Unlike a warning from the

@@ -14,6 +14,7 @@ import (
 	promscrape "github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/config"
@@ -84,7 +85,7 @@ func defaultWebConfig() WebConfig {
 		MaxConnections:             512,
 		MaxNotificationSubscribers: 16,
 	}
-	c.API.Reads = api.DefaultReadOptions()
+	c.API.Reads = readgate.DefaultOptions()
 	c.API.RemoteRead = api.RemoteReadLimits{Samples: 50_000_000, Concurrency: 10, BytesInFrame: 1 << 20}
 	c.API.Write.Accept = remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	c.API.Search.MaxLimit = 10_000

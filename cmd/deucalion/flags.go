@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/common/version"
 	"github.com/prometheus/prometheus/scrape"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
@@ -215,7 +215,7 @@ func (o *options) queryFlags(app *kingpin.Application) {
 	app.Flag("query.disable-fast-paths", "Evaluate all PromQL with Prometheus's engine and functions, on one CPU per query and without the result cache. Results are the same, but queries are slower. Use it to rule out a bug in the faster evaluation.").
 		BoolVar(&o.server.Query.NoFastPaths)
 	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it. Unless this flag is set, a node with --cluster.kubernetes answers queries from its local state, with a warning, while no pod has a quorum.").
-		Default(string(serverDefaults.Web.API.Reads.Level)).IsSetByUser(&o.consistencySet).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))
+		Default(string(serverDefaults.Web.API.Reads.Level)).IsSetByUser(&o.consistencySet).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(readgate.Local), string(readgate.Bounded), string(readgate.Linearizable))
 	app.Flag("query.max-staleness", "Maximum time by which this node may lag behind the leader and still serve reads at consistency level bounded.").
 		Default(model.Duration(serverDefaults.Web.API.Reads.MaxStaleness).String()).SetValue((*model.Duration)(&o.server.Web.API.Reads.MaxStaleness))
 }

@@ -66,12 +66,12 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	},
 	{
 		name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40,
-		inputs: "cluster/ api/consistency.go api/unready.go monitor/island/",
+		inputs: "cluster/ api/readgate/ api/unready.go monitor/island/",
 	},
 	{
 		name: "balancers", packages: "test/deploy/balancers", only: "TestFaults|TestQuorumLoss|TestRetries|Test.*IsNoSuccess", short: true,
 		programs: serverWith(), load: 40,
-		inputs: startInputs + "api/web/ api/consistency.go api/unready.go cluster/ready.go " +
+		inputs: startInputs + "api/web/ api/readgate/ api/unready.go cluster/ready.go " +
 			"deploy/caddy/ deploy/compose/ deploy/traefik/ docs/how-to/load-balancers.md",
 	},
 	{

@@ -26,6 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
@@ -84,7 +85,7 @@ func (p *process) newAPI() http.Handler {
 			Disk:       p.cluster.Maintenance.DiskWarning,
 			LastReload: func() (bool, time.Time) { return true, time.Now() },
 		},
-		Reads:      api.DefaultReadOptions(),
+		Reads:      readgate.DefaultOptions(),
 		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
 		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
 		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},

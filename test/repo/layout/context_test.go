@@ -22,7 +22,7 @@ var contextValues = map[string]string{
 	"api.API.withGRPC":                "grpc.Server",
 	"api.markSearch":                  "Prometheus's v1.API",
 	"api.targetStream.sendStock":      "Prometheus's v1.API",
-	"api.withFallback":                "Prometheus's v1.API and storage.Querier",
+	"api/readgate.WithFallback":       "Prometheus's v1.API and storage.Querier",
 	"api.withQueryCall":               "grpc.Server",
 	"api/web.WithCaller":              "http.Handler",
 	"api/web.connLimiter.connContext": "http.Server",

@@ -101,8 +101,8 @@ var bugs = []bug{
 		name:        "bounded-default",
 		description: "A read without a consistency level is served with bounded staleness.",
 		patches: []patch{
-			insertBefore("api/consistency.go", "return ReadOptions{Level: Linearizable,",
-				"if BUG { return ReadOptions{Level: Bounded, LevelIsDefault: true, MaxStaleness: 10 * time.Second} }"),
+			insertBefore("api/readgate/consistency.go", "return Options{Level: Linearizable,",
+				"if BUG { return Options{Level: Bounded, LevelIsDefault: true, MaxStaleness: 10 * time.Second} }"),
 		},
 		detectors: []detector{{simulation, missedWrite}, {partitions, staleRegister}},
 	},
@@ -110,7 +110,7 @@ var bugs = []bug{
 		name:        "ignore-staleness",
 		description: "A bounded-staleness read is served however stale the node is.",
 		patches: []patch{{
-			"api/consistency.go",
+			"api/readgate/consistency.go",
 			"s > opts.MaxStaleness",
 			"s > opts.MaxStaleness && !BUG",
 		}},

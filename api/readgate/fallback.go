@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package readgate
 
 // A load balancer's fallback and the last pod answer from the local state, although the client has
 // not asked for that. In an outage, that state has no new samples of received series. Programs
@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/storage/gaps"
 )
 
 // headerShowsWarnings marks the requests of the web UI, which shows the warnings to a person.
@@ -35,66 +34,64 @@ func ignoresWarnings(r *http.Request, canWarn bool) bool {
 
 type fallbackKey struct{}
 
-// withFallback marks the context of a read that must fail if it depends on missed samples.
-func withFallback(ctx context.Context) context.Context {
+// WithFallback marks the context of a read that must fail if it depends on missed samples.
+func WithFallback(ctx context.Context) context.Context {
 	return context.WithValue(ctx, fallbackKey{}, true)
 }
 
-// isImposed reports whether a fallback has chosen the level of r, instead of the client or the
+// IsImposed reports whether a fallback has chosen the level of r, instead of the client or the
 // operator.
-func (a *API) isImposed(r *http.Request, level ConsistencyLevel) bool {
-	// A balancer that sets headerFallback also sets headerConsistency, so its client's value is
+func (g *Gate) IsImposed(r *http.Request, level Level) bool {
+	// A balancer that sets headerFallback also sets HeaderConsistency, so its client's value is
 	// unknown.
-	hasOwnHeader := r.Header.Get(headerConsistency) != "" && r.Header.Get(headerFallback) == ""
+	hasOwnHeader := r.Header.Get(HeaderConsistency) != "" && r.Header.Get(headerFallback) == ""
 	clientChose := hasOwnHeader || httpapi.Form(r).Get(paramConsistency) != ""
-	return level == Local && a.cfg.Reads.Level != Local && !clientChose
+	return level == Local && g.cfg.Level != Local && !clientChose
 }
 
-// outageWarning returns the warning of a node that is an island or is not up to date, or "".
-func (a *API) outageWarning() string { return cmp.Or(a.cfg.Status.Island(), a.stalenessWarning()) }
+// OutageWarning returns the warning of a node that is an island or is not up to date, or "".
+func (g *Gate) OutageWarning() string { return cmp.Or(g.cfg.Island(), g.StalenessWarning()) }
 
-// missedError is the error of a read that depends on samples which this node has missed.
-type missedError struct {
+// MissedError is the error of a read that depends on samples which this node has missed.
+type MissedError struct {
 	node     string
 	selector labels.Selector
 }
 
-func (e missedError) Error() string {
+// Error implements error.
+func (e MissedError) Error() string {
 	return fmt.Sprintf("%s depends on series from remote write or OTLP, which node %s does not receive during an outage; "+
 		"use consistency=local to read the incomplete data", &parser.VectorSelector{LabelMatchers: e.selector}, e.node)
 }
 
-// Unwrap gives the error the status 503, in this package's handlers and in Prometheus's. It has no
+// Unwrap gives the error the status 503, in our handlers and in Prometheus's. It has no
 // Retry-After, because a load balancer would try all nodes, and then respond with a status of its
 // own.
-func (missedError) Unwrap() error {
+func (MissedError) Unwrap() error {
 	return httpapi.Error{Err: promql.ErrQueryTimeout("waiting for a quorum"), Code: http.StatusServiceUnavailable}
 }
 
-// findMissed returns a missedError if a selector depends on samples up to maxt that this node has
+// FindMissed returns a MissedError if a selector depends on samples up to maxt that this node has
 // missed.
-func (a *API) findMissed(ctx context.Context, selector labels.Selector, maxt int64) error {
-	missed, err := a.cfg.Ruler.MissesReceived(ctx, selector, maxt)
+func (g *Gate) FindMissed(ctx context.Context, selector labels.Selector, maxt int64) error {
+	missed, err := g.cfg.Ruler.MissesReceived(ctx, selector, maxt)
 	if missed {
-		return missedError{a.id, selector}
+		return MissedError{g.id, selector}
 	}
 	return err
 }
 
-// guardSources makes the storages in a.cfg fail the reads that would hide a gap from a program.
-func (a *API) guardSources() {
-	c := &a.cfg
-	a.withGaps = c.Exact
-	c.Source = fallbackQueryable{c.Source, a}
-	c.Exact = fallbackQueryable{c.Gaps.Refuse(gaps.ForPrograms, c.Exact), a}
-	c.Recent = fallbackQueryable{c.Gaps.Refuse(gaps.ForPrograms, c.Recent), a}
+// Guard returns source with the check of FindMissed in each Select whose context is from
+// WithFallback.
+func (g *Gate) Guard(source storage.SampleAndChunkQueryable) storage.SampleAndChunkQueryable {
+	return fallbackQueryable{source, g}
 }
 
-// fallbackQueryable fails each Select with a context from withFallback that depends on missed
+// fallbackQueryable fails each Select with a context from WithFallback that depends on missed
 // samples.
 type fallbackQueryable struct {
 	source storage.SampleAndChunkQueryable
-	api    *API
+	gate   *Gate
 }
 
 // check is called for each Select of a querier that ends at maxt.
@@ -105,7 +102,7 @@ func (s fallbackQueryable) check(ctx context.Context, maxt int64, hints *storage
 	if hints != nil {
 		maxt = hints.End
 	}
-	return s.api.findMissed(ctx, ms, maxt)
+	return s.gate.FindMissed(ctx, ms, maxt)
 }
 
 // Querier implements storage.Queryable.

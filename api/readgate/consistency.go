@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package readgate
 
 import (
 	"cmp"
@@ -17,23 +17,23 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 )
 
-// ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to
+// Level is the consistency level of a read: how up to date the node's state must be to
 // serve it.
-type ConsistencyLevel string
+type Level string
 
 const (
 	// Local reads this node's state, however stale it is.
-	Local ConsistencyLevel = "local"
+	Local Level = "local"
 	// Bounded reads this node's state if it lags behind the leader's by at most
-	// ReadOptions.MaxStaleness.
-	Bounded ConsistencyLevel = "bounded"
+	// Options.MaxStaleness.
+	Bounded Level = "bounded"
 	// Linearizable reads every write that any node acknowledged before the read began.
-	Linearizable ConsistencyLevel = "linearizable"
+	Linearizable Level = "linearizable"
 )
 
-// ParseConsistencyLevel parses a consistency level from a flag, URL parameter or header.
-func ParseConsistencyLevel(s string) (ConsistencyLevel, error) {
-	switch l := ConsistencyLevel(s); l {
+// parseLevel parses a consistency level from a flag, URL parameter or header.
+func parseLevel(s string) (Level, error) {
+	switch l := Level(s); l {
 	case Local, Bounded, Linearizable:
 		return l, nil
 	}
@@ -41,24 +41,27 @@ func ParseConsistencyLevel(s string) (ConsistencyLevel, error) {
 }
 
 const (
-	headerConsistency = "X-Deucalion-Consistency"
-	headerFallback    = "X-Deucalion-Fallback"
-	headerServer      = "X-Deucalion-Server"
-	headerMinIndex    = "X-Deucalion-Min-Index"
-	paramConsistency  = "consistency"
+	// HeaderConsistency has the level that a request asks for.
+	HeaderConsistency = "X-Deucalion-Consistency"
+	// HeaderMinIndex has the Raft index that a read must include.
+	HeaderMinIndex = "X-Deucalion-Min-Index"
 
-	// maxConsistencyWait is as long as a write waits, and outlasts an election.
-	maxConsistencyWait = 10 * time.Second
+	headerFallback   = "X-Deucalion-Fallback"
+	headerServer     = "X-Deucalion-Server"
+	paramConsistency = "consistency"
+
+	// MaxWait is as long as a write waits, and outlasts an election.
+	MaxWait = 10 * time.Second
 	// catchUpCheckInterval is how often a waiting read checks whether the node can still catch up.
 	catchUpCheckInterval = 50 * time.Millisecond
 )
 
-// ReadOptions configures the consistency of reads.
-type ReadOptions struct {
+// Options configures the consistency of reads.
+type Options struct {
 	// Level is the consistency level of requests that do not specify one.
-	Level ConsistencyLevel
+	Level Level
 	// LevelIsDefault is true if the operator has not chosen Level. Only then does the last pod on
-	// Kubernetes relax it. See StatusOptions.LastPod.
+	// Kubernetes relax it. See Config.LastPod.
 	LevelIsDefault bool
 	// MaxStaleness is the maximum lag behind the leader for Bounded reads.
 	MaxStaleness time.Duration
@@ -67,80 +70,81 @@ type ReadOptions struct {
 	Timeout time.Duration
 }
 
-// DefaultReadOptions returns the options of a node without flags.
-func DefaultReadOptions() ReadOptions {
-	return ReadOptions{Level: Linearizable, LevelIsDefault: true, MaxStaleness: 10 * time.Second}
+// DefaultOptions returns the options of a node without flags.
+func DefaultOptions() Options {
+	return Options{Level: Linearizable, LevelIsDefault: true, MaxStaleness: 10 * time.Second}
 }
 
-// withConsistency delays a read until this node's state satisfies the requested consistency level.
+// WithConsistency delays a read until this node's state satisfies the requested consistency level.
 // It sets a response header to the applied index before the read starts, so the response reflects
 // at least that index.
 //
 // canWarn is true if the body of the response has a place for warnings. Only then does the last pod
 // serve a read from its local state without being asked to. Other responses warn in a header.
-func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerFunc {
+func (g *Gate) WithConsistency(canWarn bool, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(httpapi.HeaderNode, a.id)
-		level, minIndex, err := a.parseConsistency(r)
+		w.Header().Set(httpapi.HeaderNode, g.id)
+		level, minIndex, err := g.ParseConsistency(r)
 		if err != nil {
 			httpapi.RespondError(w, httpapi.BadData(err))
 			return
 		}
-		if canWarn && a.cfg.Reads.LevelIsDefault && requestedLevel(r) == "" && a.isLastPod() {
+		if canWarn && g.cfg.LevelIsDefault && RequestedLevel(r) == "" && g.IsLastPod() {
 			level = Local
 		}
 		// The client of a load balancer has not asked for stale data, so it must be told. A node with
 		// nothing to warn about can serve the default level, whatever the balancer last saw of it.
-		if relaxedByBalancer(r) && !a.admitsStaleness(canWarn) {
-			level = a.cfg.Reads.Level
+		if relaxedByBalancer(r) && !g.admitsStaleness(canWarn) {
+			level = g.cfg.Level
 		}
-		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
+		if err := g.AwaitConsistency(r.Context(), level, minIndex); err != nil {
 			httpapi.RespondError(w, err)
 			return
 		}
-		index, _ := a.cfg.FSM.Applied()
+		index, _ := g.cfg.FSM.Applied()
 		w.Header().Set(httpapi.HeaderIndex, strconv.FormatUint(index, 10))
 		if !canWarn {
-			a.setOutageWarning(w)
+			g.SetOutageWarning(w)
 		}
-		if a.isImposed(r, level) && ignoresWarnings(r, canWarn) {
-			r = r.WithContext(withFallback(r.Context()))
+		if g.IsImposed(r, level) && ignoresWarnings(r, canWarn) {
+			r = r.WithContext(WithFallback(r.Context()))
 		}
 		next(w, r)
 	}
 }
 
-func (a *API) setOutageWarning(w http.ResponseWriter) {
-	warning := a.outageWarning()
+// SetOutageWarning adds the OutageWarning, if there is one, to the header of a response.
+func (g *Gate) SetOutageWarning(w http.ResponseWriter) {
+	warning := g.OutageWarning()
 	if warning != "" {
 		w.Header().Set(httpapi.HeaderWarning, warning)
 	}
 }
 
 // admitsStaleness reports whether this node is an island, or would add a warning to a local read.
-func (a *API) admitsStaleness(canWarn bool) bool {
-	return a.cfg.Status.Island() != "" || canWarn && a.stalenessWarning() != ""
+func (g *Gate) admitsStaleness(canWarn bool) bool {
+	return g.cfg.Island() != "" || canWarn && g.StalenessWarning() != ""
 }
 
-// parseConsistency returns the consistency level and the minimum index that r requests. The header
+// ParseConsistency returns the consistency level and the minimum index that r requests. The header
 // takes precedence over the parameter, and both over the default.
-func (a *API) parseConsistency(r *http.Request) (level ConsistencyLevel, minIndex uint64, err error) {
-	level = a.cfg.Reads.Level
-	if s := requestedLevel(r); s != "" {
-		if level, err = ParseConsistencyLevel(s); err != nil {
+func (g *Gate) ParseConsistency(r *http.Request) (level Level, minIndex uint64, err error) {
+	level = g.cfg.Level
+	if s := RequestedLevel(r); s != "" {
+		if level, err = parseLevel(s); err != nil {
 			return "", 0, err
 		}
 	}
-	if s := r.Header.Get(headerMinIndex); s != "" {
+	if s := r.Header.Get(HeaderMinIndex); s != "" {
 		if minIndex, err = strconv.ParseUint(s, 10, 64); err != nil {
-			return "", 0, fmt.Errorf("invalid %s %q: not a log index", headerMinIndex, s)
+			return "", 0, fmt.Errorf("invalid %s %q: not a log index", HeaderMinIndex, s)
 		}
 	}
 	return level, minIndex, nil
 }
 
-// requestedLevel returns the consistency level that r specifies, or "" if there is none.
-func requestedLevel(r *http.Request) string {
+// RequestedLevel returns the consistency level that r specifies, or "" if there is none.
+func RequestedLevel(r *http.Request) string {
 	header := headerLevel(r)
 	// The header of a load balancer replaces only the default, not the client's choice.
 	fromBalancer := header == string(Local) && fallsBackToIsland(r)
@@ -152,7 +156,7 @@ func requestedLevel(r *http.Request) string {
 
 // headerLevel returns the consistency level in the headers of r, or "" if there is none.
 func headerLevel(r *http.Request) string {
-	level := r.Header.Get(headerConsistency)
+	level := r.Header.Get(HeaderConsistency)
 	if level == "" && usesFallbackServer(r) {
 		return string(Local)
 	}
@@ -174,31 +178,31 @@ func usesFallbackServer(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get(headerServer), "fallback:")
 }
 
-func requestsLocal(r *http.Request) bool { return requestedLevel(r) == string(Local) }
+func requestsLocal(r *http.Request) bool { return RequestedLevel(r) == string(Local) }
 
-// awaitConsistency blocks until this node's state satisfies level and includes minIndex, or returns
+// AwaitConsistency blocks until this node's state satisfies level and includes minIndex, or returns
 // an error that explains why it does not.
-func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minIndex uint64) error {
-	opts := a.cfg.Reads
+func (g *Gate) AwaitConsistency(ctx context.Context, level Level, minIndex uint64) error {
+	opts := g.cfg.Options
 	if level == Linearizable || minIndex > 0 { // Other reads do not wait, so they need no timer.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxConsistencyWait), maxConsistencyWait))
+		ctx, cancel = context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, MaxWait), MaxWait))
 		defer cancel()
 	}
 	switch level {
 	case Bounded:
-		s := a.cluster.Requests.Staleness()
+		s := g.cfg.Requests.Staleness()
 		if s > opts.MaxStaleness {
-			return a.refuseStale(fmt.Errorf("state of this node is %s behind the leader, more than %s", formatStaleness(s), opts.MaxStaleness))
+			return g.refuseStale(fmt.Errorf("state of this node is %s behind the leader, more than %s", formatStaleness(s), opts.MaxStaleness))
 		}
 	case Linearizable:
-		index, err := a.cluster.Requests.ReadIndex(ctx)
+		index, err := g.cfg.Requests.ReadIndex(ctx)
 		if err != nil {
-			return a.refuseStale(fmt.Errorf("read index: %w", err))
+			return g.refuseStale(fmt.Errorf("read index: %w", err))
 		}
 		minIndex = max(minIndex, index)
 	}
-	if err := a.awaitIndex(ctx, minIndex); err != nil {
+	if err := g.awaitIndex(ctx, minIndex); err != nil {
 		return fmt.Errorf("wait for index %d: %w", minIndex, err)
 	}
 	return nil
@@ -214,17 +218,17 @@ type staleError struct {
 func (e staleError) Unwrap() error { return e.error }
 
 // refuseStale adds the remedy to the reason for which this node's state may be too old for a read.
-func (a *API) refuseStale(reason error) error {
-	if a.cfg.Status.Island() != "" {
-		return staleError{errors.New(a.islandAdvice()), reason}
+func (g *Gate) refuseStale(reason error) error {
+	if g.cfg.Island() != "" {
+		return staleError{errors.New(g.islandAdvice()), reason}
 	}
 	return staleError{fmt.Errorf("%w; use consistency=local to read stale data", reason), reason}
 }
 
-// awaitLatest is like awaitConsistency, for a request that has no choice of the level, and is always
+// AwaitLatest is like AwaitConsistency, for a request that has no choice of the level, and is always
 // linearizable.
-func (a *API) awaitLatest(ctx context.Context) error {
-	err := a.awaitConsistency(ctx, Linearizable, 0)
+func (g *Gate) AwaitLatest(ctx context.Context) error {
+	err := g.AwaitConsistency(ctx, Linearizable, 0)
 	if stale, ok := errors.AsType[staleError](err); ok {
 		return fmt.Errorf("this request needs a quorum: %w", stale.reason)
 	}
@@ -233,20 +237,20 @@ func (a *API) awaitLatest(ctx context.Context) error {
 
 // awaitIndex blocks until this node has applied index. It gives up as soon as the node knows that
 // waiting is futile, so that the client can turn to another node.
-func (a *API) awaitIndex(ctx context.Context, index uint64) error {
+func (g *Gate) awaitIndex(ctx context.Context, index uint64) error {
 	for {
-		applied, _ := a.cfg.FSM.Applied()
+		applied, _ := g.cfg.FSM.Applied()
 		if applied >= index {
 			return nil
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("this node is at index %d", applied)
 		}
-		if err := a.cluster.Requests.CannotCatchUp(index); err != nil {
+		if err := g.cfg.Requests.CannotCatchUp(index); err != nil {
 			return err
 		}
 		wait, cancel := context.WithTimeout(ctx, catchUpCheckInterval)
-		err := a.cfg.FSM.Wait(wait, index)
+		err := g.cfg.FSM.Wait(wait, index)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return err
