@@ -29,7 +29,6 @@
 //
 //	admin*.go           the admin API
 //	target*.go          the lists of targets, merged from all nodes
-//	thanos*.go          the Thanos Store and Query APIs; package thanos has the others
 //
 // Package web has the listeners, authentication and roles.
 package api

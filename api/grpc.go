@@ -4,10 +4,8 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"io"
-	"math"
 	"net/http"
 	"path"
 	"runtime/debug"
@@ -15,7 +13,6 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/snappy"
-	promgate "github.com/prometheus/prometheus/util/gate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
@@ -23,13 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
-	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/api/querypb"
-	"github.com/deucaliondb/deucalion/api/readgate"
-	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/api/thanos"
-	"github.com/deucaliondb/deucalion/api/web"
-	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
@@ -44,83 +35,32 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 		}),
 		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 			defer a.recoverCall(info.FullMethod, &err)
-			call, ok := stream.Context().Value(queryCallKey{}).(queryCall)
-			// Thanos pauses a stream of series while it waits for other stores.
-			if ok && info.FullMethod != storepb.Store_Series_FullMethodName {
-				stream = guardedStream{stream, call.disconnect}
-			}
+			stream = thanos.GuardStream(stream, info.FullMethod)
 			err = next(srv, stream)
 			closeIfUnavailable(stream.Context(), err)
 			return err
 		}),
 	)
 	adminpb.RegisterAdminServer(s, adminServer{admin: admin{a}})
-	store := &storeServer{API: a, slots: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
-	storepb.RegisterStoreServer(s, store)
-	storepb.RegisterInfoServer(s, store)
-	querypb.RegisterQueryServer(s, queryServer{API: a})
-	thanos.RegisterSidecar(s, a.onBehalfOfCall(routes), a.externalLabels)
+	thanos.RegisterReaders(s, thanos.Config{
+		Source:         a.cfg.Source,
+		Exact:          a.withGaps,
+		Gaps:           a.cfg.Gaps,
+		Oldest:         a.cfg.Oldest,
+		ExternalLabels: a.externalLabels,
+		Engine:         a.cfg.Engine,
+		LookbackDelta:  a.cfg.LookbackDelta,
+		Gate:           a.gate,
+		RefuseDenied:   a.refuseDenied,
+		Budget:         a.cfg.Budget,
+		Scheduler:      a.scheduler,
+		Concurrency:    a.cfg.RemoteRead.Concurrency,
+		Queries:        a.cfg.Queries,
+		Usage:          a.cfg.Usage,
+	})
+	thanos.RegisterSidecar(s, a.recoverPanics(thanos.OnBehalfOfCall(a.cfg.Site.prefix(), routes)), a.externalLabels)
 	reflection.Register(s)
 	return s
-}
-
-// onBehalfOfCall serves the requests of package thanos with the address and the metadata of the
-// gRPC call, so that they have its consistency level and appear under its caller. The call has
-// already been authorized.
-func (a *API) onBehalfOfCall(routes http.Handler) http.Handler {
-	return a.recoverPanics(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		call := r.Context().Value(queryCallKey{}).(queryCall).request
-		r.URL.Path = a.cfg.Site.prefix() + r.URL.Path
-		r.RemoteAddr, r.Header = call.RemoteAddr, call.Header.Clone()
-		r.Header.Del("Accept") // The response must be uncompressed JSON.
-		r.Header.Del("Accept-Encoding")
-		routes.ServeHTTP(w, r)
-	}))
-}
-
-// guardedStream disconnects a client that has stalled.
-type guardedStream struct {
-	grpc.ServerStream
-	disconnect func()
-}
-
-func (s guardedStream) SendMsg(m any) error {
-	timer := time.AfterFunc(httpapi.StallTimeout, s.disconnect)
-	defer timer.Stop()
-	return s.ServerStream.SendMsg(m)
-}
-
-// abortGrace is the time in which a client that keeps reading gets the status of its aborted read.
-const abortGrace = 100 * time.Millisecond
-
-// readStream is the response of a read. It reports the waits for the client to the read.
-type readStream[M any] struct {
-	grpc.ServerStreamingServer[M]
-	read *readbudget.Read
-}
-
-// newReadStream returns out as the response of the read in ctx. Until stop is called, an abort of
-// the read disconnects the client, because nothing else ends a blocked Send.
-func newReadStream[M any](ctx context.Context, out grpc.ServerStreamingServer[M]) (_ grpc.ServerStreamingServer[M], stop func()) {
-	call := ctx.Value(queryCallKey{}).(queryCall)
-	stopped := make(chan struct{})
-	stopWatching := context.AfterFunc(ctx, func() {
-		select {
-		case <-stopped:
-		case <-time.After(abortGrace):
-			call.disconnect()
-		}
-	})
-	return readStream[M]{out, readbudget.FromContext(ctx)}, func() {
-		stopWatching()
-		close(stopped)
-	}
-}
-
-func (s readStream[M]) Send(m *M) error {
-	s.read.BeginWrite()
-	defer s.read.EndWrite()
-	return s.ServerStreamingServer.Send(m)
 }
 
 // recoverCall is the gRPC equivalent of recoverPanics. It is needed because gRPC runs handlers on
@@ -138,11 +78,11 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		// Clear the read deadline, which would cancel a long-running call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grpcCallerKey{}, web.SenderOf(r))))
+		s.ServeHTTP(w, r)
 	}
-	calls := a.metrics.instrument("/prometheus.Admin", withQueryCall(serve))
-	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))
-	lists := withQueryCall(serve) // The metrics count these calls under their routes in /api/v1.
+	calls := a.metrics.instrument("/prometheus.Admin", thanos.WithCall(serve))
+	queries := a.metrics.instrument("/thanos.Query", thanos.WithCall(serve))
+	lists := thanos.WithCall(serve) // The metrics count these calls under their routes in /api/v1.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isGRPC(r) {
 			next.ServeHTTP(w, r)
@@ -157,18 +97,6 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 			calls(w, r)
 		}
 	})
-}
-
-// awaitReadable applies the readiness check of /api/v1 and a consistency level to a gRPC call.
-func (a *API) awaitReadable(ctx context.Context, level readgate.Level, minIndex uint64) error {
-	err := a.gate.CheckServing()
-	if err == nil {
-		err = a.gate.AwaitConsistency(ctx, level, minIndex)
-	}
-	if err != nil {
-		return status.Error(codes.Unavailable, err.Error())
-	}
-	return nil
 }
 
 func isGRPC(r *http.Request) bool {

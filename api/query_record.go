@@ -28,16 +28,6 @@ func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text str
 	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: web.SenderOf(r)}, read)
 }
 
-// grpcCallerKey is the context key for the querystats.Caller of a gRPC call.
-type grpcCallerKey struct{}
-
-// recordCall is like recordRequest, for a gRPC call.
-func (a *API) recordCall(ctx context.Context, method, text string, span querystats.Range, read *readbudget.Read) (context.Context, *querystats.Query) {
-	caller, _ := ctx.Value(grpcCallerKey{}).(querystats.Caller)
-	subject := querystats.Subject{Kind: method, Query: text}
-	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: span, Caller: caller}, read)
-}
-
 // requestedRange returns the time range of a request. It ignores invalid values, which the handler
 // reports.
 func requestedRange(params url.Values) querystats.Range {

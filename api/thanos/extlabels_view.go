@@ -102,16 +102,16 @@ func (v *View) Querier(mint, maxt int64) (storage.Querier, error) {
 	if err != nil {
 		return nil, err
 	}
-	return querier{q, v}, nil
+	return viewQuerier{q, v}, nil
 }
 
-type querier struct {
+type viewQuerier struct {
 	storage.Querier
 	view *View
 }
 
 // Select implements storage.Querier. The result is always sorted, like that of the storage.
-func (q querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+func (q viewQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	stored, canMatch := q.view.Selector(ms)
 	if !canMatch {
 		return storage.EmptySeriesSet()

@@ -19,11 +19,10 @@ var (
 // that lies between it and a reader of the value, and that has no parameter for it.
 var contextValues = map[string]string{
 	"api.API.serveOwnRules":           "Prometheus's v1.API",
-	"api.API.withGRPC":                "grpc.Server",
 	"api.markSearch":                  "Prometheus's v1.API",
 	"api.targetStream.sendStock":      "Prometheus's v1.API",
 	"api/readgate.WithFallback":       "Prometheus's v1.API and storage.Querier",
-	"api.withQueryCall":               "grpc.Server",
+	"api/thanos.WithCall":             "grpc.Server",
 	"api/web.WithCaller":              "http.Handler",
 	"api/web.connLimiter.connContext": "http.Server",
 

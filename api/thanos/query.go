@@ -1,27 +1,23 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package thanos
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"math"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/util/httputil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/readgate"
-	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -43,7 +39,7 @@ const (
 // handler="/thanos.Query", with code 200 even after an error, as all gRPC calls do.
 type queryServer struct {
 	querypb.UnimplementedQueryServer
-	*API
+	reader
 }
 
 type queryStream = grpc.ServerStreamingServer[querypb.QueryResponse]
@@ -60,31 +56,13 @@ type queryRequest interface {
 	GetResponseBatchSize() int64
 }
 
-// queryCall is the HTTP side of a call, which gRPC hides from its handlers.
-type queryCall struct {
-	request    *http.Request
-	disconnect func()
-}
-
-type queryCallKey struct{}
-
-// withQueryCall adds a queryCall to the context, and the client's address for the query log.
-func withQueryCall(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx := httputil.ContextFromRequest(httputil.ContextWithPath(r.Context(), r.URL.Path), r)
-		guard := httpapi.NewStallGuard(ctx, w)
-		defer guard.Close()
-		next(w, r.WithContext(context.WithValue(ctx, queryCallKey{}, queryCall{r.Clone(ctx), guard.Disconnect})))
-	}
-}
-
 // Query evaluates an instant query.
 func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
 	if !fitsDuration(r.GetTimeSeconds()) {
 		return status.Error(codes.InvalidArgument, "time is out of range")
 	}
 	at := r.GetTimeSeconds() * 1000
-	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *thanos.View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
 	})
 }
@@ -103,7 +81,7 @@ func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) e
 		return status.Errorf(codes.InvalidArgument, "query has more than %d steps: use a larger step", maxQuerySteps)
 	}
 	span := querystats.Range{Start: start * 1000, End: end * 1000, Step: step * 1000}
-	return s.serve(r, span, out, func(ctx context.Context, v *thanos.View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, span, out, func(ctx context.Context, v *View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
 	})
 }
@@ -115,7 +93,7 @@ func fitsDuration(seconds int64) bool {
 }
 
 // viewFor validates r and returns the series that it queries.
-func (s queryServer) viewFor(r queryRequest) (*thanos.View, error) {
+func (s queryServer) viewFor(r queryRequest) (*View, error) {
 	if err := query.CheckExpansion(r.GetQuery()); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -123,7 +101,7 @@ func (s queryServer) viewFor(r queryRequest) (*thanos.View, error) {
 	if r.GetEnableDedup() {
 		replicaLabels = r.GetReplicaLabels()
 	}
-	view := thanos.NewView(s.cfg.Source, s.externalLabels(), replicaLabels)
+	view := NewView(s.cfg.Source, s.cfg.ExternalLabels(), replicaLabels)
 	timeout, lookback := r.GetTimeoutSeconds(), r.GetLookbackDeltaSeconds()
 	switch {
 	case len(r.GetStoreMatchers()) > 0, len(r.GetShardInfo()) > 0:
@@ -144,11 +122,11 @@ func (s queryServer) viewFor(r queryRequest) (*thanos.View, error) {
 // serve admits, evaluates and responds to the query that newQuery creates.
 func (s queryServer) serve(
 	r queryRequest, span querystats.Range, out queryStream,
-	newQuery func(context.Context, *thanos.View, promql.QueryOpts) (promql.Query, error),
+	newQuery func(context.Context, *View, promql.QueryOpts) (promql.Query, error),
 ) error {
 	ctx := out.Context()
 	call := ctx.Value(queryCallKey{}).(queryCall)
-	level, minIndex, err := s.gate.ParseConsistency(call.request)
+	level, minIndex, err := s.cfg.Gate.ParseConsistency(call.request)
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -160,10 +138,10 @@ func (s queryServer) serve(
 	if err := s.awaitReadable(ctx, level, minIndex); err != nil {
 		return err
 	}
-	if span.Step == 0 && s.gate.IsImposed(call.request, level) && s.gate.OutageWarning() != "" {
+	if span.Step == 0 && s.cfg.Gate.IsImposed(call.request, level) && s.cfg.Gate.OutageWarning() != "" {
 		ctx = readgate.WithFallback(ctx)
 	}
-	if err := s.refuseDenied(call.request, call.request.URL.Path, r.GetQuery()); err != nil {
+	if err := s.cfg.RefuseDenied(call.request, call.request.URL.Path, r.GetQuery()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	view, err := s.viewFor(r)

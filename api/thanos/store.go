@@ -1,14 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package thanos
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"math"
-	"net/http"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -24,7 +23,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/api/thanos"
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -39,7 +37,7 @@ import (
 type storeServer struct {
 	storepb.UnimplementedStoreServer
 	storepb.UnimplementedInfoServer
-	*API
+	reader
 	slots *promgate.Gate // limits concurrent reads
 }
 
@@ -48,7 +46,7 @@ type storeServer struct {
 func (s *storeServer) beginRead(
 	ctx context.Context, method string, mint, maxt int64, ms []*labels.Matcher,
 ) (_ context.Context, done func(*error), err error) {
-	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
+	if err := s.awaitReadable(ctx, s.cfg.Gate.DefaultLevel(), 0); err != nil {
 		return nil, nil, err
 	}
 	kind, text := "/thanos.Store/"+method, (&parser.VectorSelector{LabelMatchers: ms}).String()
@@ -75,33 +73,18 @@ func (s *storeServer) beginRead(
 		return nil, nil, err
 	}
 	recorded.SetQueued(false)
-	ctx, task := s.scheduler.Schedule(ctx, read)
+	ctx, task := s.cfg.Scheduler.Schedule(ctx, read)
 	return ctx, func(err *error) { task.End(); end(err); s.slots.Done() }, nil
-}
-
-// admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
-// on another node may succeed. Other errors are returned unchanged.
-func admissionStatus(err error) error {
-	var rejection *readbudget.Error
-	switch {
-	case !errors.As(err, &rejection):
-		return err
-	case rejection == readbudget.ErrCanceled:
-		return status.Error(codes.Canceled, rejection.Error())
-	case rejection.Status() == http.StatusServiceUnavailable:
-		return status.Error(codes.Unavailable, rejection.Error())
-	}
-	return status.Error(codes.ResourceExhausted, rejection.Error())
 }
 
 // Info returns the external labels, the time range and the APIs of this store. Thanos Query
 // excludes a store for which Info fails.
 func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storepb.InfoResponse, error) {
-	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
+	if err := s.awaitReadable(ctx, s.cfg.Gate.DefaultLevel(), 0); err != nil {
 		return nil, err
 	}
 	oldest := s.cfg.Oldest()
-	set := &storepb.LabelSet{Labels: pbLabels(s.externalLabels())}
+	set := &storepb.LabelSet{Labels: pbLabels(s.cfg.ExternalLabels())}
 	return &storepb.InfoResponse{
 		ComponentType: "sidecar", LabelSets: []*storepb.LabelSet{set},
 		Store: &storepb.StoreInfo{
@@ -154,8 +137,8 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 		return err
 	}
 	defer done(&err)
-	external := s.externalLabels()
-	stored, canMatch := thanos.Matchers(ms, external)
+	external := s.cfg.ExternalLabels()
+	stored, canMatch := Matchers(ms, external)
 	if !canMatch {
 		return nil
 	}
@@ -172,8 +155,8 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	q = querier.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
-	if s.gate.OutageWarning() != "" {
-		if err := s.gate.FindMissed(ctx, stored, hints.End); err != nil {
+	if s.cfg.Gate.OutageWarning() != "" {
+		if err := s.cfg.Gate.FindMissed(ctx, stored, hints.End); err != nil {
 			warnings = append(warnings, err.Error())
 		}
 	}
@@ -218,7 +201,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 // open returns a querier for a closed range, and the warnings about its gaps. Thanos Query turns
 // those into errors unless it allows partial responses.
 func (s *storeServer) open(mint, maxt int64) (_ storage.ChunkQuerier, warnings []string, _ error) {
-	source := s.cfg.Budget.Charge(s.withGaps, readbudget.StoreAPIFootprint)
+	source := s.cfg.Budget.Charge(s.cfg.Exact, readbudget.StoreAPIFootprint)
 	q, found, err := gaps.Open(s.cfg.Gaps, gaps.ForPrograms, mint, maxt, source.ChunkQuerier)
 	return q, gaps.Texts(found), err
 }
@@ -255,7 +238,7 @@ func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesReque
 			}
 			names, _, err := q.LabelNames(ctx, hints, ms...)
 			if len(names) > 0 {
-				s.externalLabels().Range(func(l labels.Label) { names = append(names, l.Name) })
+				s.cfg.ExternalLabels().Range(func(l labels.Label) { names = append(names, l.Name) })
 			}
 			return names, err
 		})
@@ -273,7 +256,7 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 			if r.GetLabel() != model.MetricNameLabel {
 				s.cfg.Usage.RecordLookup(ms)
 			}
-			v := s.externalLabels().Get(r.GetLabel())
+			v := s.cfg.ExternalLabels().Get(r.GetLabel())
 			if v == "" {
 				values, _, err := q.LabelValues(ctx, r.GetLabel(), &storage.LabelHints{Limit: int(r.GetLimit())}, ms...)
 				return values, err
@@ -302,7 +285,7 @@ func (s *storeServer) labels(
 		return nil, nil, err
 	}
 	defer done(&err)
-	stored, canMatch := thanos.Matchers(ms, s.externalLabels())
+	stored, canMatch := Matchers(ms, s.cfg.ExternalLabels())
 	if !canMatch {
 		return nil, nil, nil
 	}
