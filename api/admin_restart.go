@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -35,7 +36,7 @@ func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult,
 	}
 	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
-		return adminResult{}, httpapi.Error{Err: nodeError{id, err}, Code: http.StatusServiceUnavailable}
+		return adminResult{}, httpapi.Error{Err: fanout.NodeError{ID: id, Cause: err}, Code: http.StatusServiceUnavailable}
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNoContent {

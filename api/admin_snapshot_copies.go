@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
@@ -57,9 +58,9 @@ func (a admin) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResul
 	return res, err
 }
 
-// allSnapshots merges the lists of the nodes that respond. See askAll for the other results.
-func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []nodeError, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+// allSnapshots merges the lists of the nodes that respond. See fanout.AskAll for the other results.
+func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []fanout.NodeError, error) {
+	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
 	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
 	return usersnapshot.Merge(a.cfg.FSM, copies), failures, err
@@ -112,26 +113,26 @@ func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, 
 }
 
 // askAboutSnapshots sends a request to all members, and returns their responses by node ID. See
-// askAll for the other results.
-func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) (map[string]T, []nodeError, error) {
+// fanout.AskAll for the other results.
+func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) (map[string]T, []fanout.NodeError, error) {
 	type answer struct {
 		node string
 		data T
 	}
-	answers, failures, err := askAll(queryLists(a).nodes(), func(id string) (answer, error) {
+	answers, failures, err := fanout.AskAll(a.nodes.All(), func(id string) (answer, error) {
 		resp, err := a.cluster.RPC.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
 		if err != nil {
 			return answer{}, err
 		}
 		defer resp.Body.Close()
-		body, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerResponseBytes))
+		body, err := io.ReadAll(io.LimitReader(resp.Body, fanout.MaxResponseBytes))
 		switch {
 		case err != nil:
 			return answer{}, err
 		case resp.StatusCode != http.StatusOK:
-			return answer{}, peerError(resp.StatusCode, body)
+			return answer{}, fanout.ResponseError(resp.StatusCode, body)
 		}
-		var response decoded[T]
+		var response struct{ Data T }
 		err = json.Unmarshal(body, &response)
 		return answer{id, response.Data}, err
 	})

@@ -24,6 +24,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/encoding"
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
@@ -116,6 +117,7 @@ type API struct {
 	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
 	previewing  atomic.Bool           // whether a preview of a retention policy is running
 	gate        *readgate.Gate
+	nodes       *fanout.Nodes
 	scheduler   httpapi.Scheduler
 	metrics     *metrics
 	prometheus  *v1.API
@@ -141,6 +143,7 @@ func newAPI(cfg Config) *API {
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		catalog:     bucket.NewCatalogReader(cfg.FSM),
+		nodes:       fanout.New(cfg.Cluster.Node.ID(), cfg.Cluster.Roster, cfg.Cluster.RPC),
 		scheduler:   httpapi.NewScheduler(cfg.Engine),
 		local:       route.New(),
 	}
@@ -173,7 +176,7 @@ func (a *API) handler() (http.Handler, error) {
 	a.local.Get(metricUsagePath, metricUsage{a}.serveLocal)
 	a.local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	a.local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
-	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler()))
+	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(a.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
 	routes = a.authorize(a.withTracing(a.rejectCrossOrigin(routes)))

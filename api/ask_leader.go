@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -49,7 +50,7 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopWatching := cluster.OnDeposed(a.cluster.Roster, leader, func() { cancel(errors.New("it is no longer the leader")) })
-	silence := time.AfterFunc(time.Until(deadline), func() { cancel(errSilentNode) })
+	silence := time.AfterFunc(time.Until(deadline), func() { cancel(fanout.ErrSilentNode) })
 	resp, err := a.cluster.RPC.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
 	silence.Stop()
 	var held []byte
@@ -63,7 +64,7 @@ func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri str
 	}
 	body := leaderBody{Reader: bytes.NewReader(held), source: resp.Body, cancel: cancel}
 	if len(held) == maxHeldBytes {
-		body.Reader = io.MultiReader(body.Reader, watchedBody{resp.Body, silence})
+		body.Reader = io.MultiReader(body.Reader, fanout.WatchBody(resp.Body, silence))
 	}
 	resp.Body = body
 	return resp, nil
@@ -74,7 +75,7 @@ func readStart(resp *http.Response) ([]byte, error) {
 	held, err := io.ReadAll(io.LimitReader(resp.Body, maxHeldBytes))
 	if err == nil && resp.StatusCode == http.StatusServiceUnavailable {
 		// The text only, because the status and the headers of the error belong to this node.
-		err = errors.New(peerError(resp.StatusCode, held).Error())
+		err = errors.New(fanout.ResponseError(resp.StatusCode, held).Error())
 	}
 	if err != nil {
 		resp.Body.Close()

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster"
@@ -57,9 +58,8 @@ type Readiness interface {
 // Roster is implemented by *cluster.Roster.
 type Roster interface {
 	cluster.LeaderWatcher
-	HasQuorum() bool
-	Members() []cluster.Member
-	Servers() []string
+	readgate.Roster
+	fanout.Roster
 }
 
 // Requests is implemented by *replication.Path.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 )
@@ -49,16 +50,16 @@ func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
 
 // sumDenyCounts adds up the counts of the live nodes, by the ID of the rule.
 func (a *API) sumDenyCounts(ctx context.Context) (sums map[string]uint64, warnings []string) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
-	nodes, failures, err := askAll(fanout{a}.members(), func(id string) (map[string]uint64, error) {
-		return fetchAs[map[string]uint64](ctx, fanout{a}, id, denyCountsPath, "")
+	nodes, failures, err := fanout.AskAll(a.nodes.Live(), func(id string) (map[string]uint64, error) {
+		return fanout.FetchAs[map[string]uint64](ctx, a.nodes, id, denyCountsPath, "")
 	})
 	if err != nil {
 		return nil, []string{"no node has reported its counts: " + err.Error()}
 	}
 	for _, failure := range failures {
-		warnings = append(warnings, fmt.Sprintf("the counts lack those of node %s, which has not reported them", failure.id))
+		warnings = append(warnings, fmt.Sprintf("the counts lack those of node %s, which has not reported them", failure.ID))
 	}
 	sums = map[string]uint64{}
 	for _, counts := range nodes {

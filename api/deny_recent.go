@@ -6,10 +6,10 @@ package api
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -41,9 +41,9 @@ type MatchedQuery struct {
 // text if the node still has it. It warns of the nodes that do not respond, because an overload must
 // not prevent the rule that ends it.
 func (a queryLists) recentQueries(ctx context.Context) (recent []querystats.Total, warnings []string) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
-	lists, failures, err := askAll(a.nodes(), func(id string) ([]querystats.Total, error) { return a.recentOn(ctx, id) })
+	lists, failures, err := fanout.AskAll(a.nodes.All(), func(id string) ([]querystats.Total, error) { return a.recentOn(ctx, id) })
 	if err != nil {
 		return nil, []string{"missing the recent queries: " + err.Error()}
 	}
@@ -54,11 +54,11 @@ func (a queryLists) recentQueries(ctx context.Context) (recent []querystats.Tota
 }
 
 func (a queryLists) recentOn(ctx context.Context, node string) ([]querystats.Total, error) {
-	active, err := fetchAs[querystats.ActiveList](ctx, fanout(a), node, "/status/active_queries", "")
+	active, err := fanout.FetchAs[querystats.ActiveList](ctx, a.nodes, node, "/status/active_queries", "")
 	if err != nil {
 		return nil, err
 	}
-	totals, err := fetchAs[querystats.Totals](ctx, fanout(a), node, "/status/top_queries", "maxLifetime="+querystats.MaxLifetime.String())
+	totals, err := fanout.FetchAs[querystats.Totals](ctx, a.nodes, node, "/status/top_queries", "maxLifetime="+querystats.MaxLifetime.String())
 	if err != nil {
 		return nil, err
 	}
@@ -68,20 +68,11 @@ func (a queryLists) recentOn(ctx context.Context, node string) ([]querystats.Tot
 	}
 	recent = slices.DeleteFunc(recent, func(q querystats.Total) bool { return q.Kind == readbudget.KindRule })
 	// After an error, the long queries stay truncated, as do those that the node has forgotten.
-	whole, _ := fetchAs[map[string]string](ctx, fanout(a), node, longQueriesPath, "")
+	whole, _ := fanout.FetchAs[map[string]string](ctx, a.nodes, node, longQueriesPath, "")
 	for i, q := range recent {
 		recent[i].Query = cmp.Or(whole[q.Query], q.Query)
 	}
 	return recent, nil
-}
-
-// fetchAs is like fanout.fetch, and decodes the data.
-func fetchAs[T any](ctx context.Context, a fanout, node, path, params string) (data T, _ error) {
-	response, err := a.fetch(ctx, node, path, params)
-	if err == nil {
-		err = json.Unmarshal(response, &data)
-	}
-	return data, err
 }
 
 // matchRecent returns the recent queries that a rule matches.

@@ -102,7 +102,7 @@ func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
 		return nil, errNoUsage
 	}
 	return a.cfg.Usage.Gather(ctx, func(ctx context.Context, id string) (node usage.NodeUsage, err error) {
-		data, err := fanout(a).fetch(ctx, id, metricUsagePath, "")
+		data, err := a.nodes.Fetch(ctx, id, metricUsagePath, "")
 		if err == nil {
 			err = json.Unmarshal(data, &node)
 		}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -122,7 +123,7 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 
 // gatherQueries returns the response of each node, and a warning for each member that sent none.
 func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
-	responses, failures, err := fanout(a).gather(r, path, a.nodes())
+	responses, failures, err := a.nodes.Gather(r, path, a.nodes.All())
 	for _, failure := range failures {
 		warnings = append(warnings, "missing the queries of "+failure.Error())
 	}
@@ -131,14 +132,6 @@ func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T
 		err = errors.Join(err, json.Unmarshal(response, &lists[i]))
 	}
 	return lists, warnings, err
-}
-
-// nodes returns the IDs of all members. It includes those that seem to be down, because a node that
-// a query overloads can look like that.
-func (a queryLists) nodes() []string {
-	ids := append(fanout(a).members(), a.cluster.Roster.Servers()...)
-	slices.Sort(ids)
-	return slices.Compact(ids)
 }
 
 // cancel serves /admin/queries/cancel.
@@ -162,10 +155,10 @@ func (a queryLists) cancel(w http.ResponseWriter, r *http.Request) {
 
 // cancelOn asks a node to cancel a query. It returns nil if the node or the query does not exist.
 func (a queryLists) cancelOn(ctx context.Context, node, id string) (query *querystats.Active, _ error) {
-	if !slices.Contains(a.nodes(), node) {
+	if !slices.Contains(a.nodes.All(), node) {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
 	resp, err := a.cluster.RPC.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
 	if err != nil {

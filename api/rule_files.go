@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
@@ -47,7 +48,7 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 		return nil, fmt.Errorf("ask leader %s for its rule files: status %d", leader, resp.StatusCode)
 	}
 	var body struct{ Data []rulestore.Group }
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxPeerResponseBytes)).Decode(&body); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, fanout.MaxResponseBytes)).Decode(&body); err != nil {
 		return nil, fmt.Errorf("read the rule files of leader %s: %w", leader, err)
 	}
 	return body.Data, nil

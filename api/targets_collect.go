@@ -8,23 +8,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"sync"
 	"time"
 	"unicode/utf8"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
-var (
-	errSilentNode = errors.New("timed out waiting for its response")
-	// errCollected ends the responses of a node whose collector wants no more.
-	errCollected = errors.New("no more responses are needed")
-)
+// errCollected ends the responses of a node whose collector wants no more.
+var errCollected = errors.New("no more responses are needed")
 
 // collector receives the successful responses of one node, until it wants no more. They are not
 // redacted.
@@ -41,8 +38,8 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.ListTimeout)
 	defer cancel()
 	c := &collection{api: a, url: r.URL, shares: map[string][]byte{}}
-	ids, start := fanout{a}.members(), time.Now()
-	nodes, failures, err := askAll(ids, func(id string) (C, error) {
+	ids, start := a.nodes.Live(), time.Now()
+	nodes, failures, err := fanout.AskAll(ids, func(id string) (C, error) {
 		into := newCollector(id)
 		err := c.fetch(ctx, id, into)
 		if errors.Is(err, errCollected) {
@@ -116,13 +113,13 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 func (c *collection) fetchFromPeer(ctx context.Context, id string, into collector) error {
 	requestCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(peerTimeout, func() { cancel(errSilentNode) })
+	silence := time.AfterFunc(fanout.Timeout, func() { cancel(fanout.ErrSilentNode) })
 	header := http.Header{headerTargetMoves: {"1"}, headerTargetShare: {"1"}}
 	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, "/api/v1"+c.url.Path+"?"+c.url.RawQuery, header, nil)
 	silence.Stop()
 	if err == nil {
 		defer resp.Body.Close()
-		resp.Body = watchedBody{resp.Body, silence}
+		resp.Body = fanout.WatchBody(resp.Body, silence)
 		err = c.read(ctx, id, resp, into)
 	}
 	if err != nil {
@@ -154,7 +151,7 @@ func (c *collection) read(ctx context.Context, id string, resp *http.Response, i
 // addResponse passes one response to a collector, once it is the turn of the task in ctx.
 func addResponse(ctx context.Context, into collector, status int, body []byte) error {
 	if status != http.StatusOK {
-		return peerError(status, body)
+		return fanout.ResponseError(status, body)
 	}
 	cpu.TaskFromContext(ctx).Yield(ctx)
 	if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
@@ -165,16 +162,4 @@ func addResponse(ctx context.Context, into collector, status int, body []byte) e
 		return errCollected
 	}
 	return err
-}
-
-// watchedBody fires a timer if a read blocks for httpapi.StallTimeout.
-type watchedBody struct {
-	io.ReadCloser
-	silence *time.Timer
-}
-
-func (b watchedBody) Read(p []byte) (int, error) {
-	b.silence.Reset(httpapi.StallTimeout)
-	defer b.silence.Stop()
-	return b.ReadCloser.Read(p)
 }

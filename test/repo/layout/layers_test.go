@@ -80,7 +80,7 @@ var tiers = []tier{
 	}},
 	{6, []string{
 		"api/*pb api/httpapi api/web",
-		"api/encoding api/federate api/readgate api/remotewrite",
+		"api/encoding api/fanout api/federate api/readgate api/remotewrite",
 		"api/thanos",
 		"api",
 	}},
