@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -67,7 +68,7 @@ type Config struct {
 	LookbackDelta time.Duration
 	// Scraping manages the targets that this node scrapes.
 	Scraping *scrape.Manager
-	Scraper  Scraper
+	Scraper  targets.Scraper
 	Ruler    Ruler
 	// PrometheusConfig returns the current configuration.
 	PrometheusConfig func() config.Config
@@ -119,6 +120,7 @@ type API struct {
 	gate        *readgate.Gate
 	nodes       *fanout.Nodes
 	scheduler   httpapi.Scheduler
+	targets     *targets.Handler
 	metrics     *metrics
 	prometheus  *v1.API
 	local       *route.Router // the routes below /api/v1 that describe only this node
@@ -158,6 +160,16 @@ func newAPI(cfg Config) *API {
 		LastPod:  cfg.Status.LastPod,
 	})
 	a.guardSources()
+	a.targets = targets.New(targets.Config{
+		NodeID:    a.id,
+		Scraping:  cfg.Scraping,
+		Scraper:   cfg.Scraper,
+		Stock:     a.local,
+		Parser:    cfg.Parser,
+		Nodes:     a.nodes,
+		RPC:       cfg.Cluster.RPC,
+		Scheduler: a.scheduler,
+	})
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
 	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })

@@ -28,7 +28,6 @@
 // # Groups of files
 //
 //	admin*.go           the admin API
-//	target*.go          the lists of targets, merged from all nodes
 //
 // Package web has the listeners, authentication and roles.
 package api

@@ -8,6 +8,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/targets"
 )
 
 // maxConcurrentPeerRequests limits how many requests from other nodes are served at once.
@@ -23,8 +24,9 @@ func (a *API) peerHandler() http.Handler {
 	admin{a}.snapshotPeerRoutes(mux)
 	mux.HandleFunc("GET /api/v1"+denyCountsPath, a.ownDenyCounts)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
-	for path := range targetRoutes {
-		mux.Handle("GET /api/v1"+path, a.ownTargets())
+	for path := range targets.Paths() {
+		serve := a.gate.WhenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, a.targets.ServeOwn))
+		mux.Handle("GET /api/v1"+path, http.StripPrefix("/api/v1", serve))
 	}
 	for _, path := range ruleRoutes {
 		list := a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(limited.ServeHTTP))

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -17,7 +18,7 @@ import (
 
 // recordRequest lists an HTTP request as an active query. The caller must end the query.
 func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *readbudget.Read) (context.Context, *querystats.Query) {
-	_, listsTargets := targetRoutes[strings.TrimPrefix(kind, "/api/v1")]
+	listsTargets := targets.HasPath(strings.TrimPrefix(kind, "/api/v1"))
 	if a.cfg.Queries == nil || listsTargets {
 		return ctx, nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/federate"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
@@ -133,8 +134,9 @@ func (a *API) ownRoutes(mux router) error {
 	handle("POST", "/read", a.gate.WhenReady(a.gate.WithConsistency(false, a.newRemoteRead())))
 	handle("GET POST", "/export", a.gate.WhenReady(a.gate.WithConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
-	for path := range targetRoutes {
-		handle("GET", path, a.targets(path))
+	for path := range targets.Paths() {
+		serve := a.withCORSAndCompression(a.gate.WhenReady(a.targets.Merged(path)))
+		handle("GET", path, a.withAdmission("/api/v1"+path, httpapi.QueryText, a.targets.InQueues(serve)))
 	}
 	handle("GET", "/status/config", a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, _ *http.Request) {
 		httpapi.Respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
@@ -104,7 +105,7 @@ func markSearch(next http.HandlerFunc) http.HandlerFunc {
 // targets only for their metadata. Because each node has different targets, it gets the replicated
 // metadata instead, like /api/v1/metadata.
 func (a *API) targetsFor(ctx context.Context) v1.TargetRetriever {
-	batch, isBatch := ctx.Value(targetBatchKey{}).(v1.TargetRetriever)
+	batch, isBatch := targets.FromContext(ctx)
 	if isBatch {
 		return batch
 	}

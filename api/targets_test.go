@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -67,8 +68,8 @@ func respondWith(texts map[string]string) http.HandlerFunc {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		w.Header().Set("Content-Type", api.FrameContentType)
-		var frames api.FrameWriter
+		w.Header().Set("Content-Type", targets.FrameContentType)
+		var frames targets.FrameWriter
 		frames.WriteHeader(http.StatusOK)
 		_, _ = io.WriteString(&frames, `{"status":"success","data":`+text+`}`)
 		_ = frames.Send(w)

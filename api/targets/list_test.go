@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"bufio"
@@ -25,7 +25,7 @@ func responseWith(targets int) []byte {
 func TestTruncatedResponse(t *testing.T) {
 	response := responseWith(2)
 	for size := range len(response) + 1 {
-		_, err := NewTargets("n", TargetFilter{}).Add(response[:size])
+		_, err := newTargetList("n", targetFilter{}).Add(response[:size])
 		require.Equal(t, size < len(response), err != nil, "%d bytes: %v", size, err)
 	}
 }
@@ -34,9 +34,9 @@ func BenchmarkMergeTargets(b *testing.B) {
 	response := responseWith(3000)
 	b.SetBytes(int64(len(response)))
 	for b.Loop() {
-		node := NewTargets("n", TargetFilter{})
+		node := newTargetList("n", targetFilter{})
 		_, err := node.Add(response)
 		require.NoError(b, err)
-		MergeTargets([]*Targets{node}, nil).WriteJSON(bufio.NewWriter(io.Discard))
+		mergeTargets([]*targetList{node}, nil).WriteJSON(bufio.NewWriter(io.Discard))
 	}
 }

@@ -1,12 +1,12 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import "bufio"
 
-// TargetMetadata collects one node's responses to /api/v1/targets/metadata.
-type TargetMetadata struct {
+// metadataList collects one node's responses to /api/v1/targets/metadata.
+type metadataList struct {
 	// Limit is the maximum number of entries of all nodes together. If negative, there is no limit.
 	Limit int
 
@@ -16,7 +16,7 @@ type TargetMetadata struct {
 
 // Add adds the entries in a response, which it keeps referring to. It reports whether more are
 // needed to reach the limit.
-func (m *TargetMetadata) Add(response []byte) (more bool, err error) {
+func (m *metadataList) Add(response []byte) (more bool, err error) {
 	var entries [][]byte
 	err = scanData(response, func(s *scanner) {
 		s.array(func() { entries = append(entries, s.skip()) })
@@ -25,7 +25,7 @@ func (m *TargetMetadata) Add(response []byte) (more bool, err error) {
 	return m.count != m.Limit, err
 }
 
-func (m *TargetMetadata) add(entries [][]byte) {
+func (m *metadataList) add(entries [][]byte) {
 	if m.Limit >= 0 {
 		entries = entries[:min(len(entries), m.Limit-m.count)]
 	}
@@ -33,9 +33,9 @@ func (m *TargetMetadata) add(entries [][]byte) {
 	m.count += len(entries)
 }
 
-// MergeTargetMetadata concatenates the metadata of at least one node, up to the limit.
-func MergeTargetMetadata(nodes []*TargetMetadata) *TargetMetadata {
-	all := &TargetMetadata{Limit: nodes[0].Limit}
+// mergeMetadata concatenates the metadata of at least one node, up to the limit.
+func mergeMetadata(nodes []*metadataList) *metadataList {
+	all := &metadataList{Limit: nodes[0].Limit}
 	for _, node := range nodes {
 		for _, entries := range node.batches {
 			all.add(entries)
@@ -45,7 +45,7 @@ func MergeTargetMetadata(nodes []*TargetMetadata) *TargetMetadata {
 }
 
 // WriteJSON writes the data field of a response. Flushing w reports any error.
-func (m *TargetMetadata) WriteJSON(w *bufio.Writer) {
+func (m *metadataList) WriteJSON(w *bufio.Writer) {
 	list := beginList(w, "[")
 	for _, entries := range m.batches {
 		for _, entry := range entries {

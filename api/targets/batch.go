@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"github.com/prometheus/prometheus/model/labels"
@@ -15,8 +15,8 @@ const (
 	maxBatchMetadata = 4096
 )
 
-// TargetBatch presents some of a node's targets to Prometheus's handlers.
-type TargetBatch struct {
+// targetBatch presents some of a node's targets to Prometheus's handlers.
+type targetBatch struct {
 	v1.TargetRetriever
 	active, dropped   map[string][]*scrape.Target
 	droppedCounts     map[string]int
@@ -24,28 +24,28 @@ type TargetBatch struct {
 }
 
 // TargetsActive implements v1.TargetRetriever.
-func (b *TargetBatch) TargetsActive() map[string][]*scrape.Target { return b.active }
+func (b *targetBatch) TargetsActive() map[string][]*scrape.Target { return b.active }
 
 // TargetsDropped implements v1.TargetRetriever.
-func (b *TargetBatch) TargetsDropped() map[string][]*scrape.Target { return b.dropped }
+func (b *targetBatch) TargetsDropped() map[string][]*scrape.Target { return b.dropped }
 
 // TargetsDroppedCounts implements v1.TargetRetriever. Only the first batch has the counts.
-func (b *TargetBatch) TargetsDroppedCounts() map[string]int { return b.droppedCounts }
+func (b *targetBatch) TargetsDroppedCounts() map[string]int { return b.droppedCounts }
 
-func newBatch(source v1.TargetRetriever) *TargetBatch {
-	return &TargetBatch{TargetRetriever: source, active: map[string][]*scrape.Target{}, dropped: map[string][]*scrape.Target{}}
+func newBatch(source v1.TargetRetriever) *targetBatch {
+	return &targetBatch{TargetRetriever: source, active: map[string][]*scrape.Target{}, dropped: map[string][]*scrape.Target{}}
 }
 
-// TargetSnapshot returns the targets that source has now.
-func TargetSnapshot(source v1.TargetRetriever) *TargetBatch {
-	return &TargetBatch{TargetRetriever: source, active: source.TargetsActive(), dropped: source.TargetsDropped(), droppedCounts: source.TargetsDroppedCounts()}
+// snapshot returns the targets that source has now.
+func snapshot(source v1.TargetRetriever) *targetBatch {
+	return &targetBatch{TargetRetriever: source, active: source.TargetsActive(), dropped: source.TargetsDropped(), droppedCounts: source.TargetsDroppedCounts()}
 }
 
 // batches is a list that is never empty.
-type batches []*TargetBatch
+type batches []*targetBatch
 
 // next returns the batch for one more target.
-func (all *batches) next() *TargetBatch {
+func (all *batches) next() *targetBatch {
 	last := (*all)[len(*all)-1]
 	if last.targets >= maxBatchTargets || last.metadata >= maxBatchMetadata {
 		last = newBatch(last.TargetRetriever)
@@ -55,8 +55,8 @@ func (all *batches) next() *TargetBatch {
 	return last
 }
 
-// SplitTargets returns the targets that f selects, in at least one batch.
-func SplitTargets(source v1.TargetRetriever, f TargetFilter) []*TargetBatch {
+// splitTargets returns the targets that f selects, in at least one batch.
+func splitTargets(source v1.TargetRetriever, f targetFilter) []*targetBatch {
 	all := batches{newBatch(source)}
 	for pool, targets := range source.TargetsActive() {
 		if !f.active || !f.hasPool(pool) {
@@ -85,9 +85,9 @@ func SplitTargets(source v1.TargetRetriever, f TargetFilter) []*TargetBatch {
 	return all
 }
 
-// SplitTargetMetadata returns the active targets that match the selector, in at least one batch.
+// splitMetadata returns the active targets that match the selector, in at least one batch.
 // allMetrics says whether all metadata of a target will be listed, which makes the batches smaller.
-func SplitTargetMetadata(source v1.TargetRetriever, selector labels.Selector, allMetrics bool) []*TargetBatch {
+func splitMetadata(source v1.TargetRetriever, selector labels.Selector, allMetrics bool) []*targetBatch {
 	all := batches{newBatch(source)}
 	builder := labels.NewBuilder(labels.EmptyLabels())
 	for pool, targets := range source.TargetsActive() {

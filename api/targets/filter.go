@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 )
 
-// TargetFilter holds the parameters of /api/v1/targets.
-type TargetFilter struct {
+// targetFilter holds the parameters of /api/v1/targets.
+type targetFilter struct {
 	// CountsOnly asks for the number of targets instead of the targets.
 	CountsOnly bool
 
@@ -23,14 +23,14 @@ type TargetFilter struct {
 	health          scrape.TargetHealth // Empty for any health.
 }
 
-// ParseTargetFilter parses the parameters of /api/v1/targets.
-func ParseTargetFilter(params url.Values) (TargetFilter, error) {
+// parseFilter parses the parameters of /api/v1/targets.
+func parseFilter(params url.Values) (targetFilter, error) {
 	state := cmp.Or(strings.ToLower(params.Get("state")), "any")
 	countsOnly, err := strconv.ParseBool(cmp.Or(params.Get("countsOnly"), "false"))
 	if err != nil {
-		return TargetFilter{}, fmt.Errorf(`invalid parameter "countsOnly": %q is not true or false`, params.Get("countsOnly"))
+		return targetFilter{}, fmt.Errorf(`invalid parameter "countsOnly": %q is not true or false`, params.Get("countsOnly"))
 	}
-	f := TargetFilter{
+	f := targetFilter{
 		CountsOnly: countsOnly,
 		active:     state == "any" || state == "active",
 		dropped:    state == "any" || state == "dropped",
@@ -41,11 +41,11 @@ func ParseTargetFilter(params url.Values) (TargetFilter, error) {
 	case "", scrape.HealthGood, scrape.HealthBad, scrape.HealthUnknown:
 		return f, nil
 	}
-	return TargetFilter{}, fmt.Errorf(`invalid parameter "health": %q is not up, down or unknown`, f.health)
+	return targetFilter{}, fmt.Errorf(`invalid parameter "health": %q is not up, down or unknown`, f.health)
 }
 
-func (f TargetFilter) hasPool(pool string) bool { return f.pool == "" || f.pool == pool }
+func (f targetFilter) hasPool(pool string) bool { return f.pool == "" || f.pool == pool }
 
-func (f TargetFilter) hasHealth(health scrape.TargetHealth) bool {
+func (f targetFilter) hasHealth(health scrape.TargetHealth) bool {
 	return f.health == "" || f.health == health
 }

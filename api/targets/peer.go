@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"cmp"
@@ -24,28 +24,33 @@ const (
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
 type targetBatchKey struct{}
 
-var _ v1.TargetRetriever = (*TargetBatch)(nil)
+var _ v1.TargetRetriever = (*targetBatch)(nil)
 
-// ownTargets serves one of targetRoutes to another node.
-func (a *API) ownTargets() http.Handler {
-	return http.StripPrefix("/api/v1", a.gate.WhenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, func(w http.ResponseWriter, r *http.Request) {
-		// The header goes out first, so that the caller can tell a busy node from a dead one.
-		w.Header().Set("Content-Type", FrameContentType)
-		w.WriteHeader(http.StatusOK)
-		control := http.NewResponseController(w)
-		_ = control.SetWriteDeadline(time.Now().Add(httpapi.ListTimeout)) // Fails only without a connection.
-		_ = control.Flush()
-		stream := a.newTargetStream(r.Context(), r.URL, func(frame *FrameWriter) error { return frame.Send(w) })
-		start := time.Now()
-		a.sendOwnTargets(stream)
-		pool, listsTargets := listedPool(r.URL)
-		if listsTargets {
-			stream.sendShare(a.cfg.Scraper.Share(start, pool))
-		}
-		if stream.err == nil {
-			_ = stream.frames.Send(w) // The caller reports a stream that lacks this end.
-		}
-	})))
+// FromContext returns the targets that Prometheus's handlers must list for a request to Config.Stock.
+// It returns false for all other requests.
+func FromContext(ctx context.Context) (v1.TargetRetriever, bool) {
+	targets, ok := ctx.Value(targetBatchKey{}).(v1.TargetRetriever)
+	return targets, ok
+}
+
+// ServeOwn serves this node's part of one of the Paths to another node.
+func (h *Handler) ServeOwn(w http.ResponseWriter, r *http.Request) {
+	// The header goes out first, so that the caller can tell a busy node from a dead one.
+	w.Header().Set("Content-Type", FrameContentType)
+	w.WriteHeader(http.StatusOK)
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(httpapi.ListTimeout)) // Fails only without a connection.
+	_ = control.Flush()
+	stream := h.newTargetStream(r.Context(), r.URL, func(frame *FrameWriter) error { return frame.Send(w) })
+	start := time.Now()
+	h.sendOwnTargets(stream)
+	pool, listsTargets := listedPool(r.URL)
+	if listsTargets {
+		stream.sendShare(h.cfg.Scraper.Share(start, pool))
+	}
+	if stream.err == nil {
+		_ = stream.frames.Send(w) // The caller reports a stream that lacks this end.
+	}
 }
 
 // targetStream sends the frames of one response. After an error, it sends nothing.
@@ -58,13 +63,13 @@ type targetStream struct {
 }
 
 // newTargetStream drops the headers of the request, so that Prometheus's handlers write plain JSON.
-func (a *API) newTargetStream(ctx context.Context, u *url.URL, send func(*FrameWriter) error) *targetStream {
+func (h *Handler) newTargetStream(ctx context.Context, u *url.URL, send func(*FrameWriter) error) *targetStream {
 	r := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: u.Path, RawQuery: u.RawQuery}, Header: http.Header{}}
-	return &targetStream{r: r.WithContext(ctx), stock: a.local, send: send}
+	return &targetStream{r: r.WithContext(ctx), stock: h.cfg.Stock, send: send}
 }
 
 // sendBatches sends the response of Prometheus's handler for each batch.
-func (s *targetStream) sendBatches(batches []*TargetBatch) {
+func (s *targetStream) sendBatches(batches []*targetBatch) {
 	for _, batch := range batches {
 		s.sendStock(batch)
 	}
@@ -92,61 +97,61 @@ func (s *targetStream) sendShare(share []byte) {
 	}
 }
 
-func (a *API) sendOwnTargets(s *targetStream) {
+func (h *Handler) sendOwnTargets(s *targetStream) {
 	switch s.r.URL.Path {
 	case "/targets":
-		a.sendTargetList(s)
+		h.sendTargetList(s)
 		return
 	case "/targets/metadata":
-		batches := a.splitTargetMetadata(s.r)
+		batches := h.splitTargetMetadata(s.r)
 		if batches != nil {
 			s.sendBatches(batches)
 			return
 		}
 	}
-	s.sendStock(a.cfg.Scraping)
+	s.sendStock(h.cfg.Scraping)
 }
 
-func (a *API) sendTargetList(s *targetStream) {
-	filter, err := ParseTargetFilter(s.r.URL.Query())
+func (h *Handler) sendTargetList(s *targetStream) {
+	filter, err := parseFilter(s.r.URL.Query())
 	if err != nil {
 		s.err = err
 		return
 	}
-	send := func(targets *TargetBatch) {
+	send := func(targets *targetBatch) {
 		if filter.CountsOnly {
-			s.sendData(TargetStates(targets, filter))
+			s.sendData(targetStates(targets, filter))
 		} else {
-			s.sendBatches(SplitTargets(targets, filter))
+			s.sendBatches(splitTargets(targets, filter))
 		}
 	}
 	// The recent targets are read second, so that they include any that has left in between.
-	current := TargetSnapshot(a.cfg.Scraping)
-	former := FormerTargets(current, a.cfg.Scraper.RecentTargets())
+	current := snapshot(h.cfg.Scraping)
+	former := formerTargets(current, h.cfg.Scraper.RecentTargets())
 	if filter.CountsOnly {
-		s.sendData(CountTargets(current, filter))
-		s.sendData(DiscoveryErrors(a.id, a.cfg.Scraper.DiscoveryErrors(), filter))
+		s.sendData(countTargets(current, filter))
+		s.sendData(discoveryErrors(h.cfg.NodeID, h.cfg.Scraper.DiscoveryErrors(), filter))
 	}
 	send(current)
 	if len(former.active) > 0 {
-		s.sendData(FormerMarker)
+		s.sendData(formerMarker)
 		send(former)
 	}
 }
 
 // splitTargetMetadata applies the selector and removes it from r, so that it is not parsed for each
 // batch. It returns nil if the selector is invalid, which Prometheus's handler then reports.
-func (a *API) splitTargetMetadata(r *http.Request) []*TargetBatch {
+func (h *Handler) splitTargetMetadata(r *http.Request) []*targetBatch {
 	params := r.URL.Query()
 	allMetrics := params.Get("metric") == ""
 	if params.Get("match_target") == "" {
-		return SplitTargetMetadata(a.cfg.Scraping, nil, allMetrics)
+		return splitMetadata(h.cfg.Scraping, nil, allMetrics)
 	}
-	selector, err := a.cfg.Parser.ParseMetricSelector(params.Get("match_target"))
+	selector, err := h.cfg.Parser.ParseMetricSelector(params.Get("match_target"))
 	if err != nil {
 		return nil
 	}
 	params.Del("match_target")
 	r.URL.RawQuery = params.Encode()
-	return SplitTargetMetadata(a.cfg.Scraping, selector, allMetrics)
+	return splitMetadata(h.cfg.Scraping, selector, allMetrics)
 }

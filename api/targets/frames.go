@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"bytes"
@@ -70,9 +70,9 @@ func (w *FrameWriter) Send(out io.Writer) error {
 	return err
 }
 
-// FrameReader returns the API responses in a node's HTTP response. That is a stream of frames, or a
+// frameReader returns the API responses in a node's HTTP response. That is a stream of frames, or a
 // single error if the node has refused the request.
-type FrameReader struct {
+type frameReader struct {
 	Response *http.Response
 	// Reserve is called before memory for a body is allocated.
 	Reserve func(size int) error
@@ -82,7 +82,7 @@ type FrameReader struct {
 }
 
 // Next returns the next response. The status is 0 after the last one.
-func (r *FrameReader) Next() (status int, body []byte, err error) {
+func (r *frameReader) Next() (status int, body []byte, err error) {
 	switch {
 	case r.ended:
 		return 0, nil, nil
@@ -94,7 +94,7 @@ func (r *FrameReader) Next() (status int, body []byte, err error) {
 	return r.Response.StatusCode, body, err
 }
 
-func (r *FrameReader) readFrame() (status int, body []byte, err error) {
+func (r *frameReader) readFrame() (status int, body []byte, err error) {
 	var header [frameHeaderBytes]byte
 	if _, err := io.ReadFull(r.Response.Body, header[:]); err != nil {
 		return 0, nil, err

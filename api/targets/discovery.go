@@ -1,27 +1,27 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"cmp"
 	"slices"
 )
 
-// DiscoveryError says why a scrape pool lacks targets on some nodes.
-type DiscoveryError struct {
+// discoveryError says why a scrape pool lacks targets on some nodes.
+type discoveryError struct {
 	ScrapePool string   `json:"scrapePool"`
 	Error      string   `json:"error"`
 	Nodes      []string `json:"nodes"`
 }
 
-// DiscoveryErrors returns the response data with one node's errors, in the pools that f selects.
-func DiscoveryErrors(node string, byPool map[string][]string, f TargetFilter) TargetCounts {
-	var c TargetCounts
+// discoveryErrors returns the response data with one node's errors, in the pools that f selects.
+func discoveryErrors(node string, byPool map[string][]string, f targetFilter) targetCounts {
+	var c targetCounts
 	for pool, errs := range byPool {
 		for _, err := range errs {
 			if f.hasPool(pool) {
-				c.addError(DiscoveryError{pool, err, []string{node}})
+				c.addError(discoveryError{pool, err, []string{node}})
 			}
 		}
 	}
@@ -29,8 +29,8 @@ func DiscoveryErrors(node string, byPool map[string][]string, f TargetFilter) Ta
 }
 
 // addError keeps the errors sorted, and joins the nodes of equal ones.
-func (c *TargetCounts) addError(e DiscoveryError) {
-	i, found := slices.BinarySearchFunc(c.Errors, e, func(a, b DiscoveryError) int {
+func (c *targetCounts) addError(e discoveryError) {
+	i, found := slices.BinarySearchFunc(c.Errors, e, func(a, b discoveryError) int {
 		return cmp.Or(cmp.Compare(a.ScrapePool, b.ScrapePool), cmp.Compare(a.Error, b.Error))
 	})
 	if !found {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"bufio"
@@ -16,13 +16,13 @@ import (
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
-// Targets collects one node's responses to /api/v1/targets.
-type Targets struct {
-	filter    TargetFilter
+// targetList collects one node's responses to /api/v1/targets.
+type targetList struct {
+	filter    targetFilter
 	nodeField []byte // The end of each active target, which names the node.
 	pools     map[string]*pool
-	counts    TargetCounts
-	former    bool // Whether the FormerMarker has been added.
+	counts    targetCounts
+	former    bool // Whether the formerMarker has been added.
 }
 
 // pool holds the targets of a scrape pool, each as a JSON object without its braces.
@@ -38,15 +38,15 @@ type activeTarget struct {
 	position    int // Keeps the order of targets with the same URL.
 }
 
-// NewTargets returns an empty list for the given node.
-func NewTargets(node string, f TargetFilter) *Targets {
+// newTargetList returns an empty list for the given node.
+func newTargetList(node string, f targetFilter) *targetList {
 	name, _ := json.Marshal(node) // Encoding a string never fails.
-	return &Targets{filter: f, nodeField: []byte(`,"node":` + string(name) + "}"), pools: map[string]*pool{}}
+	return &targetList{filter: f, nodeField: []byte(`,"node":` + string(name) + "}"), pools: map[string]*pool{}}
 }
 
 // Add adds the targets in a response, which it keeps referring to. It always wants more responses.
-func (t *Targets) Add(response []byte) (more bool, err error) {
-	var counts TargetCounts
+func (t *targetList) Add(response []byte) (more bool, err error) {
+	var counts targetCounts
 	var states map[string][]state
 	err = scanData(response, func(s *scanner) {
 		s.object(func(key []byte) {
@@ -80,8 +80,8 @@ func (t *Targets) Add(response []byte) (more bool, err error) {
 	return true, err
 }
 
-// addTarget filters by health again, because it can change after SplitTargets has selected a target.
-func (t *Targets) addTarget(s *scanner, active bool) {
+// addTarget filters by health again, because it can change after splitTargets has selected a target.
+func (t *targetList) addTarget(s *scanner, active bool) {
 	var name, url, labels, lastScrape, health []byte
 	fields := s.object(func(key []byte) {
 		switch string(key) {
@@ -110,7 +110,7 @@ func (t *Targets) addTarget(s *scanner, active bool) {
 	}
 }
 
-func (t *Targets) pool(name []byte) *pool {
+func (t *targetList) pool(name []byte) *pool {
 	p := t.pools[string(name)]
 	if p == nil {
 		p = &pool{}
@@ -119,12 +119,12 @@ func (t *Targets) pool(name []byte) *pool {
 	return p
 }
 
-// MergeTargets merges the targets of at least one node, sorted by scrape pool and URL.
+// mergeTargets merges the targets of at least one node, sorted by scrape pool and URL.
 //
 // keepDropped returns a pool's keep_dropped_targets, which each node has applied only to its own
 // share. As in Prometheus, the counts still include all dropped targets.
-func MergeTargets(nodes []*Targets, keepDropped func(pool string) uint) *Targets {
-	all := &Targets{pools: map[string]*pool{}}
+func mergeTargets(nodes []*targetList, keepDropped func(pool string) uint) *targetList {
+	all := &targetList{pools: map[string]*pool{}}
 	if nodes[0].filter.CountsOnly {
 		all.counts.Active = map[string]map[scrape.TargetHealth]int{}
 	}
@@ -158,7 +158,7 @@ func MergeTargets(nodes []*Targets, keepDropped func(pool string) uint) *Targets
 }
 
 // WriteJSON writes the data field of a response. Flushing w reports any error.
-func (t *Targets) WriteJSON(w *bufio.Writer) {
+func (t *targetList) WriteJSON(w *bufio.Writer) {
 	names := slices.Sorted(maps.Keys(t.pools))
 	opening, closing := []byte("{"), []byte("}")
 	list := beginList(w, `{"activeTargets":[`)

@@ -1,22 +1,26 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"bufio"
 	"context"
 	"encoding/json"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/scrape"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -29,6 +33,27 @@ type Scraper interface {
 	ListWarnings(ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, pool string, metadata bool) []string
 }
 
+// Config holds the dependencies of a Handler.
+type Config struct {
+	NodeID string
+	// Scraping manages the targets that this node scrapes.
+	Scraping *scrape.Manager
+	Scraper  Scraper
+	// Stock serves Prometheus's handlers below /api/v1. They must list the targets that FromContext
+	// returns.
+	Stock     http.Handler
+	Parser    parser.Parser
+	Nodes     *fanout.Nodes
+	RPC       transport.PeerHTTP
+	Scheduler httpapi.Scheduler
+}
+
+// Handler serves the Paths to clients and to other nodes. Safe for concurrent use.
+type Handler struct{ cfg Config }
+
+// New returns a Handler.
+func New(cfg Config) *Handler { return &Handler{cfg} }
+
 // maxConcurrentCollections limits how many requests of one queue are collected at once.
 const maxConcurrentCollections = 3
 
@@ -37,19 +62,25 @@ var narrowingParams = []string{"scrapePool", "health", "countsOnly", "match_targ
 
 // targetRoutes are the routes for which each node knows only the targets that it scrapes. Each
 // route maps to the function that collects and merges the responses of the nodes.
-var targetRoutes = map[string]func(*API, *http.Request) (data any, warnings []string, err error){
-	"/targets":               (*API).listTargets,
-	"/targets/metadata":      (*API).listTargetMetadata,
-	"/scrape_pools":          (*API).listScrapePools,
-	"/scrape_pools/config":   (*API).scrapePoolConfig,
-	"/targets/relabel_steps": (*API).relabelSteps,
+var targetRoutes = map[string]func(*Handler, *http.Request) (data any, warnings []string, err error){
+	"/targets":               (*Handler).listTargets,
+	"/targets/metadata":      (*Handler).listTargetMetadata,
+	"/scrape_pools":          (*Handler).listScrapePools,
+	"/scrape_pools/config":   (*Handler).scrapePoolConfig,
+	"/targets/relabel_steps": (*Handler).relabelSteps,
 }
 
-// targets returns the handler for one of targetRoutes.
-func (a *API) targets(path string) http.HandlerFunc {
-	serve := a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(httpapi.HeaderNode, a.id)
-		data, warnings, err := targetRoutes[path](a, r)
+// Paths returns the paths below /api/v1 that a Handler serves.
+func Paths() iter.Seq[string] { return maps.Keys(targetRoutes) }
+
+// HasPath reports whether path is one of the Paths.
+func HasPath(path string) bool { return targetRoutes[path] != nil }
+
+// Merged returns the handler for one of the Paths, which merges the responses of all nodes.
+func (h *Handler) Merged(path string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(httpapi.HeaderNode, h.cfg.NodeID)
+		data, warnings, err := targetRoutes[path](h, r)
 		list, isList := data.(streamedList)
 		switch {
 		case err != nil:
@@ -59,25 +90,29 @@ func (a *API) targets(path string) http.HandlerFunc {
 		default:
 			httpapi.Respond(w, data, warnings...)
 		}
-	}))
-	// There are two queues, so that the web UI does not wait for clients that list all targets.
-	complete := a.scheduler.InTurns(maxConcurrentCollections, serve)
-	narrowed := a.scheduler.InTurns(maxConcurrentCollections, serve)
-	return a.withAdmission("/api/v1"+path, httpapi.QueryText, func(w http.ResponseWriter, r *http.Request) {
+	}
+}
+
+// InQueues limits the concurrent requests to serve, the handler for one of the Paths. There are two
+// queues, so that the web UI does not wait for clients that list all targets.
+func (h *Handler) InQueues(serve http.HandlerFunc) http.HandlerFunc {
+	complete := h.cfg.Scheduler.InTurns(maxConcurrentCollections, serve)
+	narrowed := h.cfg.Scheduler.InTurns(maxConcurrentCollections, serve)
+	return func(w http.ResponseWriter, r *http.Request) {
 		if slices.ContainsFunc(narrowingParams, httpapi.Form(r).Has) {
 			narrowed(w, r)
 			return
 		}
 		complete(w, r)
-	})
+	}
 }
 
 // streamedList is response data that is too large to be copied into one buffer.
 type streamedList interface{ WriteJSON(*bufio.Writer) }
 
 var (
-	_ streamedList = (*Targets)(nil)
-	_ streamedList = (*TargetMetadata)(nil)
+	_ streamedList = (*targetList)(nil)
+	_ streamedList = (*metadataList)(nil)
 )
 
 func respondWithList(w http.ResponseWriter, list streamedList, warnings []string) {
@@ -94,36 +129,36 @@ func respondWithList(w http.ResponseWriter, list streamedList, warnings []string
 	_ = out.Flush() // This fails only if the client has disconnected.
 }
 
-func (a *API) listTargets(r *http.Request) (data any, warnings []string, err error) {
-	filter, err := ParseTargetFilter(r.URL.Query())
+func (h *Handler) listTargets(r *http.Request) (data any, warnings []string, err error) {
+	filter, err := parseFilter(r.URL.Query())
 	if err != nil {
 		return nil, nil, httpapi.BadData(err)
 	}
-	nodes, warnings, err := collect(a, r, func(id string) *Targets { return NewTargets(id, filter) })
+	nodes, warnings, err := collect(h, r, func(id string) *targetList { return newTargetList(id, filter) })
 	if err != nil {
 		return nil, nil, err
 	}
-	return MergeTargets(nodes, a.keepDroppedTargets), warnings, nil
+	return mergeTargets(nodes, h.keepDroppedTargets), warnings, nil
 }
 
-func (a *API) keepDroppedTargets(pool string) uint {
-	cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool)
+func (h *Handler) keepDroppedTargets(pool string) uint {
+	cfg, err := h.cfg.Scraping.ScrapePoolConfig(pool)
 	if err != nil { // Only other nodes have the pool.
 		return 0
 	}
 	return cfg.KeepDroppedTargets
 }
 
-func (a *API) listTargetMetadata(r *http.Request) (data any, warnings []string, err error) {
+func (h *Handler) listTargetMetadata(r *http.Request) (data any, warnings []string, err error) {
 	limit, err := httpapi.OptionalInt(r, "limit")
 	if err != nil {
 		return nil, nil, httpapi.BadData(err)
 	}
-	nodes, warnings, err := collect(a, r, func(string) *TargetMetadata { return &TargetMetadata{Limit: limit} })
+	nodes, warnings, err := collect(h, r, func(string) *metadataList { return &metadataList{Limit: limit} })
 	if err != nil {
 		return nil, nil, err
 	}
-	return MergeTargetMetadata(nodes), warnings, nil
+	return mergeMetadata(nodes), warnings, nil
 }
 
 // decoded is a collector for a single small response.
@@ -137,8 +172,8 @@ func (d *decoded[T]) Add(response []byte) (more bool, err error) {
 	return true, json.Unmarshal(response, d)
 }
 
-func (a *API) listScrapePools(r *http.Request) (data any, warnings []string, err error) {
-	nodes, warnings, err := collect(a, r, newDecoded[v1.ScrapePoolsDiscovery])
+func (h *Handler) listScrapePools(r *http.Request) (data any, warnings []string, err error) {
+	nodes, warnings, err := collect(h, r, newDecoded[v1.ScrapePoolsDiscovery])
 	pools := []string{}
 	for _, node := range nodes {
 		for _, pool := range node.Data.ScrapePools {
@@ -151,11 +186,11 @@ func (a *API) listScrapePools(r *http.Request) (data any, warnings []string, err
 
 // scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets. That
 // is the whole answer, so the failure of another node deserves no warning.
-func (a *API) scrapePoolConfig(r *http.Request) (data any, warnings []string, err error) {
+func (h *Handler) scrapePoolConfig(r *http.Request) (data any, warnings []string, err error) {
 	type poolConfig struct {
 		YAML string `json:"yaml"`
 	}
-	nodes, _, err := collect(a, r, newDecoded[poolConfig])
+	nodes, _, err := collect(h, r, newDecoded[poolConfig])
 	if err != nil {
 		return nil, nil, err
 	}

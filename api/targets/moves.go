@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"slices"
@@ -13,11 +13,11 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// FormerMarker is the response data that separates a node's current targets from its former ones.
-var FormerMarker = map[string]bool{"former": true}
+// formerMarker is the response data that separates a node's current targets from its former ones.
+var formerMarker = map[string]bool{"former": true}
 
-// FormerTargets returns the targets in recent that current lacks. It modifies recent.
-func FormerTargets(current *TargetBatch, recent map[string][]*scrape.Target) *TargetBatch {
+// formerTargets returns the targets in recent that current lacks. It modifies recent.
+func formerTargets(current *targetBatch, recent map[string][]*scrape.Target) *targetBatch {
 	former := newBatch(current)
 	for pool, targets := range recent {
 		isCurrent := make(map[*scrape.Target]bool, len(current.active[pool]))
@@ -39,8 +39,8 @@ type state struct {
 	Health     scrape.TargetHealth `json:"health"`
 }
 
-// TargetStates returns the response data with the states of the active targets in the pools that f selects.
-func TargetStates(source v1.TargetRetriever, f TargetFilter) any {
+// targetStates returns the response data with the states of the active targets in the pools that f selects.
+func targetStates(source v1.TargetRetriever, f targetFilter) any {
 	states, digest := map[string][]state{}, xxhash.New()
 	write := func(s string) { _, _ = digest.WriteString(s); _, _ = digest.WriteString("\xff") } // Cannot fail.
 	for pool, targets := range source.TargetsActive() {
@@ -65,7 +65,7 @@ func listedState(url, labels, lastScrape, health []byte) state {
 
 // origin is the list of a node's current targets, or that of its former ones.
 type origin struct {
-	node   *Targets
+	node   *targetList
 	former bool
 }
 

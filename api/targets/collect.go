@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"bytes"
@@ -31,14 +31,14 @@ type collector interface {
 
 // collect forwards a request for one of targetRoutes to all live nodes. It returns the collectors of
 // those that responded, this node first, and a warning for each of the others.
-func collect[C collector](a *API, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
+func collect[C collector](h *Handler, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
 	task := cpu.TaskFromContext(r.Context())
 	task.Release()
 	defer task.Yield(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.ListTimeout)
 	defer cancel()
-	c := &collection{api: a, url: r.URL, shares: map[string][]byte{}}
-	ids, start := a.nodes.Live(), time.Now()
+	c := &collection{handler: h, url: r.URL, shares: map[string][]byte{}}
+	ids, start := h.cfg.Nodes.Live(), time.Now()
 	nodes, failures, err := fanout.AskAll(ids, func(id string) (C, error) {
 		into := newCollector(id)
 		err := c.fetch(ctx, id, into)
@@ -54,7 +54,7 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	err = cmp.Or(c.refused, readbudget.FromContext(ctx).Err(), err)
 	pool, listsTargets := listedPool(r.URL)
 	if err == nil && len(failures) == 0 && listsTargets { // Moving targets may still be missing.
-		warnings = a.cfg.Scraper.ListWarnings(r.Context(), ids, c.shares, start, pool, r.URL.Path == "/targets/metadata")
+		warnings = h.cfg.Scraper.ListWarnings(r.Context(), ids, c.shares, start, pool, r.URL.Path == "/targets/metadata")
 	}
 	return nodes, warnings, err
 }
@@ -70,8 +70,8 @@ func listedPool(u *url.URL) (pool string, listsTargets bool) {
 
 // collection is the state of one call of collect.
 type collection struct {
-	api *API
-	url *url.URL // below /api/v1
+	handler *Handler
+	url     *url.URL // below /api/v1
 
 	mu      sync.Mutex        // serializes the use of the request's readbudget.Read, and protects the fields below
 	refused error             // why memory could not be reserved
@@ -90,12 +90,12 @@ func (c *collection) reserve(ctx context.Context, size int) error {
 
 // fetch passes the responses of one node to a collector.
 func (c *collection) fetch(ctx context.Context, id string, into collector) error {
-	ctx, task := c.api.scheduler.Schedule(ctx, readbudget.FromContext(ctx))
+	ctx, task := c.handler.cfg.Scheduler.Schedule(ctx, readbudget.FromContext(ctx))
 	defer task.End()
-	if id != c.api.id {
+	if id != c.handler.cfg.NodeID {
 		return c.fetchFromPeer(ctx, id, into)
 	}
-	stream := c.api.newTargetStream(ctx, c.url, func(frame *FrameWriter) error {
+	stream := c.handler.newTargetStream(ctx, c.url, func(frame *FrameWriter) error {
 		status, body := frame.take()
 		task.Release()
 		if err := c.reserve(ctx, len(body)); err != nil {
@@ -104,7 +104,7 @@ func (c *collection) fetch(ctx context.Context, id string, into collector) error
 		return addResponse(ctx, into, status, body)
 	})
 	task.Yield(ctx)
-	c.api.sendOwnTargets(stream)
+	c.handler.sendOwnTargets(stream)
 	return stream.err
 }
 
@@ -115,7 +115,7 @@ func (c *collection) fetchFromPeer(ctx context.Context, id string, into collecto
 	defer cancel(nil)
 	silence := time.AfterFunc(fanout.Timeout, func() { cancel(fanout.ErrSilentNode) })
 	header := http.Header{headerTargetMoves: {"1"}, headerTargetShare: {"1"}}
-	resp, err := c.api.cfg.Cluster.RPC.AskPeer(requestCtx, id, http.MethodGet, "/api/v1"+c.url.Path+"?"+c.url.RawQuery, header, nil)
+	resp, err := c.handler.cfg.RPC.AskPeer(requestCtx, id, http.MethodGet, "/api/v1"+c.url.Path+"?"+c.url.RawQuery, header, nil)
 	silence.Stop()
 	if err == nil {
 		defer resp.Body.Close()
@@ -129,7 +129,7 @@ func (c *collection) fetchFromPeer(ctx context.Context, id string, into collecto
 }
 
 func (c *collection) read(ctx context.Context, id string, resp *http.Response, into collector) error {
-	responses := FrameReader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
+	responses := frameReader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
 	for {
 		status, body, err := responses.Next()
 		if err != nil || status == 0 {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"encoding/json"
@@ -22,7 +22,7 @@ const unknownSecretsWarning = "some labels are redacted and this node has not di
 
 // relabelSteps applies the rules of the first node that has the scrape pool. A client knows only the
 // redacted labels of a target, so the rules run on those of the discovered target that looks the same.
-func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
+func (h *Handler) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
 	pool := r.FormValue("scrapePool")
 	var given labels.Labels
 	forwarded := r.Clone(r.Context())
@@ -33,7 +33,7 @@ func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err er
 		forwarded.URL.RawQuery = url.Values{"scrapePool": {pool}, "labels": {"{}"}}.Encode()
 	}
 	// One node's rules are the whole answer, so the failure of another node deserves no warning.
-	nodes, _, err := collect(a, forwarded, newDecoded[v1.RelabelStepsResponse])
+	nodes, _, err := collect(h, forwarded, newDecoded[v1.RelabelStepsResponse])
 	if err != nil {
 		return nil, nil, err
 	}
@@ -41,7 +41,7 @@ func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err er
 		return nil, nil, httpapi.BadData(invalid)
 	}
 	scheme := model.UTF8Validation
-	if cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool); err == nil {
+	if cfg, err := h.cfg.Scraping.ScrapePoolConfig(pool); err == nil {
 		scheme = cfg.MetricNameValidationScheme
 	}
 	var rules []*relabel.Config
@@ -52,7 +52,7 @@ func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err er
 
 	actual := given
 	if redact.HasMask(given) {
-		candidates := a.targetsRedactedAs(pool, given)
+		candidates := h.targetsRedactedAs(pool, given)
 		if len(candidates) == 0 {
 			warnings = append(warnings, unknownSecretsWarning)
 		} else {
@@ -63,8 +63,8 @@ func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err er
 }
 
 // targetsRedactedAs returns the discovered labels of the targets for which the API lists shown.
-func (a *API) targetsRedactedAs(pool string, shown labels.Labels) (found []labels.Labels) {
-	for actual := range a.cfg.Scraper.DiscoveredLabels(pool) {
+func (h *Handler) targetsRedactedAs(pool string, shown labels.Labels) (found []labels.Labels) {
+	for actual := range h.cfg.Scraper.DiscoveredLabels(pool) {
 		if redact.IsRedactionOf(shown, actual) {
 			found = append(found, actual)
 		}

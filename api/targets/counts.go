@@ -1,24 +1,24 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package targets
 
 import (
 	"github.com/prometheus/prometheus/scrape"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// TargetCounts holds the number of targets in each scrape pool, and the reasons why some are missing.
-type TargetCounts struct {
+// targetCounts holds the number of targets in each scrape pool, and the reasons why some are missing.
+type targetCounts struct {
 	Active  map[string]map[scrape.TargetHealth]int `json:"activeTargetCounts,omitzero"`
 	Dropped map[string]int                         `json:"droppedTargetCounts"`
-	Errors  []DiscoveryError                       `json:"discoveryErrors,omitempty"`
+	Errors  []discoveryError                       `json:"discoveryErrors,omitempty"`
 }
 
-// CountTargets counts the targets of one node. As in Prometheus, the dropped targets of all pools are
+// countTargets counts the targets of one node. As in Prometheus, the dropped targets of all pools are
 // counted even if f selects one pool.
-func CountTargets(source v1.TargetRetriever, f TargetFilter) TargetCounts {
-	var c TargetCounts
+func countTargets(source v1.TargetRetriever, f targetFilter) targetCounts {
+	var c targetCounts
 	if f.dropped {
 		c.Dropped = source.TargetsDroppedCounts()
 	}
@@ -38,7 +38,7 @@ func CountTargets(source v1.TargetRetriever, f TargetFilter) TargetCounts {
 }
 
 // activeIn returns the counts of a pool's active targets, and adds the pool if it is missing.
-func (c *TargetCounts) activeIn(pool string) map[scrape.TargetHealth]int {
+func (c *targetCounts) activeIn(pool string) map[scrape.TargetHealth]int {
 	if c.Active == nil {
 		c.Active = map[string]map[scrape.TargetHealth]int{}
 	}
@@ -49,7 +49,7 @@ func (c *TargetCounts) activeIn(pool string) map[scrape.TargetHealth]int {
 }
 
 // recount replaces the counts of a pool's active targets.
-func (c *TargetCounts) recount(pool string, targets []*activeTarget, f TargetFilter) {
+func (c *targetCounts) recount(pool string, targets []*activeTarget, f targetFilter) {
 	delete(c.Active, pool)
 	byHealth := c.activeIn(pool)
 	for _, t := range targets {
@@ -59,7 +59,7 @@ func (c *TargetCounts) recount(pool string, targets []*activeTarget, f TargetFil
 	}
 }
 
-func (c *TargetCounts) add(other TargetCounts) {
+func (c *targetCounts) add(other targetCounts) {
 	for _, e := range other.Errors {
 		c.addError(e)
 	}
