@@ -179,3 +179,12 @@ func RolesWarning(members []peers.Status) string {
 	}
 	return fmt.Sprintf("the nodes enforce different roles (%s); give all nodes the same --web.roles.file", strings.Join(each, ", "))
 }
+
+// restrictQueries keeps the queries, names and addresses of users from each other. Roles leave them to
+// admin. Without roles, the admin API is the only sign that every client is trusted that far.
+func (a *API) restrictQueries(next http.HandlerFunc) http.HandlerFunc {
+	if a.cfg.Access.Policy != nil {
+		return next
+	}
+	return admin{a}.whenEnabled(next)
+}

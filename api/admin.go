@@ -81,7 +81,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST", "/admin/retention/preview", a.serve(a.previewRetention))
 	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
 	handle("POST", "/admin/rules/backfill", a.serve(a.backfillRules))
-	handle("POST PUT", "/admin/queries/cancel", a.whenEnabled(queryLists(a).cancel))
+	handle("POST PUT", "/admin/queries/cancel", a.whenEnabled(a.queryLists.Cancel))
 	handle("POST PUT", "/admin/deny_rules/add", a.serve(a.addDenyRule))
 	handle("POST PUT", "/admin/deny_rules/remove", a.serve(a.removeDenyRule))
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))

@@ -26,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/querylists"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/api/targets"
@@ -121,6 +122,7 @@ type API struct {
 	nodes       *fanout.Nodes
 	scheduler   httpapi.Scheduler
 	targets     *targets.Handler
+	queryLists  *querylists.Handler
 	metrics     *metrics
 	prometheus  *v1.API
 	local       *route.Router // the routes below /api/v1 that describe only this node
@@ -170,6 +172,11 @@ func newAPI(cfg Config) *API {
 		RPC:       cfg.Cluster.RPC,
 		Scheduler: a.scheduler,
 	})
+	recorder := cfg.Queries
+	if recorder == nil {
+		recorder = querystats.New(a.id)
+	}
+	a.queryLists = querylists.New(recorder, a.nodes, cfg.Cluster.RPC)
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
 	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })

@@ -47,7 +47,7 @@ func (a *API) refuseDenied(r *http.Request, kind, text string) error {
 	return httpapi.Error{Err: rule.Refuse(), Code: http.StatusUnprocessableEntity, Type: "denied"}
 }
 
-// isOperator reports whether the caller is trusted with other users' queries; see queryLists.restrict.
+// isOperator reports whether the caller is trusted with other users' queries; see restrictQueries.
 func (a *API) isOperator(r *http.Request) bool {
 	access := a.callerAccess(r)
 	return access.AdminRole && (access.AdminAPI || a.cfg.Access.Policy != nil)
@@ -72,7 +72,7 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 	var recent []querystats.Total
 	var warnings []string
 	if rule.Selector == "" {
-		recent, warnings = queryLists(a).recentQueries(r.Context())
+		recent, warnings = a.queryLists.Recent(r.Context())
 	}
 	var plan denyPlan
 	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (_ kv.Changes, err error) {

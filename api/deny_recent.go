@@ -5,22 +5,15 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/storage/querystats"
-	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
-const (
-	// longQueriesPath is the peer route for querystats.Recorder.LongQueries.
-	longQueriesPath = "/status/long_queries"
-	// maxShownMatches limits the queries in RecentMatches.
-	maxShownMatches = 10
-)
+// maxShownMatches limits the queries in RecentMatches.
+const maxShownMatches = 10
 
 // RecentMatches describes the recent queries that a new deny rule matches.
 type RecentMatches struct {
@@ -35,44 +28,6 @@ type MatchedQuery struct {
 	Query      string  `json:"query"`
 	Count      int64   `json:"count"`
 	CPUSeconds float64 `json:"cpu_seconds"`
-}
-
-// recentQueries returns the clients' queries that are active or ranked on any node, with their whole
-// text if the node still has it. It warns of the nodes that do not respond, because an overload must
-// not prevent the rule that ends it.
-func (a queryLists) recentQueries(ctx context.Context) (recent []querystats.Total, warnings []string) {
-	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
-	defer cancel()
-	lists, failures, err := fanout.AskAll(a.nodes.All(), func(id string) ([]querystats.Total, error) { return a.recentOn(ctx, id) })
-	if err != nil {
-		return nil, []string{"missing the recent queries: " + err.Error()}
-	}
-	for _, failure := range failures {
-		warnings = append(warnings, "missing the recent queries of "+failure.Error())
-	}
-	return slices.Concat(lists...), warnings
-}
-
-func (a queryLists) recentOn(ctx context.Context, node string) ([]querystats.Total, error) {
-	active, err := fanout.FetchAs[querystats.ActiveList](ctx, a.nodes, node, "/status/active_queries", "")
-	if err != nil {
-		return nil, err
-	}
-	totals, err := fanout.FetchAs[querystats.Totals](ctx, a.nodes, node, "/status/top_queries", "maxLifetime="+querystats.MaxLifetime.String())
-	if err != nil {
-		return nil, err
-	}
-	recent := slices.Collect(maps.Values(totals))
-	for _, q := range active.Queries {
-		recent = append(recent, querystats.Total{Subject: q.Subject, Caller: q.Caller, Cost: querystats.Cost{Count: 1}})
-	}
-	recent = slices.DeleteFunc(recent, func(q querystats.Total) bool { return q.Kind == readbudget.KindRule })
-	// After an error, the long queries stay truncated, as do those that the node has forgotten.
-	whole, _ := fanout.FetchAs[map[string]string](ctx, a.nodes, node, longQueriesPath, "")
-	for i, q := range recent {
-		recent[i].Query = cmp.Or(whole[q.Query], q.Query)
-	}
-	return recent, nil
 }
 
 // matchRecent returns the recent queries that a rule matches.

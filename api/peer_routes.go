@@ -20,7 +20,7 @@ const maxConcurrentPeerRequests = 4
 func (a *API) peerHandler() http.Handler {
 	limited := http.StripPrefix("/api/v1", httpapi.LimitConcurrency(maxConcurrentPeerRequests, a.local))
 	mux := http.NewServeMux()
-	queryLists{a}.peerRoutes(mux)
+	a.queryLists.PeerRoutes(mux)
 	admin{a}.snapshotPeerRoutes(mux)
 	mux.HandleFunc("GET /api/v1"+denyCountsPath, a.ownDenyCounts)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/federate"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/querylists"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -148,9 +149,9 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
 	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
 	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))
-	handle("GET", "/status/active_queries", a.withCORSAndCompression(queryLists{a}.restrict(queryLists{a}.active)))
-	rankings := httpapi.LimitConcurrency(maxConcurrentRankings, http.HandlerFunc(queryLists{a}.top))
-	handle("GET", "/status/top_queries", a.withCORSAndCompression(queryLists{a}.restrict(rankings.ServeHTTP)))
+	handle("GET", "/status/active_queries", a.withCORSAndCompression(a.restrictQueries(a.queryLists.Active)))
+	rankings := httpapi.LimitConcurrency(querylists.MaxConcurrentRankings, http.HandlerFunc(a.queryLists.Top))
+	handle("GET", "/status/top_queries", a.withCORSAndCompression(a.restrictQueries(rankings.ServeHTTP)))
 	admin{a}.routes(handle)
 	pushedConfig{a}.routes(handle)
 	metricUsage{a}.routes(handle)

@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+// Package querylists lists and cancels the queries of all nodes. Operators need it during an
+// overload, so it waits for no query slot, memory reservation or quorum.
+package querylists
 
 import (
 	"context"
@@ -17,37 +19,42 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (
 	defaultTopQueries = 20
-	// maxConcurrentRankings bounds the memory of top_queries.
-	maxConcurrentRankings = 4
+	// MaxConcurrentRankings is the limit on concurrent calls of Top that bounds their memory.
+	MaxConcurrentRankings = 4
 )
 
-// queryLists lists and cancels the queries of all nodes. Operators need it during an overload, so it
-// waits for no query slot, memory reservation or quorum.
-type queryLists struct{ *API }
+// Handler serves the lists of queries. Its caller must restrict them to operators.
+type Handler struct {
+	recorder *querystats.Recorder
+	nodes    *fanout.Nodes
+	rpc      transport.PeerHTTP
+}
 
-// peerRoutes registers the handlers for the queries of this node.
-func (a queryLists) peerRoutes(mux *http.ServeMux) {
-	recorder := a.cfg.Queries
-	if recorder == nil {
-		recorder = querystats.New(a.id)
-	}
+// New returns a Handler. recorder has the queries of this node.
+func New(recorder *querystats.Recorder, nodes *fanout.Nodes, rpc transport.PeerHTTP) *Handler {
+	return &Handler{recorder: recorder, nodes: nodes, rpc: rpc}
+}
+
+// PeerRoutes registers the handlers for the queries of this node.
+func (h *Handler) PeerRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/status/active_queries", func(w http.ResponseWriter, _ *http.Request) {
-		httpapi.Respond(w, recorder.Active())
+		httpapi.Respond(w, h.recorder.Active())
 	})
 	mux.HandleFunc("GET /api/v1/status/top_queries", func(w http.ResponseWriter, r *http.Request) {
 		period, _, _ := rankingParams(r) // The sender has validated them.
-		httpapi.Respond(w, recorder.Totals(period))
+		httpapi.Respond(w, h.recorder.Totals(period))
 	})
 	mux.HandleFunc("GET /api/v1"+longQueriesPath, func(w http.ResponseWriter, _ *http.Request) {
-		httpapi.Respond(w, recorder.LongQueries())
+		httpapi.Respond(w, h.recorder.LongQueries())
 	})
 	mux.HandleFunc("POST /api/v1/admin/queries/cancel", func(w http.ResponseWriter, r *http.Request) {
-		query, found := recorder.Cancel(r.FormValue("id"))
+		query, found := h.recorder.Cancel(r.FormValue("id"))
 		if !found {
 			w.WriteHeader(http.StatusNotFound)
 			return
@@ -56,18 +63,9 @@ func (a queryLists) peerRoutes(mux *http.ServeMux) {
 	})
 }
 
-// restrict keeps the queries, names and addresses of users from each other. Roles leave them to
-// admin. Without roles, the admin API is the only sign that every client is trusted that far.
-func (a queryLists) restrict(next http.HandlerFunc) http.HandlerFunc {
-	if a.cfg.Access.Policy != nil {
-		return next
-	}
-	return admin(a).whenEnabled(next)
-}
-
-// active serves /status/active_queries.
-func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
-	lists, warnings, err := gatherQueries[querystats.ActiveList](a, r, "/status/active_queries")
+// Active serves /status/active_queries.
+func (h *Handler) Active(w http.ResponseWriter, r *http.Request) {
+	lists, warnings, err := gatherQueries[querystats.ActiveList](h, r, "/status/active_queries")
 	if err != nil {
 		httpapi.RespondError(w, err)
 		return
@@ -84,14 +82,14 @@ func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
 	httpapi.Respond(w, all, warnings...)
 }
 
-// top serves /status/top_queries.
-func (a queryLists) top(w http.ResponseWriter, r *http.Request) {
+// Top serves /status/top_queries.
+func (h *Handler) Top(w http.ResponseWriter, r *http.Request) {
 	period, n, err := rankingParams(r)
 	if err != nil {
 		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
-	totals, warnings, err := gatherQueries[querystats.Totals](a, r, "/status/top_queries")
+	totals, warnings, err := gatherQueries[querystats.Totals](h, r, "/status/top_queries")
 	if err != nil {
 		httpapi.RespondError(w, err)
 		return
@@ -122,8 +120,8 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 }
 
 // gatherQueries returns the response of each node, and a warning for each member that sent none.
-func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
-	responses, failures, err := a.nodes.Gather(r, path, a.nodes.All())
+func gatherQueries[T any](h *Handler, r *http.Request, path string) (lists []T, warnings []string, _ error) {
+	responses, failures, err := h.nodes.Gather(r, path, h.nodes.All())
 	for _, failure := range failures {
 		warnings = append(warnings, "missing the queries of "+failure.Error())
 	}
@@ -134,15 +132,15 @@ func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T
 	return lists, warnings, err
 }
 
-// cancel serves /admin/queries/cancel.
-func (a queryLists) cancel(w http.ResponseWriter, r *http.Request) {
+// Cancel serves /admin/queries/cancel.
+func (h *Handler) Cancel(w http.ResponseWriter, r *http.Request) {
 	id := strings.TrimSpace(r.FormValue("id"))
 	node, _, ok := querystats.ParseID(id)
 	if !ok || len(r.Form["id"]) != 1 {
 		httpapi.RespondError(w, httpapi.BadData(errors.New(`invalid parameter "id": provide the ID of one active query, such as n1-5f0c2a9be3d14c07`)))
 		return
 	}
-	query, err := a.cancelOn(r.Context(), node, id)
+	query, err := h.cancelOn(r.Context(), node, id)
 	switch {
 	case err != nil:
 		httpapi.RespondError(w, fmt.Errorf("node %s has not confirmed that query %s is canceled: %w", node, id, err))
@@ -154,13 +152,13 @@ func (a queryLists) cancel(w http.ResponseWriter, r *http.Request) {
 }
 
 // cancelOn asks a node to cancel a query. It returns nil if the node or the query does not exist.
-func (a queryLists) cancelOn(ctx context.Context, node, id string) (query *querystats.Active, _ error) {
-	if !slices.Contains(a.nodes.All(), node) {
+func (h *Handler) cancelOn(ctx context.Context, node, id string) (query *querystats.Active, _ error) {
+	if !slices.Contains(h.nodes.All(), node) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
-	resp, err := a.cluster.RPC.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
+	resp, err := h.rpc.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
 	if err != nil {
 		return nil, err
 	}
