@@ -186,5 +186,5 @@ func (a *API) restrictQueries(next http.HandlerFunc) http.HandlerFunc {
 	if a.cfg.Access.Policy != nil {
 		return next
 	}
-	return admin{a}.whenEnabled(next)
+	return a.admin.WhenEnabled(next)
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
 // recordingBucket records the adopt requests that it receives.
 type recordingBucket struct {
-	api.BucketAdmin
+	admin.Bucket
 	requests []shipper.AdoptRequest
 }
 

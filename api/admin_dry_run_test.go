@@ -16,16 +16,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const deletePath = "/api/v1/admin/tsdb/delete_series"
 
-func (i *instance) dryRun(t *testing.T, params string) api.DryRunResult {
+func (i *instance) dryRun(t *testing.T, params string) admin.DryRunResult {
 	t.Helper()
 	r := i.form(http.MethodPost, deletePath+"/preview", params)
 	require.Equal(t, http.StatusOK, r.code, r.text)
-	var body struct{ Data api.DryRunResult }
+	var body struct{ Data admin.DryRunResult }
 	require.NoError(t, json.Unmarshal([]byte(r.text), &body))
 	return body.Data
 }

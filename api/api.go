@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/grafana/regexp"
@@ -23,6 +22,7 @@ import (
 	promgate "github.com/prometheus/prometheus/util/gate"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
@@ -32,8 +32,6 @@ import (
 	"github.com/deucaliondb/deucalion/api/targets"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/query/usage"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -89,7 +87,7 @@ type Config struct {
 	// the cost of a query and set their own limits.
 	QueryCost  bool
 	Write      remotewrite.Options
-	Admin      AdminOptions
+	Admin      admin.Options
 	RuleGroups RuleGroupOptions
 	Lifecycle  LifecycleOptions
 	Access     AccessOptions
@@ -110,19 +108,13 @@ type API struct {
 	id          string // ID of this node
 	logger      *slog.Logger
 	startTime   time.Time
-	exports     *promgate.Gate        // limits concurrent block exports, which use disk space
-	ruleParsers *promgate.Gate        // limits concurrent parsing of rule groups, which uses memory
-	dryRuns     *promgate.Gate        // limits concurrent dry runs of deletes, which use CPU
-	denyChanges *promgate.Gate        // admits one change of the deny rules
-	backfills   *promgate.Gate        // admits one slice of a rule backfill, whose results use memory
-	backfilled  *backfill.Memory      // accounts for those results
-	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
-	previewing  atomic.Bool           // whether a preview of a retention policy is running
+	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
 	gate        *readgate.Gate
 	nodes       *fanout.Nodes
 	scheduler   httpapi.Scheduler
 	targets     *targets.Handler
 	queryLists  *querylists.Handler
+	admin       *admin.API
 	metrics     *metrics
 	prometheus  *v1.API
 	local       *route.Router // the routes below /api/v1 that describe only this node
@@ -140,13 +132,7 @@ func newAPI(cfg Config) *API {
 		id:          cfg.Cluster.Node.ID(),
 		logger:      cfg.Logger,
 		startTime:   time.Now().UTC(),
-		exports:     promgate.New(maxConcurrentExports),
 		ruleParsers: promgate.New(maxRuleParsers),
-		dryRuns:     promgate.New(maxConcurrentDryRuns),
-		denyChanges: promgate.New(1),
-		backfills:   promgate.New(1),
-		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
-		catalog:     bucket.NewCatalogReader(cfg.FSM),
 		nodes:       fanout.New(cfg.Cluster.Node.ID(), cfg.Cluster.Roster, cfg.Cluster.RPC),
 		scheduler:   httpapi.NewScheduler(cfg.Engine),
 		local:       route.New(),
@@ -177,6 +163,7 @@ func newAPI(cfg Config) *API {
 		recorder = querystats.New(a.id)
 	}
 	a.queryLists = querylists.New(recorder, a.nodes, cfg.Cluster.RPC)
+	a.admin = a.newAdmin()
 	a.metrics = newMetrics(cfg.Registerer, a.cluster)
 	a.registerFeatures()
 	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
@@ -184,6 +171,50 @@ func newAPI(cfg Config) *API {
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(warningCodec{encoding.Codec{}, a.gate.StalenessWarning, cfg.Status.Island})
 	return a
+}
+
+func (a *API) newAdmin() *admin.API {
+	cfg := a.cfg
+	return admin.New(admin.Config{
+		Options: cfg.Admin,
+		NodeID:  a.id,
+		FSM:     cfg.FSM,
+		Cluster: admin.Cluster{
+			Requests:           cfg.Cluster.Requests,
+			Membership:         cfg.Cluster.Membership,
+			RPC:                cfg.Cluster.RPC,
+			Ready:              cfg.Cluster.Node.Ready,
+			Leader:             cfg.Cluster.Roster.Leader,
+			PollMembers:        cfg.Cluster.Reporter.PollMembers,
+			TransferLeadership: cfg.Cluster.TransferLeadership,
+			ConfirmUpgrade:     cfg.Cluster.ConfirmUpgrade,
+		},
+		Nodes:          a.nodes,
+		Gate:           a.gate,
+		Budget:         cfg.Budget,
+		Parser:         cfg.Parser,
+		Gaps:           cfg.Gaps,
+		ExternalLabels: a.externalLabels,
+		Retention: admin.Retention{
+			Preview: cfg.Retention.Preview,
+			Limits:  cfg.Retention.Limits,
+			Hidden:  cfg.Retention.Hidden,
+			Choice:  cfg.Retention.Choice,
+		},
+		Backfill: admin.Backfill{
+			Source:           cfg.Source,
+			Engine:           cfg.Usage.Engine(cfg.Engine),
+			Queries:          cfg.Queries,
+			Oldest:           cfg.Oldest,
+			LookbackDelta:    cfg.LookbackDelta,
+			PrometheusConfig: cfg.PrometheusConfig,
+			FileGroups:       ruleGroups{a}.fileGroups,
+		},
+		RecentQueries:    a.queryLists.Recent,
+		BucketConfigFile: cfg.Status.Flags["objstore.config-file"],
+		CORSOrigin:       cfg.Site.CORSOrigin,
+		Logger:           cfg.Logger,
+	})
 }
 
 func (a *API) handler() (http.Handler, error) {

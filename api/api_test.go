@@ -35,6 +35,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
@@ -58,7 +59,7 @@ type fakeComponents interface {
 	api.Roster
 	api.Requests
 	api.Reporter
-	api.Membership
+	admin.Membership
 	transport.PeerHTTP
 	Agreement() *rollout.Registry
 	Newest() (sure, never time.Time)
@@ -112,7 +113,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 		Reads:      readgate.DefaultOptions(),
 		RemoteRead: api.RemoteReadLimits{Samples: 1000, Concurrency: 2, BytesInFrame: 1 << 20},
 		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}},
-		Admin:      api.AdminOptions{Enable: true, Imports: n, Digests: n, Quarantine: testnode.NewQuarantine(t)},
+		Admin:      admin.Options{Enable: true, Imports: n, Digests: n, Quarantine: testnode.NewQuarantine(t)},
 		Logger:     slog.New(slog.DiscardHandler),
 		Registerer: registry,
 		Gatherer:   registry,

@@ -7,12 +7,12 @@ import (
 	"context"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
@@ -28,7 +28,7 @@ type Cluster struct {
 	Roster     Roster
 	Requests   Requests
 	Reporter   Reporter
-	Membership Membership
+	Membership admin.Membership
 	RPC        transport.PeerHTTP
 	Agreement  *rollout.Registry
 
@@ -66,17 +66,11 @@ type Roster interface {
 type Requests interface {
 	remotewrite.Proposer
 	readgate.Requests
-	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
+	admin.Requests
 }
 
 // Reporter is implemented by *raftnode.Reporter.
 type Reporter interface {
 	attribute.FieldPublisher
 	PollMembers(ctx context.Context) []peers.Status
-}
-
-// Membership is implemented by *membership.Manager.
-type Membership interface {
-	RemovePeer(ctx context.Context, id string) (*membership.Removal, error)
-	ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error)
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -122,11 +123,11 @@ func (i *instance) ask(query string) int {
 }
 
 // added returns the data and the warnings of a response that has added a rule.
-func added(t *testing.T, r response) (api.AddedDenyRule, []string) {
+func added(t *testing.T, r response) (admin.AddedDenyRule, []string) {
 	t.Helper()
 	require.Equal(t, http.StatusOK, r.code, r.text)
 	var body struct {
-		Data     api.AddedDenyRule
+		Data     admin.AddedDenyRule
 		Warnings []string
 	}
 	require.NoError(t, json.Unmarshal([]byte(r.text), &body))
@@ -182,7 +183,7 @@ func TestPatternIsOnlyARegularExpression(t *testing.T) {
 }
 
 func TestDenyCountsOfAllNodes(t *testing.T) {
-	var rule api.AddedDenyRule
+	var rule admin.AddedDenyRule
 	i := newInstanceWithPeers(t, map[string]http.HandlerFunc{"down": nil, "n2": func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"data":{%q:40}}`, rule.ID)
 	}})

@@ -27,7 +27,5 @@
 //
 // # Groups of files
 //
-//	admin*.go           the admin API
-//
 // Package web has the listeners, authentication and roles.
 package api

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
 
-	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/thanos"
 )
 
@@ -41,7 +40,7 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 			return err
 		}),
 	)
-	adminpb.RegisterAdminServer(s, adminServer{admin: admin{a}})
+	a.admin.RegisterGRPC(s)
 	thanos.RegisterReaders(s, thanos.Config{
 		Source:         a.cfg.Source,
 		Exact:          a.withGaps,

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query"
 )
@@ -74,7 +75,7 @@ func bodyRuleOf(path string) bodyRule {
 		return rule
 	case slices.Contains(readRoutes, strings.TrimPrefix(path, "/api/v1")), strings.HasPrefix(path, "/api/v1/label/"):
 		return promQLBody
-	case strings.HasPrefix(path, gatewayPath), strings.HasPrefix(strings.TrimPrefix(path, mimirPrefix), rulerConfigPath):
+	case strings.HasPrefix(path, admin.GatewayPath), strings.HasPrefix(strings.TrimPrefix(path, mimirPrefix), rulerConfigPath):
 		return ownBody
 	}
 	return bodyRule{maxBytes: smallBody}

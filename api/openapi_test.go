@@ -33,7 +33,7 @@ func TestOpenAPI(t *testing.T) {
 		}
 	}
 	prometheusPaths := regexp.MustCompile("^/(read|metadata|status/config|write|otlp/v1/metrics|admin/tsdb/(delete_series|clean_tombstones|snapshot))$")
-	for _, file := range []string{"routes.go", "admin.go"} {
+	for _, file := range []string{"routes.go", "admin/admin.go"} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		for _, m := range regexp.MustCompile(`handle\("[A-Z ]+", "(/[^"]+)"`).FindAllStringSubmatch(string(text), -1) {

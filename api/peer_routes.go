@@ -21,7 +21,7 @@ func (a *API) peerHandler() http.Handler {
 	limited := http.StripPrefix("/api/v1", httpapi.LimitConcurrency(maxConcurrentPeerRequests, a.local))
 	mux := http.NewServeMux()
 	a.queryLists.PeerRoutes(mux)
-	admin{a}.snapshotPeerRoutes(mux)
+	a.admin.PeerRoutes(mux)
 	mux.HandleFunc("GET /api/v1"+denyCountsPath, a.ownDenyCounts)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targets.Paths() {

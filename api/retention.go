@@ -5,20 +5,15 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
@@ -111,40 +106,4 @@ func (a *API) retentionDifferences(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
 	return settings.RetentionWarnings(a.cluster.Reporter.PollMembers(ctx))
-}
-
-// previewRetention estimates the effect of the policy file in the request body. It changes nothing.
-func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	text, err := io.ReadAll(io.LimitReader(r.Body, expiry.MaxFileBytes+1))
-	if err != nil {
-		return adminResult{}, httpapi.BadData(fmt.Errorf("read the policy: %w", err))
-	}
-	if len(r.PostForm) > 0 {
-		return adminResult{}, httpapi.BadData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
-	}
-	if err := query.CheckExpansion(expiry.Selectors(text)...); err != nil {
-		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
-	}
-	rules, err := expiry.Parse(text)
-	if err != nil {
-		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
-	}
-	if err := a.gate.AwaitLatest(r.Context()); err != nil {
-		return adminResult{}, err
-	}
-	if !a.previewing.CompareAndSwap(false, true) {
-		return adminResult{}, httpapi.Error{Err: errors.New("another preview is running on this node"), Code: http.StatusServiceUnavailable, Type: "unavailable"}
-	}
-	defer a.previewing.Store(false)
-	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
-	defer cancel()
-	result, err := a.cfg.Retention.Preview(ctx, rules)
-	if err != nil {
-		return adminResult{}, err
-	}
-	result.Warnings = slices.Concat(expiry.Warnings(text), result.Warnings)
-	for _, rule := range rules {
-		result.Warnings = append(result.Warnings, a.unstoredLabelWarnings(rule.Selector(), rule.Matchers)...)
-	}
-	return adminResult{data: result}, nil
 }

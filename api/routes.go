@@ -64,7 +64,7 @@ func (a *API) routes() (http.Handler, error) {
 	pages{a}.routes(mux, prefix)
 	lifecycle{a}.routes(mux, prefix)
 	a.debugRoutes(mux, prefix)
-	adminServer{admin: admin{a}}.gatewayRoutes(func(path string, h http.HandlerFunc) {
+	a.admin.GatewayRoutes(func(path string, h http.HandlerFunc) {
 		mux.Handle("POST "+prefix+path, a.metrics.instrument(path, a.gate.WhenReady(h)))
 	})
 
@@ -152,8 +152,9 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/status/active_queries", a.withCORSAndCompression(a.restrictQueries(a.queryLists.Active)))
 	rankings := httpapi.LimitConcurrency(querylists.MaxConcurrentRankings, http.HandlerFunc(a.queryLists.Top))
 	handle("GET", "/status/top_queries", a.withCORSAndCompression(a.restrictQueries(rankings.ServeHTTP)))
-	admin{a}.routes(handle)
-	pushedConfig{a}.routes(handle)
+	a.admin.Routes(handle)
+	handle("POST PUT", "/admin/rule_groups/restore", a.admin.Guard(ruleGroups{a}.serveRestore))
+	handle("POST PUT", "/admin/queries/cancel", a.admin.WhenEnabled(a.queryLists.Cancel))
 	metricUsage{a}.routes(handle)
 	return a.writeRoutes(handle)
 }
@@ -204,7 +205,7 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 		Logger:        a.logger.With("component", "remote write"),
 		Registerer:    a.cfg.Registerer,
 	})
-	handle("POST", "/admin/tsdb/restore_metadata", admin{a}.guard(write.ServeRestore))
+	handle("POST", "/admin/tsdb/restore_metadata", a.admin.Guard(write.ServeRestore))
 	// VictoriaMetrics's push client uses GET. A load balancer may repeat that without the body, which
 	// would then succeed as an empty push.
 	handle("GET", "/import/prometheus", func(w http.ResponseWriter, _ *http.Request) {

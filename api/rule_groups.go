@@ -108,16 +108,25 @@ func (a ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) 
 	return nil, a.cfg.RuleGroups.Store.Apply(r.Context(), c)
 }
 
+// serveRestore serves /admin/rule_groups/restore.
+func (a ruleGroups) serveRestore(w http.ResponseWriter, r *http.Request) {
+	if err := a.restore(w, r); err != nil {
+		httpapi.RespondError(w, err)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
 // restore adds the groups of a backup, except for those that already exist.
-func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) error {
 	c, err := a.decodeChange(w, r)
 	if err != nil {
-		return adminResult{}, err
+		return err
 	}
 	if len(c.Delete) > 0 {
-		return adminResult{}, httpapi.BadData(errors.New("a restore cannot delete rule groups"))
+		return httpapi.BadData(errors.New("a restore cannot delete rule groups"))
 	}
-	return adminResult{}, classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
+	return classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
 }
 
 // decodeChange reads and decodes a change. It takes its turn first, because the body can be large.

@@ -54,7 +54,8 @@ func (a *API) cardinality(w http.ResponseWriter, r *http.Request) {
 	}
 	warnings := a.limitToLocalStorage(&request)
 	for i, matchers := range request.Selectors {
-		warnings = append(warnings, a.unstoredLabelWarnings(r.Form["match[]"][i], matchers)...)
+		unstored := httpapi.UnstoredLabels{External: a.externalLabels(), Replica: a.cfg.FSM.Settings().ReplicaLabelNames()}
+		warnings = append(warnings, unstored.Warnings(r.Form["match[]"][i], matchers)...)
 	}
 	if a.cfg.Status.Island() != "" {
 		warnings = append(warnings, "this node is in island mode: the samples that it has scraped on its own are not counted")

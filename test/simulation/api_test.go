@@ -26,6 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/cluster/imports"
@@ -88,7 +89,7 @@ func (p *process) newAPI() http.Handler {
 		Reads:      readgate.DefaultOptions(),
 		Write:      remotewrite.Options{EnableRemoteWrite: true, Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
 		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
-		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
+		Admin:      admin.Options{Enable: true, Imports: p.imports, Digests: p.digests},
 		Logger:     logger, Registerer: registry, Gatherer: registry,
 	}
 	stubServer(&c)

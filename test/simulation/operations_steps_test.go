@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/backup"
@@ -222,7 +222,7 @@ func (c command) awaitScheduledCheck() error {
 }
 
 func (c command) previewDelete() error {
-	r, err := apiclient.PostForm[api.DryRunResult](c.ctx, c.endpoint, "api/v1/admin/tsdb/delete_series/preview", url.Values{"match[]": {"old"}})
+	r, err := apiclient.PostForm[admin.DryRunResult](c.ctx, c.endpoint, "api/v1/admin/tsdb/delete_series/preview", url.Values{"match[]": {"old"}})
 	if err != nil {
 		return err
 	}

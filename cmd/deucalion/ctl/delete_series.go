@@ -16,7 +16,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -109,7 +109,7 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 
 // checkLabels fails if a label that stored series lack may make the delete miss its series or hit
 // others, and nobody will be asked to confirm the plan.
-func (d *seriesDeletion) checkLabels(plan *api.DryRunResult, found bool) error {
+func (d *seriesDeletion) checkLabels(plan *admin.DryRunResult, found bool) error {
 	willAsk := !d.yes && found
 	if len(plan.UnstoredLabels) == 0 || d.dryRun || d.allowAll || willAsk {
 		return nil
@@ -118,8 +118,8 @@ func (d *seriesDeletion) checkLabels(plan *api.DryRunResult, found bool) error {
 		"remove those matchers, or add --allow-all if the series have labels of that name themselves", strings.Join(plan.UnstoredLabels, ", "))
 }
 
-func (d *seriesDeletion) preview(ctx context.Context) (*api.DryRunResult, error) {
-	plan, err := client.PostForm[api.DryRunResult](ctx, d.node, deleteSeriesPath+"/preview", d.form)
+func (d *seriesDeletion) preview(ctx context.Context) (*admin.DryRunResult, error) {
+	plan, err := client.PostForm[admin.DryRunResult](ctx, d.node, deleteSeriesPath+"/preview", d.form)
 	if err != nil {
 		return nil, fmt.Errorf("the dry run failed, so nothing was deleted: %w", err)
 	}
@@ -128,7 +128,7 @@ func (d *seriesDeletion) preview(ctx context.Context) (*api.DryRunResult, error)
 
 // confirm asks for confirmation and returns a recount, because an import or a lagging sender may
 // have added samples during the wait. In that case it asks again.
-func (d *seriesDeletion) confirm(ctx context.Context, plan *api.DryRunResult) (*api.DryRunResult, error) {
+func (d *seriesDeletion) confirm(ctx context.Context, plan *admin.DryRunResult) (*admin.DryRunResult, error) {
 	for {
 		phrase := "yes"
 		if plan.MatchesEverything {
@@ -166,7 +166,7 @@ func (d *seriesDeletion) commit(ctx context.Context) error {
 	return nil
 }
 
-func (d *seriesDeletion) print(plan *api.DryRunResult) error {
+func (d *seriesDeletion) print(plan *admin.DryRunResult) error {
 	if d.asJSON {
 		return cli.PrintJSON(d.stdout, plan)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -65,7 +65,7 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "adding the deny rule", Work: func(ctx context.Context) error {
-		add := func(confirmed bool) (*api.AddedDenyRule, error) {
+		add := func(confirmed bool) (*admin.AddedDenyRule, error) {
 			params := url.Values{"for": {lifetime.String()}, "reason": {*reason}, "allow_all": {strconv.FormatBool(confirmed)}}
 			return postDenyRule(ctx, node.Endpoint, *target, params, stderr)
 		}
@@ -91,11 +91,11 @@ func addDenyRuleJob(app *kingpin.Application, target *deny.Target, doubts string
 }
 
 // postDenyRule sends the target in the body, because it can be too long for a load balancer's URLs.
-func postDenyRule(ctx context.Context, node client.Endpoint, t deny.Target, params url.Values, stderr io.Writer) (*api.AddedDenyRule, error) {
+func postDenyRule(ctx context.Context, node client.Endpoint, t deny.Target, params url.Values, stderr io.Writer) (*admin.AddedDenyRule, error) {
 	target := url.Values{"selector": {t.Selector}, "query": {t.Query}, "pattern": {t.Pattern}, "dashboard": {t.Dashboard}}
 	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
 	body := strings.NewReader(target.Encode())
-	resp, err := client.ReadResponse[api.AddedDenyRule](
+	resp, err := client.ReadResponse[admin.AddedDenyRule](
 		client.Do(ctx, node.WithQuery(params), http.MethodPost, "api/v1/admin/deny_rules/add", header, body))
 	cli.PrintWarnings(stderr, resp.Warnings)
 	refusal, isRefusal := errors.AsType[*client.StatusError](err)
@@ -105,7 +105,7 @@ func postDenyRule(ctx context.Context, node client.Endpoint, t deny.Target, para
 	return resp.Data, err
 }
 
-func printRecentMatches(w io.Writer, matches *api.RecentMatches) error {
+func printRecentMatches(w io.Writer, matches *admin.RecentMatches) error {
 	if matches == nil {
 		return nil
 	}

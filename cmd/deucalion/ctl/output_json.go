@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
@@ -162,7 +163,7 @@ type quarantineJSON struct {
 	Until      string   `json:"until"`
 }
 
-func quarantinesJSON(list *api.QuarantineList) []quarantineJSON {
+func quarantinesJSON(list *admin.QuarantineList) []quarantineJSON {
 	rows := []quarantineJSON{}
 	for _, w := range list.Work {
 		rows = append(rows, quarantineJSON{w.ID, string(w.Kind), w.Name, orEmpty(w.Nodes), orEmpty(w.OnlyOn), timeutil.FormatMillis(w.Until.UnixMilli())})

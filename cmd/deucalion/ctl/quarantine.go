@@ -16,7 +16,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -27,7 +27,7 @@ func quarantineListCommand(stdout, _ io.Writer) cli.Job {
 	node := addNodeFlags(app)
 	asJSON := cli.OutputFlag(app)
 	return cli.Job{App: app, Node: node, Action: "listing the quarantined work", Work: func(ctx context.Context) error {
-		list, err := client.Get[api.QuarantineList](ctx, node.Endpoint, "api/v1/admin/cluster/quarantine", nil)
+		list, err := client.Get[admin.QuarantineList](ctx, node.Endpoint, "api/v1/admin/cluster/quarantine", nil)
 		if err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func quarantineLiftCommand(stdout, _ io.Writer) cli.Job {
 		return nil
 	})
 	return cli.Job{App: app, Node: node, Action: "lifting the quarantine", Work: func(ctx context.Context) error {
-		lifted, err := client.PostForm[api.QuarantineList](ctx, node.Endpoint, "api/v1/admin/cluster/quarantine/lift",
+		lifted, err := client.PostForm[admin.QuarantineList](ctx, node.Endpoint, "api/v1/admin/cluster/quarantine/lift",
 			url.Values{"id": {*id}, "all": {strconv.FormatBool(*all)}})
 		if err != nil {
 			return err

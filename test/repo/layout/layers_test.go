@@ -81,7 +81,7 @@ var tiers = []tier{
 	{6, []string{
 		"api/*pb api/httpapi api/web",
 		"api/encoding api/fanout api/federate api/readgate api/remotewrite",
-		"api/querylists api/targets api/thanos",
+		"api/admin api/querylists api/targets api/thanos",
 		"api",
 	}},
 	{7, []string{

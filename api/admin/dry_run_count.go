@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 // This file counts the samples that a delete would remove. The API serves the result, and the
 // command line prints it.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"errors"
@@ -23,19 +23,19 @@ func quarantineResult(work []protocol.QuarantinedWork) adminResult {
 }
 
 // listQuarantine returns the quarantined work of the cluster.
-func (a admin) listQuarantine(http.ResponseWriter, *http.Request) (adminResult, error) {
-	return quarantineResult(a.cfg.Admin.Quarantine.List()), nil
+func (a *API) listQuarantine(http.ResponseWriter, *http.Request) (adminResult, error) {
+	return quarantineResult(a.cfg.Quarantine.List()), nil
 }
 
 // liftQuarantine lifts the quarantine of the work in the id parameter, or of all work if the all
 // parameter is true. It returns that work.
-func (a admin) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if all := r.FormValue("all") == "true"; all == (id != "") || len(r.Form["id"]) > 1 {
 		return adminResult{}, httpapi.BadData(errors.New("provide either one id parameter or all=true"))
 	}
-	a.logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)
-	lifted, err := a.cfg.Admin.Quarantine.Lift(r.Context(), id)
+	a.cfg.Logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)
+	lifted, err := a.cfg.Quarantine.Lift(r.Context(), id)
 	switch {
 	case errors.Is(err, quarantine.ErrNotQuarantined):
 		return adminResult{}, httpapi.Error{Err: fmt.Errorf(`%w; "deucalion quarantine ls" lists the IDs`, err), Code: http.StatusNotFound}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -29,7 +29,7 @@ const (
 
 // deleteSeries deletes the samples selected by the match[] parameters atomically, in one log entry.
 // After it returns, no node serves the deleted samples.
-func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if err := rejectDryRun(r.Form); err != nil {
 		return adminResult{}, httpapi.BadData(err)
 	}
@@ -40,8 +40,8 @@ func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult
 	return a.deleteSelected(r.Context(), selectors, mint, maxt)
 }
 
-func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
-	if a.cfg.Admin.ChangesFull() {
+func (a *API) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
+	if a.cfg.ChangesFull() {
 		err := errors.New("too many deletes are waiting to be applied to object storage " +
 			"(see deucalion_ship_failures_total): try again later")
 		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable, RetryAfter: "60"}
@@ -54,7 +54,7 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 		for _, ms := range selectors {
 			selectorTexts = append(selectorTexts, (&parser.VectorSelector{LabelMatchers: ms}).String())
 		}
-		a.logger.Info("Deleted samples",
+		a.cfg.Logger.Info("Deleted samples",
 			"of", selectorTexts, "from", time.UnixMilli(mint).UTC(), "to", time.UnixMilli(maxt).UTC(), "index", res.index,
 			"by", web.CallerFrom(ctx).Name())
 	}
@@ -63,7 +63,7 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 
 // cleanTombstones rewrites the blocks that contain deleted samples, and then erases the other copies
 // of deleted series, on every node.
-func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if err := rejectDryRun(r.Form); err != nil {
 		return adminResult{}, httpapi.BadData(err)
 	}
@@ -72,7 +72,7 @@ func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminRes
 
 // clean runs a tombstone cleanup. It continues if the client or a proxy gives up, because the nodes
 // rewrite their blocks in any case, and nobody else would start the erasure afterward.
-func (a admin) clean(ctx context.Context) (adminResult, error) {
+func (a *API) clean(ctx context.Context) (adminResult, error) {
 	if err := ctx.Err(); err != nil {
 		return adminResult{}, err
 	}
@@ -84,8 +84,8 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	// The blocks are clean and their space is free, so what is left is no reason to fail the call.
-	for _, cause := range a.cfg.Admin.Erase(ctx, res.index, away) {
-		a.logger.Warn("A tombstone cleanup has left copies of deleted series or their selectors; repeat it to erase them", "err", cause)
+	for _, cause := range a.cfg.Erase(ctx, res.index, away) {
+		a.cfg.Logger.Warn("A tombstone cleanup has left copies of deleted series or their selectors; repeat it to erase them", "err", cause)
 		res.warnings = append(res.warnings, fmt.Sprintf("deleted series or their selectors are still on disk: %v; "+
 			"repeat the cleanup once that is resolved", cause))
 	}
@@ -95,7 +95,7 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 
 // snapshotNote names the user snapshots, which a cleanup leaves as they are. It returns "" if there
 // are none. Even a snapshot from after a delete has the samples, because it links whole blocks.
-func (a admin) snapshotNote(ctx context.Context) string {
+func (a *API) snapshotNote(ctx context.Context) string {
 	const maxNamed = 3
 	list, _, err := a.allSnapshots(ctx)
 	if err != nil {
@@ -117,7 +117,7 @@ func (a admin) snapshotNote(ctx context.Context) string {
 
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its
 // background task, if any. It returns the IDs of the nodes that are down.
-func (a admin) onAllNodes(
+func (a *API) onAllNodes(
 	parent context.Context, data []byte, mode entry.Mode, task string, maxStall time.Duration,
 ) (res adminResult, down []string, err error) {
 	res, err = a.commit(parent, data, mode)
@@ -126,15 +126,15 @@ func (a admin) onAllNodes(
 	}
 	ctx, cancel := progress.Watch(parent, maxStall)
 	defer cancel()
-	down, err = a.cluster.Requests.AwaitAll(ctx, res.index, task)
+	down, err = a.cfg.Cluster.Requests.AwaitAll(ctx, res.index, task)
 	return res, down, awaitError(res.index, err)
 }
 
 // commit commits an entry, and returns its index.
-func (a admin) commit(ctx context.Context, data []byte, mode entry.Mode) (adminResult, error) {
+func (a *API) commit(ctx context.Context, data []byte, mode entry.Mode) (adminResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	result, err := a.cluster.Requests.ProposeWith(ctx, data, mode)
+	result, err := a.cfg.Cluster.Requests.ProposeWith(ctx, data, mode)
 	if err != nil {
 		return adminResult{}, err
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -32,20 +32,25 @@ var grpcCodes = map[int]codes.Code{
 	http.StatusGatewayTimeout:     codes.DeadlineExceeded,
 }
 
-// adminServer implements the gRPC admin service of Prometheus 2.0 to 2.21. As with the HTTP
+// grpcServer implements the gRPC admin service of Prometheus 2.0 to 2.21. As with the HTTP
 // endpoints, a call can be sent to any node and takes effect on all nodes.
-type adminServer struct {
+type grpcServer struct {
 	adminpb.UnimplementedAdminServer
-	admin
+	*API
+}
+
+// RegisterGRPC adds the admin service to r.
+func (a *API) RegisterGRPC(r grpc.ServiceRegistrar) {
+	adminpb.RegisterAdminServer(r, grpcServer{API: a})
 }
 
 // run runs call if the admin API is enabled and the node is ready. It sends the Raft index of the
 // call's entry in a response header.
-func (s adminServer) run(ctx context.Context, call func(context.Context) (adminResult, error)) (adminResult, error) {
-	if !s.cfg.Admin.Enable {
+func (s grpcServer) run(ctx context.Context, call func(context.Context) (adminResult, error)) (adminResult, error) {
+	if !s.cfg.Enable {
 		return adminResult{}, status.Error(codes.Unavailable, "Admin APIs are disabled")
 	}
-	if err := s.gate.CheckServing(); err != nil {
+	if err := s.cfg.Gate.CheckServing(); err != nil {
 		return adminResult{}, status.Error(codes.Unavailable, err.Error())
 	}
 	res, err := call(ctx)
@@ -60,7 +65,7 @@ func (s adminServer) run(ctx context.Context, call func(context.Context) (adminR
 }
 
 // TSDBSnapshot creates a snapshot on all nodes. As with the HTTP endpoint, SkipHead has no effect.
-func (s adminServer) TSDBSnapshot(ctx context.Context, _ *adminpb.TSDBSnapshotRequest) (*adminpb.TSDBSnapshotResponse, error) {
+func (s grpcServer) TSDBSnapshot(ctx context.Context, _ *adminpb.TSDBSnapshotRequest) (*adminpb.TSDBSnapshotResponse, error) {
 	res, err := s.run(ctx, func(ctx context.Context) (adminResult, error) { return s.makeSnapshot(ctx, false) })
 	if err != nil {
 		return nil, err
@@ -69,7 +74,7 @@ func (s adminServer) TSDBSnapshot(ctx context.Context, _ *adminpb.TSDBSnapshotRe
 }
 
 // TSDBCleanTombstones rewrites the blocks that contain deleted samples, on all nodes.
-func (s adminServer) TSDBCleanTombstones(
+func (s grpcServer) TSDBCleanTombstones(
 	ctx context.Context, _ *adminpb.TSDBCleanTombstonesRequest,
 ) (*adminpb.TSDBCleanTombstonesResponse, error) {
 	_, err := s.run(ctx, s.clean)
@@ -77,7 +82,7 @@ func (s adminServer) TSDBCleanTombstones(
 }
 
 // DeleteSeries deletes the samples in the time range of the series that match all matchers.
-func (s adminServer) DeleteSeries(ctx context.Context, r *adminpb.SeriesDeleteRequest) (*adminpb.SeriesDeleteResponse, error) {
+func (s grpcServer) DeleteSeries(ctx context.Context, r *adminpb.SeriesDeleteRequest) (*adminpb.SeriesDeleteResponse, error) {
 	_, err := s.run(ctx, func(ctx context.Context) (adminResult, error) {
 		mint, maxt, err := timeRange(r.GetMinTime(), r.GetMaxTime())
 		if err != nil {

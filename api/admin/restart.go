@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -24,17 +24,17 @@ const maxRefusalBytes = 16 << 10
 
 // restartNode asks the node in the id parameter to restart, if it is still in the given run. That
 // node decides whether the restart is safe; see maintenance.RestartGate.
-func (a admin) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id, run := r.FormValue("id"), r.FormValue("run")
 	if id == "" || run == "" {
 		return adminResult{}, httpapi.BadData(errors.New("the parameters id and run are required; /api/v1/cluster has them as id and restart.run"))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	if !slices.ContainsFunc(a.cluster.Reporter.PollMembers(ctx), func(s peers.Status) bool { return s.ID == id }) {
+	if !slices.ContainsFunc(a.cfg.Cluster.PollMembers(ctx), func(s peers.Status) bool { return s.ID == id }) {
 		return adminResult{}, httpapi.Error{Err: fmt.Errorf("%s is not a cluster member", id), Code: http.StatusNotFound}
 	}
-	resp, err := a.cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
+	resp, err := a.cfg.Cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
 		return adminResult{}, httpapi.Error{Err: fanout.NodeError{ID: id, Cause: err}, Code: http.StatusServiceUnavailable}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/shipper"
 )
 
-// BucketAdmin inspects and adopts the blocks in object storage. *shipper.Admin implements it.
-type BucketAdmin interface {
+// Bucket inspects and adopts the blocks in object storage. *shipper.Admin implements it.
+type Bucket interface {
 	Inventory(ctx context.Context) (*shipper.Inventory, error)
 	Adopt(ctx context.Context, r shipper.AdoptRequest) (*shipper.AdoptPlan, error)
 	Forget(ctx context.Context, id ulid.ULID) (*shipper.BlockInfo, error)
@@ -29,9 +29,9 @@ type BucketAdmin interface {
 }
 
 // withBucket adapts a call that needs object storage.
-func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
+func (a *API) withBucket(call func(*http.Request) (any, error)) adminCall {
 	return func(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-		if a.cfg.Admin.Bucket == nil {
+		if a.cfg.Bucket == nil {
 			return adminResult{}, httpapi.BadData(errors.New("object storage is not configured on this node: set --objstore.config-file"))
 		}
 		data, err := call(r)
@@ -42,28 +42,28 @@ func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
 	}
 }
 
-func (a admin) bucketBlocks(r *http.Request) (any, error) {
-	return a.cfg.Admin.Bucket.Inventory(r.Context())
+func (a *API) bucketBlocks(r *http.Request) (any, error) {
+	return a.cfg.Bucket.Inventory(r.Context())
 }
 
-func (a admin) bucketVerify(r *http.Request) (any, error) {
+func (a *API) bucketVerify(r *http.Request) (any, error) {
 	id, err := parseBlockID(r.FormValue("block"))
 	if err != nil {
 		return nil, err
 	}
-	return a.cfg.Admin.Bucket.Verify(r.Context(), id)
+	return a.cfg.Bucket.Verify(r.Context(), id)
 }
 
-func (a admin) bucketForget(r *http.Request) (any, error) {
+func (a *API) bucketForget(r *http.Request) (any, error) {
 	id, err := parseBlockID(r.FormValue("block"))
 	if err != nil {
 		return nil, err
 	}
-	a.logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
-	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
+	a.cfg.Logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
+	return a.cfg.Bucket.Forget(r.Context(), id)
 }
 
-func (a admin) bucketInherit(r *http.Request) (any, error) {
+func (a *API) bucketInherit(r *http.Request) (any, error) {
 	source := r.FormValue("source")
 	if source == "" {
 		return nil, httpapi.BadData(errors.New(`missing parameter "source"`))
@@ -72,11 +72,11 @@ func (a admin) bucketInherit(r *http.Request) (any, error) {
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
 		return nil, httpapi.BadData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
 	}
-	added, err := a.cfg.Admin.Bucket.InheritDeletes(r.Context(), source, deletes)
+	added, err := a.cfg.Bucket.InheritDeletes(r.Context(), source, deletes)
 	return map[string]int{"inherited": added}, err
 }
 
-func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
+func (a *API) bucketAdopt(r *http.Request) (_ any, err error) {
 	// Reject unknown parameters, because a misspelled dry_run or block would adopt every block.
 	known := []string{"block", "match", "discard_deletes", "dry_run", "plan"}
 	for name, values := range r.Form {
@@ -112,9 +112,9 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 		}
 	}
 	if !request.DryRun {
-		a.logger.Info("Received request to adopt blocks in object storage", "client", r.RemoteAddr)
+		a.cfg.Logger.Info("Received request to adopt blocks in object storage", "client", r.RemoteAddr)
 	}
-	return a.cfg.Admin.Bucket.Adopt(r.Context(), request)
+	return a.cfg.Bucket.Adopt(r.Context(), request)
 }
 
 func parseBlockID(text string) (ulid.ULID, error) {

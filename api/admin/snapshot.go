@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -26,7 +26,7 @@ import (
 // skip_head is validated but has no effect, because each node decides for itself which samples are
 // still in memory, and the snapshots must not differ. chunk_encoding=xor writes chunks for Thanos
 // and for Prometheus versions that cannot read the current encoding.
-func (a admin) snapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) snapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if s := r.FormValue("skip_head"); s != "" {
 		if _, err := strconv.ParseBool(s); err != nil {
 			return adminResult{}, httpapi.BadData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
@@ -45,7 +45,7 @@ type snapshotData struct {
 
 // makeSnapshot creates a snapshot. It succeeds if this node has created its copy, because that is
 // where a script for Prometheus looks for it. It warns about each other node that has not.
-func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, error) {
+func (a *API) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, error) {
 	s := entry.UserSnapshot{
 		ID:     requestID(),
 		Name:   time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
@@ -73,7 +73,7 @@ func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, err
 }
 
 // createCopies commits the entry of a snapshot, and waits for the nodes.
-func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminResult, error) {
+func (a *API) createCopies(ctx context.Context, s entry.UserSnapshot) (adminResult, error) {
 	res, err := a.commit(ctx, entry.EncodeUserSnapshot(s), entry.Mode{})
 	if err != nil {
 		return res, err
@@ -85,9 +85,9 @@ func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminRes
 		err = a.cfg.FSM.WaitTask(ctx, s.ID)
 	}
 	if err != nil {
-		return res, awaitError(res.index, fmt.Errorf("node %s: %w", a.id, err))
+		return res, awaitError(res.index, fmt.Errorf("node %s: %w", a.cfg.NodeID, err))
 	}
-	away, err := a.cluster.Requests.AwaitAll(ctx, res.index, s.ID)
+	away, err := a.cfg.Cluster.Requests.AwaitAll(ctx, res.index, s.ID)
 	for _, id := range away {
 		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down, full or catching up, and may never create this snapshot", id))
 	}
@@ -97,13 +97,13 @@ func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminRes
 	return res, nil
 }
 
-func (a admin) newSnapshotMark() usersnapshot.Mark {
+func (a *API) newSnapshotMark() usersnapshot.Mark {
 	applied, _ := a.cfg.FSM.Applied()
-	return usersnapshot.Mark{Node: a.id, Index: applied}
+	return usersnapshot.Mark{Node: a.cfg.NodeID, Index: applied}
 }
 
 // putAndApply commits changes to the key-value store, and waits until this node has applied them.
-func (a admin) putAndApply(ctx context.Context, changes kv.Changes) error {
+func (a *API) putAndApply(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if err != nil {
 		return err

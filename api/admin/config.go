@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"bytes"
@@ -15,10 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/config"
 )
 
-// pushedConfig serves the endpoints under /api/v1/admin/config.
-type pushedConfig struct{ *API }
-
-func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFunc)) {
+// configRoutes registers the endpoints under /api/v1/admin/config.
+func (a *API) configRoutes(handle func(methods, path string, h http.HandlerFunc)) {
 	serve := func(call func(*http.Request, config.Request) (any, error)) http.HandlerFunc {
 		return respondWith(func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
 			request, err := decodePush(w, r)
@@ -39,19 +37,22 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 	limited := func(h http.HandlerFunc) http.HandlerFunc {
 		return httpapi.LimitConcurrency(maxConcurrentPushes, h).ServeHTTP
 	}
-	guard, whenEnabled := admin(a).guard, admin(a).whenEnabled
-	handle("GET", "/admin/config/history", guard(serve(a.history)))
-	handle("POST", "/admin/config/push", limited(guard(serve(a.push))))
-	handle("POST", "/admin/config/preview", limited(guard(serve(a.preview))))
+	handle("GET", "/admin/config/history", a.Guard(serve(a.configHistory)))
+	handle("POST", "/admin/config/push", limited(a.Guard(serve(a.pushConfig))))
+	handle("POST", "/admin/config/preview", limited(a.Guard(serve(a.previewConfig))))
 	// A node without a quorum is not ready.
-	handle("POST", "/admin/config/override", limited(whenEnabled(serve(a.override))))
-	handle("POST", "/admin/config/override/preview", limited(whenEnabled(serve(a.previewOverride))))
+	handle("POST", "/admin/config/override", limited(a.WhenEnabled(serve(a.overrideConfig))))
+	handle("POST", "/admin/config/override/preview", limited(a.WhenEnabled(serve(a.previewOverride))))
 }
 
-const maxConcurrentPushes = 2
+const (
+	maxConcurrentPushes = 2
+	// maxPusherBytes limits the name under which a push is recorded.
+	maxPusherBytes = 1024
+)
 
-func (a pushedConfig) history(r *http.Request, _ config.Request) (any, error) {
-	history, err := a.cfg.Admin.PushedConfig.History(r.Context())
+func (a *API) configHistory(r *http.Request, _ config.Request) (any, error) {
+	history, err := a.cfg.PushedConfig.History(r.Context())
 	versions := []config.Version{}
 	for _, stored := range history {
 		versions = append(versions, stored.Version)
@@ -59,16 +60,16 @@ func (a pushedConfig) history(r *http.Request, _ config.Request) (any, error) {
 	return versions, err
 }
 
-func (a pushedConfig) push(r *http.Request, request config.Request) (any, error) {
-	return a.cfg.Admin.PushedConfig.Push(r.Context(), request, pusherOf(r))
+func (a *API) pushConfig(r *http.Request, request config.Request) (any, error) {
+	return a.cfg.PushedConfig.Push(r.Context(), request, pusherOf(r))
 }
 
-func (a pushedConfig) override(r *http.Request, request config.Request) (any, error) {
-	return a.cfg.Admin.PushedConfig.Override(r.Context(), request.Files, pusherOf(r))
+func (a *API) overrideConfig(r *http.Request, request config.Request) (any, error) {
+	return a.cfg.PushedConfig.Override(r.Context(), request.Files, pusherOf(r))
 }
 
-func (a pushedConfig) previewOverride(r *http.Request, request config.Request) (any, error) {
-	return a.cfg.Admin.PushedConfig.CheckOverride(r.Context(), request.Files)
+func (a *API) previewOverride(r *http.Request, request config.Request) (any, error) {
+	return a.cfg.PushedConfig.CheckOverride(r.Context(), request.Files)
 }
 
 // pusherOf returns the name under which a push is recorded.
@@ -78,11 +79,11 @@ func pusherOf(r *http.Request) string {
 	if user == "" {
 		user = caller.String()
 	}
-	return user[:min(len(user), maxLoggedText)]
+	return user[:min(len(user), maxPusherBytes)]
 }
 
-func (a pushedConfig) preview(r *http.Request, request config.Request) (any, error) {
-	return a.cfg.Admin.PushedConfig.Compare(r.Context(), request.Files)
+func (a *API) previewConfig(r *http.Request, request config.Request) (any, error) {
+	return a.cfg.PushedConfig.Compare(r.Context(), request.Files)
 }
 
 // decodePush returns the body of a POST request.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"encoding/json"
@@ -56,7 +56,7 @@ func backfillFileName(names []string, i int) string {
 	return fmt.Sprintf("file %d", i+1)
 }
 
-func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) {
+func (a *API) backfillGroups(r *http.Request) (groups backfillGroups, _ error) {
 	selection, err := parseGroupSelection(r.Form)
 	if err != nil {
 		return groups, httpapi.BadData(err)
@@ -65,7 +65,7 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 	if err != nil {
 		return groups, err
 	}
-	fromFiles, err := ruleGroups(a).fileGroups(r.Context(), rulestore.ID{})
+	fromFiles, err := a.cfg.Backfill.FileGroups(r.Context(), rulestore.ID{})
 	if err != nil {
 		return groups, err
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -30,29 +30,6 @@ import (
 // denyTimeout limits a change of the deny rules, including the wait for all nodes.
 const denyTimeout = 30 * time.Second
 
-// refuseDenied returns the error for a read that a deny rule refuses, or nil. Load balancers retry
-// no 422, and Prometheus's clients show its text.
-func (a *API) refuseDenied(r *http.Request, kind, text string) error {
-	rules := a.cfg.FSM.DenyRules()
-	if len(rules.Rules) == 0 {
-		return nil
-	}
-	if kind == cardinalityRoute && a.isOperator(r) {
-		text = "" // Operators examine an offender with it. Other users could list its series.
-	}
-	rule := rules.MatchQuery(kind, text, web.SenderOf(r).Dashboard)
-	if rule == nil {
-		return nil
-	}
-	return httpapi.Error{Err: rule.Refuse(), Code: http.StatusUnprocessableEntity, Type: "denied"}
-}
-
-// isOperator reports whether the caller is trusted with other users' queries; see restrictQueries.
-func (a *API) isOperator(r *http.Request) bool {
-	access := a.callerAccess(r)
-	return access.AdminRole && (access.AdminAPI || a.cfg.Access.Policy != nil)
-}
-
 // AddedDenyRule is the data of /admin/deny_rules/add.
 type AddedDenyRule struct {
 	deny.Rule
@@ -61,18 +38,18 @@ type AddedDenyRule struct {
 }
 
 // addDenyRule adds a rule. It replaces a rule with the same target, so that a retry is harmless.
-func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	rule, err := parseDenyRule(r)
 	if err != nil {
 		return adminResult{}, httpapi.BadData(err)
 	}
-	if err := a.cluster.Node.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
+	if err := a.cfg.Cluster.Ready(); errors.Is(err, cluster.ErrClockOff) { // The expiry would be wrong.
 		return adminResult{}, err
 	}
 	var recent []querystats.Total
 	var warnings []string
 	if rule.Selector == "" {
-		recent, warnings = a.queryLists.Recent(r.Context())
+		recent, warnings = a.cfg.RecentQueries(r.Context())
 	}
 	var plan denyPlan
 	res, err := a.changeDenyRules(r.Context(), func(current []*deny.Active) (_ kv.Changes, err error) {
@@ -87,7 +64,7 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 		return plan.changes, err
 	})
 	if res.index != 0 {
-		a.logger.Info("Added deny rule", "id", rule.ID, "selector", rule.Selector, "query", querystats.Shorten(rule.Query),
+		a.cfg.Logger.Info("Added deny rule", "id", rule.ID, "selector", rule.Selector, "query", querystats.Shorten(rule.Query),
 			"pattern", rule.Pattern, "dashboard", rule.Dashboard, "expires", rule.Expires, "reason", rule.Reason, "by", rule.AddedBy)
 	}
 	if err != nil {
@@ -102,7 +79,7 @@ func (a admin) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult,
 	return res, nil
 }
 
-func (a admin) denyEvidence(recent []querystats.Total, current []*deny.Active) deny.Evidence {
+func (a *API) denyEvidence(recent []querystats.Total, current []*deny.Active) deny.Evidence {
 	e := deny.Evidence{Parse: func(text string) error {
 		if err := query.CheckExpansion(text); err != nil {
 			return err
@@ -155,7 +132,7 @@ type denyPlan struct {
 }
 
 // planDenyRule returns the changes that add rule to the current rules.
-func (a admin) planDenyRule(rule deny.Rule, current []*deny.Active) (plan denyPlan, err error) {
+func (a *API) planDenyRule(rule deny.Rule, current []*deny.Active) (plan denyPlan, err error) {
 	plan.changes = deny.Expired(a.cfg.FSM, rule.Added)
 	rules := []deny.Rule{rule}
 	for _, other := range current {
@@ -201,11 +178,11 @@ func checkDenyLimits(rules []deny.Rule) error {
 }
 
 // doubtDenyRule returns an error if a rule is likely to deny more or less than the user intends.
-func (a admin) doubtDenyRule(rule deny.Rule, c deny.Compiled) error {
+func (a *API) doubtDenyRule(rule deny.Rule, c deny.Compiled) error {
 	var doubt string
 	switch {
-	case len(a.misleadingLabels(c.Matchers)) > 0:
-		doubt = strings.Join(a.unstoredLabelWarnings(rule.Selector, c.Matchers), "; ")
+	case len(a.unstoredLabels().Misleading(c.Matchers)) > 0:
+		doubt = strings.Join(a.unstoredLabels().Warnings(rule.Selector, c.Matchers), "; ")
 	case c.IsUnspecific() && rule.Pattern != "":
 		doubt = "the pattern matches all or nearly all queries"
 	case c.IsUnspecific(), c.Matchers != nil && a.cfg.FSM.MatchesAllSeries(c.Matchers):
@@ -218,7 +195,7 @@ func (a admin) doubtDenyRule(rule deny.Rule, c deny.Compiled) error {
 }
 
 // removeDenyRule removes the rule in the id parameter, and returns it.
-func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if len(r.Form["id"]) != 1 {
 		return adminResult{}, httpapi.BadData(errors.New("provide one id parameter"))
 	}
@@ -235,7 +212,7 @@ func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResu
 		return c, nil
 	})
 	if res.index != 0 {
-		a.logger.Info("Removed deny rule", "id", id, "by", web.SenderOf(r).User, "client", r.RemoteAddr)
+		a.cfg.Logger.Info("Removed deny rule", "id", id, "by", web.SenderOf(r).User, "client", r.RemoteAddr)
 	}
 	res.data = removed
 	return res, err
@@ -243,14 +220,14 @@ func (a admin) removeDenyRule(_ http.ResponseWriter, r *http.Request) (adminResu
 
 // changeDenyRules commits the changes that plan derives from the rules in force, and waits until all
 // live nodes enforce the result. A node makes one change at a time, which bounds the list.
-func (a admin) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (kv.Changes, error)) (adminResult, error) {
+func (a *API) changeDenyRules(ctx context.Context, plan func([]*deny.Active) (kv.Changes, error)) (adminResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, denyTimeout)
 	defer cancel()
 	if err := a.denyChanges.Start(ctx); err != nil {
 		return adminResult{}, fmt.Errorf("wait for other changes of the deny rules: %w", err)
 	}
 	defer a.denyChanges.Done()
-	if err := a.gate.AwaitLatest(ctx); err != nil {
+	if err := a.cfg.Gate.AwaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	changes, err := plan(a.cfg.FSM.DenyRules().Rules)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -34,7 +34,7 @@ type Importer interface {
 // importBlocks imports the request body, a tar archive of block directories, at a single Raft
 // index. Existing samples take precedence over imported ones. After it returns, every live node
 // serves the new samples.
-func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminResult, err error) {
+func (a *API) importBlocks(w http.ResponseWriter, r *http.Request) (res adminResult, err error) {
 	params := r.URL.Query()
 	dedup, err := imports.ParseDedup(params.Get("dedup"))
 	if err != nil {
@@ -48,7 +48,7 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	for waiver, accepted := range options.Waivers.ByName() {
 		*accepted = isSet(waiver.Param())
 	}
-	report, err := a.cfg.Admin.Imports.Import(ctx, options, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
+	report, err := a.cfg.Imports.Import(ctx, options, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {
 		res = adminResult{index: report.Index, data: report}
 	}

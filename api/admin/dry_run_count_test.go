@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api_test
+package admin_test
 
 import (
 	"math"
@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/admin"
 )
 
 func TestLargeDeleteGetsALowerBound(t *testing.T) {
@@ -21,7 +21,7 @@ func TestLargeDeleteGetsALowerBound(t *testing.T) {
 		m{i="b"} _ _ 1x9
 		m{i="c"} _ 1x19`)
 	minute := time.Minute.Milliseconds()
-	d := api.DryRunDelete{
+	d := admin.DryRunDelete{
 		Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")}},
 		Mint:      math.MinInt64, Maxt: math.MaxInt64, MaxCounted: 40, Newest: 30 * minute,
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"net/http"
@@ -32,4 +32,8 @@ func repeatedRangeParams(r *http.Request) (out []entry.TimeRange, err error) {
 		out = append(out, entry.TimeRange{Mint: mint, Maxt: maxt})
 	}
 	return out, nil
+}
+
+func (a *API) unstoredLabels() httpapi.UnstoredLabels {
+	return httpapi.UnstoredLabels{External: a.cfg.ExternalLabels(), Replica: a.cfg.FSM.Settings().ReplicaLabelNames()}
 }

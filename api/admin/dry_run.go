@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ const (
 
 // previewDelete reports the samples that deleteSeries would remove. It has its own route, because
 // Prometheus would ignore a parameter of delete_series, and delete the samples.
-func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	selectors, mint, maxt, err := httpapi.SelectionParams(r, a.cfg.Parser)
 	if err != nil {
 		return adminResult{}, httpapi.BadData(err)
@@ -41,7 +41,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, fmt.Errorf("wait for other dry runs on this node: %w", err)
 	}
 	defer a.dryRuns.Done()
-	if err := a.gate.AwaitLatest(ctx); err != nil {
+	if err := a.cfg.Gate.AwaitLatest(ctx); err != nil {
 		return adminResult{}, err
 	}
 	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
@@ -54,18 +54,18 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, fmt.Errorf("cannot count the samples in this time range: %w", err)
 	}
 	result.Warnings = append(result.Warnings, warnings...)
-	result.UnstoredLabels = a.misleadingLabels(slices.Concat(selectors...))
+	result.UnstoredLabels = a.unstoredLabels().Misleading(slices.Concat(selectors...))
 	return adminResult{data: result}, nil
 }
 
 // countDelete runs a dry run within the memory budget of queries.
-func (a admin) countDelete(ctx context.Context, d DryRunDelete, text string) (*DryRunResult, error) {
+func (a *API) countDelete(ctx context.Context, d DryRunDelete, text string) (*DryRunResult, error) {
 	ctx, read := a.cfg.Budget.Begin(ctx, deletePreviewPath, text)
 	defer read.End()
 	if err := read.Err(); err != nil {
 		return nil, err
 	}
-	stored := a.cfg.Admin.Stored
+	stored := a.cfg.Stored
 	result, err := d.Count(ctx, stored)
 	if err != nil {
 		return nil, cmp.Or(read.Err(), err)
@@ -103,7 +103,7 @@ func nameMetrics(selectors [][]*labels.Matcher) bool {
 }
 
 // hiddenMaxTime returns DryRunResult.HiddenMaxTime.
-func (a admin) hiddenMaxTime(d DryRunDelete) *int64 {
+func (a *API) hiddenMaxTime(d DryRunDelete) *int64 {
 	if !a.hidesSamples() {
 		return nil
 	}
@@ -125,9 +125,9 @@ func (a admin) hiddenMaxTime(d DryRunDelete) *int64 {
 
 // deleteWarnings returns the reasons why a delete may remove other samples than the user expects.
 // texts are the selectors as the user wrote them.
-func (a admin) deleteWarnings(texts []string, selectors [][]*labels.Matcher) (warnings []string) {
+func (a *API) deleteWarnings(texts []string, selectors [][]*labels.Matcher) (warnings []string) {
 	for i, matchers := range selectors {
-		unstored := a.unstoredLabelWarnings(texts[i], matchers)
+		unstored := a.unstoredLabels().Warnings(texts[i], matchers)
 		warnings = append(warnings, unstored...)
 		matchesUnlabeled := labels.Selector(matchers).Matches(labels.EmptyLabels())
 		if len(unstored) == 0 && matchesUnlabeled {

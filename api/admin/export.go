@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -45,7 +45,7 @@ const maxConcurrentExports = 1
 //
 // Backups and restores also poll it for the retention after each block. They omit the list with
 // partitions=false, and limit the description of long-term storage with start and end.
-func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	since := uint64(0)
 	if s := r.FormValue("since"); s != "" {
 		var err error
@@ -57,10 +57,10 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if err != nil {
 		return adminResult{}, httpapi.BadData(err)
 	}
-	if err := a.gate.AwaitLatest(r.Context()); err != nil {
+	if err := a.cfg.Gate.AwaitLatest(r.Context()); err != nil {
 		return adminResult{}, err
 	}
-	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
+	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.cfg.ExternalLabels().Map(), Partitions: []client.Partition{}}
 	// Before the index, because a gap ends only after its samples have been applied.
 	h.Gaps = gaps.Texts(a.cfg.Gaps.In(gaps.ForBackups, math.MinInt64, math.MaxInt64))
 	h.Index, _ = a.cfg.FSM.Applied()
@@ -77,7 +77,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if err != nil {
 		return adminResult{}, err
 	}
-	if file := a.cfg.Status.Flags["objstore.config-file"]; file != "" && h.LongTerm != nil {
+	if file := a.cfg.BucketConfigFile; file != "" && h.LongTerm != nil {
 		h.LongTerm.ConfigFile, _ = filepath.Abs(file) // Without the path, a restore asks for the file.
 	}
 	if r.FormValue("rule_groups") == "true" {
@@ -107,7 +107,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 }
 
 // describeDeletes adds the deletes after a log index to h, so that a restore does not undo them.
-func (a admin) describeDeletes(h *client.History, since uint64) error {
+func (a *API) describeDeletes(h *client.History, since uint64) error {
 	deletes, complete, err := imports.UserDeletes(a.cfg.FSM, since)
 	h.AllDeletesKnown = complete
 	for _, x := range deletes {
@@ -117,7 +117,7 @@ func (a admin) describeDeletes(h *client.History, since uint64) error {
 }
 
 // configWithoutSecrets returns the pushed configuration for a backup, or nil if there is none.
-func (a admin) configWithoutSecrets() (*config.Stored, error) {
+func (a *API) configWithoutSecrets() (*config.Stored, error) {
 	versions, err := config.ReadHistory(a.cfg.FSM)
 	if err != nil || len(versions) == 0 {
 		return nil, err
@@ -126,7 +126,7 @@ func (a admin) configWithoutSecrets() (*config.Stored, error) {
 	return &public, err
 }
 
-func (a admin) describeRetention(state expiry.State) *client.Retention {
+func (a *API) describeRetention(state expiry.State) *client.Retention {
 	r := &client.Retention{
 		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.cfg.FSM.Settings().Bucket,
 		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
@@ -146,13 +146,13 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 }
 
 // hidesSamples reports whether a recent change of the retention may hide samples.
-func (a admin) hidesSamples() bool {
+func (a *API) hidesSamples() bool {
 	return a.cfg.Retention.Hidden().Warning() != ""
 }
 
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
 // With long_term=true, it includes the samples in long-term storage.
-func (a admin) export(w http.ResponseWriter, r *http.Request) {
+func (a *API) export(w http.ResponseWriter, r *http.Request) {
 	mint, maxt, err := httpapi.RangeParams(r)
 	if err == nil && mint >= maxt {
 		err = errors.New("end timestamp must be after start time")
@@ -166,10 +166,10 @@ func (a admin) export(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMeta) error {
-	_, index, err := a.gate.ParseConsistency(r)
+func (a *API) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMeta) error {
+	_, index, err := a.cfg.Gate.ParseConsistency(r)
 	if err == nil {
-		err = a.gate.AwaitConsistency(r.Context(), readgate.Local, index)
+		err = a.cfg.Gate.AwaitConsistency(r.Context(), readgate.Local, index)
 	}
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 }
 
 // writeBlock writes a block for an export, within the disk budget.
-func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
+func (a *API) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	err = a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Snapshot, func(ctx context.Context) (err error) {
@@ -215,11 +215,11 @@ func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) 
 	return dir, m, err
 }
 
-func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
+func (a *API) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
 	if !longTerm || !a.cfg.FSM.Settings().Bucket {
 		return a.cfg.FSM.WriteBlock(ctx, m)
 	}
-	dir, m, err := a.cfg.Admin.Imports.Export(ctx, a.cfg.Admin.Stored, m)
+	dir, m, err := a.cfg.Imports.Export(ctx, a.cfg.Stored, m)
 	if err != nil { // The bucket may be down, or not listed yet.
 		err = httpapi.Error{Err: cmp.Or(context.Cause(ctx), err), Code: http.StatusServiceUnavailable}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"errors"
@@ -17,12 +17,12 @@ import (
 var backupID = regexp.MustCompile(`^[0-9A-Za-z._-]{0,64}$`)
 
 // beginBackup grants or renews the turn of a scheduled backup.
-func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("turn")
 	if id == "" || !backupID.MatchString(id) {
 		return adminResult{}, httpapi.BadData(errors.New("the parameter turn must have 1 to 64 letters, digits, '.', '_' or '-'"))
 	}
-	turn, err := a.cfg.Admin.Backups.Begin(r.Context(), id)
+	turn, err := a.cfg.Backups.Begin(r.Context(), id)
 	switch {
 	case errors.Is(err, schedule.ErrNoSchedule):
 		return adminResult{}, httpapi.BadData(err)
@@ -33,7 +33,7 @@ func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult,
 }
 
 // endBackup records a verified backup, releases a turn, or both.
-func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	result := schedule.Result{Turn: r.FormValue("turn"), Name: r.FormValue("name"), PruningFailed: r.FormValue("pruning_failed") == "true"}
 	if result.Turn+result.Name == "" || !backupID.MatchString(result.Turn) || !backupID.MatchString(result.Name) {
 		return adminResult{}, httpapi.BadData(errors.New("provide turn, name or both, each with 1 to 64 letters, digits, '.', '_' or '-'"))
@@ -48,7 +48,7 @@ func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, e
 			return adminResult{}, httpapi.BadData(errors.New("the parameter cluster_id does not name this cluster"))
 		}
 	}
-	if err := a.cfg.Admin.Backups.End(r.Context(), result); err != nil {
+	if err := a.cfg.Backups.End(r.Context(), result); err != nil {
 		return adminResult{}, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable}
 	}
 	return adminResult{data: struct{}{}}, nil

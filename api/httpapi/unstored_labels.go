@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package httpapi
 
 import (
 	"fmt"
@@ -10,16 +10,21 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// unstoredLabelWarnings returns a warning for each external or replica label in a selector. The
+// UnstoredLabels are the labels that clients see or send, but that the stored series lack.
+type UnstoredLabels struct {
+	External labels.Labels
+	Replica  []string
+}
+
+// Warnings returns a warning for each external or replica label in a selector. The
 // stored series lack these labels, so a negative matcher on one of them selects every series.
-func (a *API) unstoredLabelWarnings(selector string, matchers []*labels.Matcher) (warnings []string) {
-	external, replicaLabels := a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames()
+func (u UnstoredLabels) Warnings(selector string, matchers []*labels.Matcher) (warnings []string) {
 	for _, m := range matchers {
 		var label string
 		switch {
-		case slices.Contains(replicaLabels, m.Name):
+		case slices.Contains(u.Replica, m.Name):
 			label = fmt.Sprintf("HA replica label %q, which is removed before series are stored (--web.remote-write-receiver.replica-label)", m.Name)
-		case external.Has(m.Name):
+		case u.External.Has(m.Name):
 			label = fmt.Sprintf("external label %q, which is not added to the stored series", m.Name)
 		default:
 			continue
@@ -33,13 +38,12 @@ func (a *API) unstoredLabelWarnings(selector string, matchers []*labels.Matcher)
 	return warnings
 }
 
-// misleadingLabels returns the names of the replica labels among the matchers, and of the external
+// Misleading returns the names of the replica labels among the matchers, and of the external
 // labels whose matcher would have the opposite result if the stored series had the label.
-func (a *API) misleadingLabels(matchers []*labels.Matcher) (names []string) {
-	external, replicaLabels := a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames()
+func (u UnstoredLabels) Misleading(matchers []*labels.Matcher) (names []string) {
 	for _, m := range matchers {
-		reversed := m.Matches("") != m.Matches(external.Get(m.Name))
-		if reversed || slices.Contains(replicaLabels, m.Name) {
+		reversed := m.Matches("") != m.Matches(u.External.Get(m.Name))
+		if reversed || slices.Contains(u.Replica, m.Name) {
 			names = append(names, m.Name)
 		}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -16,7 +16,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
@@ -25,12 +27,30 @@ import (
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
+	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 )
+
+// Backfill holds the dependencies that only the backfill of rules has.
+type Backfill struct {
+	// Source is the storage that Engine queries.
+	Source storage.Queryable
+	Engine promql.QueryEngine
+	// Queries records the evaluations. It may be nil.
+	Queries *querystats.Recorder
+	// Oldest returns the time of the oldest sample, in milliseconds.
+	Oldest        func() int64
+	LookbackDelta time.Duration
+	// PrometheusConfig returns the current configuration.
+	PrometheusConfig func() config.Config
+	// FileGroups returns the groups of the cluster's rule files that an ID selects.
+	FileGroups func(context.Context, rulestore.ID) ([]rulestore.Group, error)
+}
 
 // backfillRules evaluates recording rules over the first slice of a time range, and imports the
 // results.
-func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {
+func (a *API) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {
 	now, report := time.Now(), backfill.Report{}
 	if report.Start, report.End, err = backfillRange(r, now); err != nil {
 		return res, httpapi.BadData(err)
@@ -46,21 +66,21 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	defer a.backfills.Done()
 	defer a.backfilled.Release()
 	// Another node may have imported the previous slice.
-	if err := a.gate.AwaitLatest(ctx); err != nil {
+	if err := a.cfg.Gate.AwaitLatest(ctx); err != nil {
 		return res, err
 	}
 	groups, err := a.backfillGroups(r)
 	if err != nil {
 		return res, err
 	}
-	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, a.cfg.Admin.Imports.Retention(), now)
+	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, a.cfg.Imports.Retention(), now)
 	if err != nil {
 		return res, err
 	}
 	report.Next, report.Rules, report.State, report.Repair = slice.Next, slice.Rules, slice.State, slice.Repair
 	report.Warnings = append(report.Warnings, slice.Warnings...)
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
-		limits := a.cfg.Admin.Imports.Limits(a.cfg.Retention.Choice())
+		limits := a.cfg.Imports.Limits(a.cfg.Retention.Choice())
 		if limits.IsDefault() && report.Start < imports.OldestUsual(now) {
 			return res, httpapi.BadData(fmt.Errorf("%w for the series that match no rule of its policy, which would drop the older results; "+
 				"add a rule that keeps them, set --storage.tsdb.retention.time, or choose a later start", imports.ErrDefaultRetention))
@@ -75,8 +95,8 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 }
 
 // evaluateSlice limits the report's time range to the retention, and evaluates its first slice.
-func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *backfill.Report, local imports.Retention, now time.Time) (*backfill.Slice, error) {
-	plan, err := backfill.NewPlan(groups.selected, a.cfg.PrometheusConfig().GlobalConfig, a.cfg.Parser, slices.Concat(groups.unselected, groups.loaded)...)
+func (a *API) evaluateSlice(r *http.Request, groups backfillGroups, report *backfill.Report, local imports.Retention, now time.Time) (*backfill.Slice, error) {
+	plan, err := backfill.NewPlan(groups.selected, a.cfg.Backfill.PrometheusConfig().GlobalConfig, a.cfg.Parser, slices.Concat(groups.unselected, groups.loaded)...)
 	if err != nil {
 		return nil, httpapi.BadData(err)
 	}
@@ -91,13 +111,13 @@ func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *bac
 		return nil, httpapi.BadData(err)
 	}
 	policy := a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli())
-	if err := plan.LimitToInput(report, policy, a.cfg.LookbackDelta); err != nil {
+	if err := plan.LimitToInput(report, policy, a.cfg.Backfill.LookbackDelta); err != nil {
 		return nil, httpapi.BadData(err)
 	}
 	slice, err := plan.Evaluate(r.Context(), backfill.Options{
-		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
-		Queries: a.cfg.Queries, Caller: web.SenderOf(r), Memory: a.backfilled, Previous: previous,
-		Source: a.cfg.Source, Stored: a.cfg.Admin.Stored, Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
+		Engine: a.cfg.Backfill.Engine, Budget: a.cfg.Budget, LookbackDelta: a.cfg.Backfill.LookbackDelta, Now: now,
+		Queries: a.cfg.Backfill.Queries, Caller: web.SenderOf(r), Memory: a.backfilled, Previous: previous,
+		Source: a.cfg.Backfill.Source, Stored: a.cfg.Stored, Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Backfill.Oldest(),
 	}, report.Start, report.End)
 	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)
 	switch {
@@ -145,7 +165,7 @@ func parsePastTime(name, s string, now time.Time) (time.Time, error) {
 
 // limitToRetention moves the start of a backfill to the oldest time that the cluster keeps, and
 // returns that time.
-func (a admin) limitToRetention(report *backfill.Report, local imports.Retention, now time.Time) (int64, error) {
+func (a *API) limitToRetention(report *backfill.Report, local imports.Retention, now time.Time) (int64, error) {
 	// A cluster without recent samples has no cutoff yet, and would drop the results at its next write.
 	oldest, settings := local.Agreed, a.cfg.FSM.Settings()
 	if settings.Bucket {
@@ -170,26 +190,26 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 }
 
 // importSlice writes the samples to a block and imports it. It returns the nodes that are down.
-func (a admin) importSlice(ctx context.Context, slice *backfill.Slice) (down []string, _ error) {
+func (a *API) importSlice(ctx context.Context, slice *backfill.Slice) (down []string, _ error) {
 	m := tsdb.BlockMeta{ULID: ulid.Make()}
 	if m.MinTime, m.MaxTime = slice.Bounds(); m.MinTime >= m.MaxTime {
 		return nil, nil
 	}
 	var dir string
 	err := a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) (err error) {
-		dir, _, err = a.cfg.Admin.Imports.Export(ctx, slice, m)
+		dir, _, err = a.cfg.Imports.Export(ctx, slice, m)
 		return err
 	})
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	if err != nil {
 		return nil, err
 	}
-	imported, err := a.cfg.Admin.Imports.ImportBlocks(ctx, imports.Options{}, dir)
+	imported, err := a.cfg.Imports.ImportBlocks(ctx, imports.Options{}, dir)
 	switch {
 	case errors.Is(err, imports.ErrRejected):
 		return nil, httpapi.BadData(err)
 	case err != nil:
 		return nil, err
 	}
-	return a.cluster.Requests.AwaitAll(ctx, imported.Index, "")
+	return a.cfg.Cluster.Requests.AwaitAll(ctx, imported.Index, "")
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"bytes"
@@ -24,25 +24,27 @@ import (
 )
 
 const (
-	gatewayPath = "/api/v2/admin/tsdb/"
+	// GatewayPath is the prefix of the GatewayRoutes.
+	GatewayPath = "/api/v2/admin/tsdb/"
 	// maxGatewayBody limits the request body. The largest valid body is a delete's list of
 	// matchers.
 	maxGatewayBody = 1 << 20
 )
 
-// gatewayRoutes serves the gRPC admin service as JSON over HTTP, as the grpc-gateway of Prometheus
+// GatewayRoutes serves the gRPC admin service as JSON over HTTP, as the grpc-gateway of Prometheus
 // 2.0 to 2.21 did.
-func (s adminServer) gatewayRoutes(handle func(path string, h http.HandlerFunc)) {
+func (a *API) GatewayRoutes(handle func(path string, h http.HandlerFunc)) {
+	s := grpcServer{API: a}
 	names := map[string]string{"TSDBSnapshot": "snapshot", "TSDBCleanTombstones": "clean_tombstones", "DeleteSeries": "delete_series"}
 	for _, m := range adminpb.Admin_ServiceDesc.Methods {
-		handle(gatewayPath+names[m.MethodName], s.gateway(m.Handler))
+		handle(GatewayPath+names[m.MethodName], s.gateway(m.Handler))
 	}
 }
 
-func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
+func (s grpcServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		httputil.SetCORS(w, s.cfg.Site.CORSOrigin, r)
-		w.Header().Set(httpapi.HeaderNode, s.id)
+		httputil.SetCORS(w, s.cfg.CORSOrigin, r)
+		w.Header().Set(httpapi.HeaderNode, s.cfg.NodeID)
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxGatewayBody))
 		if err != nil {
 			respondStatus(w, status.Error(codes.InvalidArgument, fmt.Sprintf("read body: %v", err)))

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -28,8 +28,8 @@ const (
 	removeCopyTimeout = 30 * time.Second
 )
 
-// snapshotPeerRoutes registers the handlers for this node's copies of the user snapshots.
-func (a admin) snapshotPeerRoutes(mux *http.ServeMux) {
+// PeerRoutes registers the handlers for this node's copies of the user snapshots.
+func (a *API) PeerRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1"+snapshotsPath, func(w http.ResponseWriter, _ *http.Request) {
 		copies, err := a.cfg.FSM.UserSnapshots().Copies()
 		if err != nil {
@@ -49,7 +49,7 @@ func (a admin) snapshotPeerRoutes(mux *http.ServeMux) {
 }
 
 // listSnapshots returns the user snapshots of all nodes. It needs no quorum.
-func (a admin) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	list, failures, err := a.allSnapshots(r.Context())
 	res := adminResult{data: list}
 	for _, failure := range failures {
@@ -59,7 +59,7 @@ func (a admin) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResul
 }
 
 // allSnapshots merges the lists of the nodes that respond. See fanout.AskAll for the other results.
-func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []fanout.NodeError, error) {
+func (a *API) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []fanout.NodeError, error) {
 	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
 	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
@@ -67,18 +67,18 @@ func (a admin) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []fanout.
 }
 
 // deleteSnapshot deletes the user snapshot in the name parameter on all nodes.
-func (a admin) deleteSnapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) deleteSnapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	name := r.FormValue("name")
 	if !usersnapshot.ValidName(name) || len(r.Form["name"]) != 1 {
 		return adminResult{}, httpapi.BadData(errors.New(`invalid parameter "name": provide the name of one snapshot, such as 20270101T033007Z-dc698217e8885376`))
 	}
-	a.logger.Info("Received request to delete a user snapshot", "snapshot", name, "client", r.RemoteAddr)
+	a.cfg.Logger.Info("Received request to delete a user snapshot", "snapshot", name, "client", r.RemoteAddr)
 	return a.deleteEverywhere(r.Context(), name)
 }
 
 // deleteEverywhere removes the copies on the nodes that respond, and then marks the snapshot for the
 // others. In this order, it frees space even while full disks keep the cluster from committing.
-func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, error) {
+func (a *API) deleteEverywhere(ctx context.Context, name string) (adminResult, error) {
 	removeCtx, cancel := context.WithTimeout(ctx, removeCopyTimeout)
 	defer cancel()
 	existed, failures, err := askAboutSnapshots[bool](removeCtx, a, http.MethodPost, deleteSnapshotPath+"?name="+url.QueryEscape(name))
@@ -114,13 +114,13 @@ func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, 
 
 // askAboutSnapshots sends a request to all members, and returns their responses by node ID. See
 // fanout.AskAll for the other results.
-func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) (map[string]T, []fanout.NodeError, error) {
+func askAboutSnapshots[T any](ctx context.Context, a *API, method, uri string) (map[string]T, []fanout.NodeError, error) {
 	type answer struct {
 		node string
 		data T
 	}
-	answers, failures, err := fanout.AskAll(a.nodes.All(), func(id string) (answer, error) {
-		resp, err := a.cluster.RPC.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
+	answers, failures, err := fanout.AskAll(a.cfg.Nodes.All(), func(id string) (answer, error) {
+		resp, err := a.cfg.Cluster.RPC.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
 		if err != nil {
 			return answer{}, err
 		}

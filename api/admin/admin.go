@@ -1,27 +1,41 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
+	"github.com/grafana/regexp"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+	promgate "github.com/prometheus/prometheus/util/gate"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/backup/schedule"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
+	"github.com/deucaliondb/deucalion/storage/gaps"
+	"github.com/deucaliondb/deucalion/storage/querystats"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
-// AdminOptions configures the admin API, which modifies the data or the cluster.
-type AdminOptions struct {
+// Options configures the admin API, which modifies the data or the cluster.
+type Options struct {
 	// Enable enables the admin API.
 	Enable  bool
 	Imports Importer
@@ -33,20 +47,67 @@ type AdminOptions struct {
 	// Backups records backups, even if none are scheduled.
 	Backups *schedule.Schedule
 	// Bucket is nil if the node has no object storage.
-	Bucket BucketAdmin
+	Bucket Bucket
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
 	// which case new deletes are rejected.
 	ChangesFull func() bool
-	// Stored is like Config.Exact, but includes object storage even if queries leave it out, because
+	// Stored is like api.Config.Exact, but includes object storage even if queries leave it out, because
 	// deletes still apply there.
 	Stored storage.Queryable
 	// Erase completes a tombstone cleanup; see maintenance.Manager.Erase.
 	Erase func(ctx context.Context, cleanup uint64, away []string) (unfinished []error)
 }
 
-// admin serves the endpoints under /api/v1/admin. adminServer also serves the ones that Prometheus
-// 2.0 offered over gRPC.
-type admin struct{ *API }
+// Config holds the dependencies and options of the API.
+type Config struct {
+	Options
+	NodeID  string
+	FSM     *fsm.FSM
+	Cluster Cluster
+	Nodes   *fanout.Nodes
+	Gate    *readgate.Gate
+	// Budget limits the memory of the calls that read samples.
+	Budget *readbudget.Budget
+	Parser parser.Parser
+	// Gaps lists the time ranges in which a backup would be incomplete.
+	Gaps           *gaps.List
+	ExternalLabels func() labels.Labels
+	Retention      Retention
+	Backfill       Backfill
+	// RecentQueries returns the queries with which a new deny rule is compared.
+	RecentQueries func(context.Context) (recent []querystats.Total, warnings []string)
+	// BucketConfigFile is the value of --objstore.config-file, which backups record.
+	BucketConfigFile string
+	// CORSOrigin matches the origins that may read the responses.
+	CORSOrigin *regexp.Regexp
+	Logger     *slog.Logger
+}
+
+// API serves the admin calls. Safe for concurrent use.
+type API struct {
+	cfg Config
+
+	exports     *promgate.Gate        // limits concurrent block exports, which use disk space
+	dryRuns     *promgate.Gate        // limits concurrent dry runs of deletes, which use CPU
+	denyChanges *promgate.Gate        // admits one change of the deny rules
+	backfills   *promgate.Gate        // admits one slice of a rule backfill, whose results use memory
+	backfilled  *backfill.Memory      // accounts for those results
+	catalog     *bucket.CatalogReader // caches the description of long-term storage for backups
+	previewing  atomic.Bool           // whether a preview of a retention policy is running
+}
+
+// New returns an API.
+func New(cfg Config) *API {
+	return &API{
+		cfg:         cfg,
+		exports:     promgate.New(maxConcurrentExports),
+		dryRuns:     promgate.New(maxConcurrentDryRuns),
+		denyChanges: promgate.New(1),
+		backfills:   promgate.New(1),
+		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
+		catalog:     bucket.NewCatalogReader(cfg.FSM),
+	}
+}
 
 // headerNote is like httpapi.HeaderWarning, for what does not make the call incomplete. Scripts repeat a
 // cleanup until it has no warning.
@@ -60,28 +121,26 @@ type adminResult struct {
 	note     string // sent in headerNote
 }
 
-// adminCall implements an admin endpoint. It returns its result, and admin.serve writes the
+// adminCall implements an admin endpoint. It returns its result, and API.serve writes the
 // response.
 type adminCall func(http.ResponseWriter, *http.Request) (adminResult, error)
 
-// routes registers the admin endpoints.
-func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
+// Routes registers the admin endpoints.
+func (a *API) Routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT DELETE", "/admin/tsdb/delete_series", a.serve(a.deleteSeries))
 	handle("POST", "/admin/tsdb/delete_series/preview", a.serve(a.previewDelete))
 	handle("POST PUT", "/admin/tsdb/clean_tombstones", a.serve(a.cleanTombstones))
 	handle("POST PUT", "/admin/tsdb/snapshot", a.serve(a.snapshot))
 	// A node that is not ready may need these two calls to free its disk.
-	handle("GET", snapshotsPath, a.whenEnabled(respondWith(a.listSnapshots)))
-	handle("POST PUT", deleteSnapshotPath, a.whenEnabled(respondWith(a.deleteSnapshot)))
+	handle("GET", snapshotsPath, a.WhenEnabled(respondWith(a.listSnapshots)))
+	handle("POST PUT", deleteSnapshotPath, a.WhenEnabled(respondWith(a.deleteSnapshot)))
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))
 	handle("GET", "/admin/tsdb/partitions", a.serve(a.partitions))
-	handle("GET", "/admin/tsdb/export", a.guard(a.export))
+	handle("GET", "/admin/tsdb/export", a.Guard(a.export))
 	handle("POST", "/admin/backup/begin", a.serve(a.beginBackup))
 	handle("POST", "/admin/backup/end", a.serve(a.endBackup))
 	handle("POST", "/admin/retention/preview", a.serve(a.previewRetention))
-	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
 	handle("POST", "/admin/rules/backfill", a.serve(a.backfillRules))
-	handle("POST PUT", "/admin/queries/cancel", a.whenEnabled(a.queryLists.Cancel))
 	handle("POST PUT", "/admin/deny_rules/add", a.serve(a.addDenyRule))
 	handle("POST PUT", "/admin/deny_rules/remove", a.serve(a.removeDenyRule))
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
@@ -93,23 +152,24 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/cluster/transfer_leader", a.serve(a.transferLeader))
 	handle("POST PUT", "/admin/cluster/remove_peer", a.serve(a.removePeer))
 	// A node that is not ready can pass this call on, and a restart may be what it needs.
-	handle("POST PUT", "/admin/cluster/restart_node", a.whenEnabled(respondWith(a.restartNode)))
+	handle("POST PUT", "/admin/cluster/restart_node", a.WhenEnabled(respondWith(a.restartNode)))
 	handle("POST PUT", "/admin/cluster/confirm_upgrade", a.serve(a.confirmUpgrade))
 	handle("GET", "/admin/cluster/quarantine", a.serve(a.listQuarantine))
 	handle("POST PUT", "/admin/cluster/quarantine/lift", a.serve(a.liftQuarantine))
+	a.configRoutes(handle)
 }
 
-// guard rejects requests unless the admin API is enabled and the node is ready.
-func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
-	return a.gate.WhenReady(a.whenEnabled(next))
+// Guard rejects requests unless the admin API is enabled and the node is ready.
+func (a *API) Guard(next http.HandlerFunc) http.HandlerFunc {
+	return a.cfg.Gate.WhenReady(a.WhenEnabled(next))
 }
 
-// whenEnabled is like guard, for a call that also works on a node that is not ready.
-func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
+// WhenEnabled is like Guard, for a call that also works on a node that is not ready.
+func (a *API) WhenEnabled(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-		w.Header().Set(httpapi.HeaderNode, a.id)
-		if !a.cfg.Admin.Enable {
+		httputil.SetCORS(w, a.cfg.CORSOrigin, r)
+		w.Header().Set(httpapi.HeaderNode, a.cfg.NodeID)
+		if !a.cfg.Enable {
 			httpapi.RespondError(w, httpapi.Error{Err: client.ErrAdminDisabled, Code: http.StatusInternalServerError, Type: "unavailable"})
 			return
 		}
@@ -120,8 +180,8 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// serve returns a handler for call that passes the checks of guard first.
-func (a admin) serve(call adminCall) http.HandlerFunc { return a.guard(respondWith(call)) }
+// serve returns a handler for call that passes the checks of Guard first.
+func (a *API) serve(call adminCall) http.HandlerFunc { return a.Guard(respondWith(call)) }
 
 // respondWith returns a handler that runs call and writes its result as the response.
 func respondWith(call adminCall) http.HandlerFunc {

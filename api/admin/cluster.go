@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"cmp"
@@ -16,10 +16,43 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
+
+// Cluster holds the components and methods of a cluster.Node that admin calls use. They are
+// documented there.
+type Cluster struct {
+	Requests   Requests
+	Membership Membership
+	RPC        transport.PeerHTTP
+
+	Ready              func() error
+	Leader             func() (id string, ok bool)
+	PollMembers        func(ctx context.Context) []peers.Status
+	TransferLeadership func(ctx context.Context, id string) error
+	ConfirmUpgrade     func(ctx context.Context) (settings.Confirmation, error)
+}
+
+// Requests is implemented by *replication.Path.
+type Requests interface {
+	ProposeWith(ctx context.Context, data []byte, mode entry.Mode) (fsm.Result, error)
+	AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error)
+}
+
+// Membership is implemented by *membership.Manager.
+type Membership interface {
+	RemovePeer(ctx context.Context, id string) (*membership.Removal, error)
+	ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error)
+}
+
+// pollTimeout limits the poll of the members.
+const pollTimeout = 5 * time.Second
 
 // membershipTimeout limits a leadership transfer or membership change, including any elections that
 // occur during it.
@@ -27,22 +60,22 @@ const membershipTimeout = 10 * time.Second
 
 // transferLeader transfers leadership to the node in the id parameter, or to the best candidate if
 // id is empty. It returns the new leader.
-func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
-	a.logger.Info("Received request to transfer leadership", "id", id, "client", r.RemoteAddr)
+	a.cfg.Logger.Info("Received request to transfer leadership", "id", id, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	if err := a.cluster.TransferLeadership(ctx, id); err != nil {
+	if err := a.cfg.Cluster.TransferLeadership(ctx, id); err != nil {
 		return adminResult{}, membershipError(err)
 	}
-	leader, _ := a.cluster.Roster.Leader()
+	leader, _ := a.cfg.Cluster.Leader()
 	return adminResult{data: struct {
 		Leader string `json:"leader"`
 	}{leader}}, nil
 }
 
 // removePeer removes the node in the id parameter from the cluster and returns the outcome.
-func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if id == "" {
 		return adminResult{}, httpapi.BadData(errors.New("no id parameter provided"))
@@ -58,11 +91,11 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if ifUnreachable && a.isRunning(r.Context(), id) {
 		return adminResult{}, httpapi.Error{Err: fmt.Errorf("node %s is running, so it was not removed", id), Code: http.StatusConflict}
 	}
-	remove := a.cluster.Membership.RemovePeer
+	remove := a.cfg.Cluster.Membership.RemovePeer
 	if force {
-		remove = a.cluster.Membership.ForceRemovePeer
+		remove = a.cfg.Cluster.Membership.ForceRemovePeer
 	}
-	a.logger.Info("Received request to remove a node", "id", id, "force", force, "client", r.RemoteAddr)
+	a.cfg.Logger.Info("Received request to remove a node", "id", id, "force", force, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
 	removal, err := remove(ctx, id)
@@ -73,10 +106,10 @@ func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, 
 }
 
 // isRunning reports whether a member answers a poll now, or is known to be alive.
-func (a admin) isRunning(ctx context.Context, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
+func (a *API) isRunning(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	return slices.ContainsFunc(a.cluster.Reporter.PollMembers(ctx), func(m peers.Status) bool {
+	return slices.ContainsFunc(a.cfg.Cluster.PollMembers(ctx), func(m peers.Status) bool {
 		return m.ID == id && (m.Role != peers.RoleUnreachable || m.Alive)
 	})
 }
@@ -112,7 +145,7 @@ type ConsistencyChecker interface {
 // and end parameters restrict the time range and may be repeated. A mismatch between nodes is
 // reported in the result, not as an error. With partial=true, only the newest part of each range is
 // compared, so that a client can work through a long history in steps.
-func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+func (a *API) digest(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	ranges, err := repeatedRangeParams(r)
 	if err != nil {
 		return adminResult{}, httpapi.BadData(err)
@@ -124,7 +157,7 @@ func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, erro
 			ranges[i].Mint = blockfile.NewestPart(blocks, x.Mint, x.Maxt, digestPartSamples)
 		}
 	}
-	report, err := a.cfg.Admin.Digests.Digest(r.Context(), ranges)
+	report, err := a.cfg.Digests.Digest(r.Context(), ranges)
 	if err != nil {
 		return adminResult{}, err
 	}

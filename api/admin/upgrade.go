@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package api
+package admin
 
 import (
 	"context"
@@ -9,11 +9,11 @@ import (
 )
 
 // confirmUpgrade raises the log format level, and returns the new one.
-func (a admin) confirmUpgrade(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	a.logger.Info("Received request to confirm the upgrade", "client", r.RemoteAddr)
+func (a *API) confirmUpgrade(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	a.cfg.Logger.Info("Received request to confirm the upgrade", "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	result, err := a.cluster.ConfirmUpgrade(ctx)
+	result, err := a.cfg.Cluster.ConfirmUpgrade(ctx)
 	if err != nil {
 		return adminResult{}, membershipError(err)
 	}
