@@ -6,6 +6,7 @@ package api
 import (
 	"fmt"
 	"html"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -32,15 +33,25 @@ type AccessOptions struct {
 	PublicHealthChecks bool
 }
 
+// accessControl decides which callers may use which endpoints.
+type accessControl struct {
+	opts     AccessOptions
+	adminAPI bool // whether the admin API is enabled
+	id       string
+	site     *SiteOptions
+	metrics  *metrics
+	logger   *slog.Logger
+}
+
 // authorize enforces passwords and roles, and logs admin calls. It must precede the handlers of
 // all routes, so that nothing reads the body of a denied one. Requests that are then forwarded to
 // other nodes use the cluster port, and are not authorized again.
-func (a *API) authorize(next http.Handler) http.Handler {
-	prefix := a.cfg.Site.prefix()
+func (a *accessControl) authorize(next http.Handler) http.Handler {
+	prefix := a.site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rule, listed := ruleFor(r, prefix)
 		caller := web.CallerFrom(r.Context())
-		code := a.cfg.Access.decide(caller, rule, listed)
+		code := a.opts.decide(caller, rule, listed)
 		if rule.Audit {
 			a.logAdminCall(r, caller, code)
 		}
@@ -107,9 +118,9 @@ type callerAccess struct {
 	CanSignIn bool `json:"can_sign_in"`
 }
 
-func (a *API) callerAccess(r *http.Request) callerAccess {
-	code := a.cfg.Access.decide(web.CallerFrom(r.Context()), web.Rule{Roles: web.Admin}, true)
-	return callerAccess{AdminAPI: a.cfg.Admin.Enable, AdminRole: code == http.StatusOK, CanSignIn: code == http.StatusUnauthorized}
+func (a *accessControl) callerAccess(r *http.Request) callerAccess {
+	code := a.opts.decide(web.CallerFrom(r.Context()), web.Rule{Roles: web.Admin}, true)
+	return callerAccess{AdminAPI: a.adminAPI, AdminRole: code == http.StatusOK, CanSignIn: code == http.StatusUnauthorized}
 }
 
 // signIn exists for the challenge that authorize sends in its place. A browser then sends the
@@ -123,7 +134,7 @@ const forbiddenPage = `<!DOCTYPE html>
 `
 
 // forbid sends err in the format that the client expects.
-func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
+func (a *accessControl) forbid(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
 	case isGRPC(r):
 		writeGRPCStatus(w, codes.PermissionDenied, err)
@@ -132,7 +143,7 @@ func (a *API) forbid(w http.ResponseWriter, r *http.Request, err error) {
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprintf(w, forbiddenPage, html.EscapeString(err.Error()))
 	default:
-		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
+		httputil.SetCORS(w, a.site.CORSOrigin, r)
 		httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusForbidden})
 	}
 }
@@ -146,7 +157,7 @@ func writeGRPCStatus(w http.ResponseWriter, code codes.Code, err error) {
 
 // logAdminCall logs a call before it runs, so that the line exists even if the call takes hours or
 // crashes the node.
-func (a *API) logAdminCall(r *http.Request, caller web.Caller, code int) {
+func (a *accessControl) logAdminCall(r *http.Request, caller web.Caller, code int) {
 	clip := func(s string) string { return s[:min(len(s), maxLoggedText)] }
 	attrs := []any{"caller", caller.String(), "method", clip(r.Method), "path", clip(r.URL.Path), "client", r.RemoteAddr}
 	if r.URL.RawQuery != "" {
@@ -180,11 +191,8 @@ func RolesWarning(members []peers.Status) string {
 	return fmt.Sprintf("the nodes enforce different roles (%s); give all nodes the same --web.roles.file", strings.Join(each, ", "))
 }
 
-// restrictQueries keeps the queries, names and addresses of users from each other. Roles leave them to
-// admin. Without roles, the admin API is the only sign that every client is trusted that far.
-func (a *API) restrictQueries(next http.HandlerFunc) http.HandlerFunc {
-	if a.cfg.Access.Policy != nil {
-		return next
-	}
-	return a.admin.WhenEnabled(next)
+// isOperator reports whether the caller is trusted with other users' queries; see restrictQueries.
+func (a *accessControl) isOperator(r *http.Request) bool {
+	access := a.callerAccess(r)
+	return access.AdminRole && (access.AdminAPI || a.opts.Policy != nil)
 }

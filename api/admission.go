@@ -4,25 +4,39 @@
 package api
 
 import (
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/api/web"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/cpu"
+	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
-// withAdmission runs each request as a readbudget.Read, which holds its memory reservation until
+// admission applies the deny rules and the memory budget to reads, and lists them as active queries.
+type admission struct {
+	fsm       *fsm.FSM
+	budget    *readbudget.Budget
+	queries   *querystats.Recorder // may be nil
+	scheduler httpapi.Scheduler
+	access    *accessControl
+	logger    *slog.Logger
+}
+
+// wrap runs each request as a readbudget.Read, which holds its memory reservation until
 // the response has been sent. text returns the query or selectors of the request.
-func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
+func (a *admission) wrap(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query := text(r)
 		if err := a.refuseDenied(r, kind, query); err != nil {
 			httpapi.RespondError(w, err)
 			return
 		}
-		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, query)
+		ctx, read := a.budget.Begin(r.Context(), kind, query)
 		defer read.End()
 		if rejection := read.Refusal(); rejection != nil {
 			httpapi.RespondError(w, rejection)
@@ -49,7 +63,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 
 // abortOnPanic breaks the connection after a panic in the middle of a response, which would
 // otherwise end properly and could look complete. It must be deferred directly.
-func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
+func (a *admission) abortOnPanic(r *http.Request, response *cancelWriter) {
 	if !response.started.Load() {
 		return
 	}
@@ -58,7 +72,7 @@ func (a *API) abortOnPanic(r *http.Request, response *cancelWriter) {
 		return
 	}
 	if p != http.ErrAbortHandler {
-		a.logPanic(r, p)
+		logPanic(a.logger, r, p)
 	}
 	panic(http.ErrAbortHandler)
 }
@@ -101,3 +115,20 @@ func (w *admissionStatusWriter) Flush() { _ = http.NewResponseController(w.Respo
 
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *admissionStatusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// refuseDenied returns the error for a read that a deny rule refuses, or nil. Load balancers retry
+// no 422, and Prometheus's clients show its text.
+func (a *admission) refuseDenied(r *http.Request, kind, text string) error {
+	rules := a.fsm.DenyRules()
+	if len(rules.Rules) == 0 {
+		return nil
+	}
+	if kind == cardinalityRoute && a.access.isOperator(r) {
+		text = "" // Operators examine an offender with it. Other users could list its series.
+	}
+	rule := rules.MatchQuery(kind, text, web.SenderOf(r).Dashboard)
+	if rule == nil {
+		return nil
+	}
+	return httpapi.Error{Err: rule.Refuse(), Code: http.StatusUnprocessableEntity, Type: "denied"}
+}

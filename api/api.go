@@ -19,18 +19,15 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
-	promgate "github.com/prometheus/prometheus/util/gate"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/admin"
-	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/querylists"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/api/targets"
-	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/query/usage"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -98,124 +95,43 @@ type Config struct {
 	Gatherer prometheus.Gatherer
 }
 
-// API holds the state shared by all handlers. Safe for concurrent use.
+// API connects the parts of the API, and serves the status endpoints that have no state of their own.
+// Safe for concurrent use.
 type API struct {
 	cfg     Config
 	cluster Cluster
+	site    *SiteOptions
 	// withGaps is Config.Exact for the Store API, which warns of gaps instead of failing.
-	withGaps storage.SampleAndChunkQueryable
+	withGaps  storage.SampleAndChunkQueryable
+	id        string // ID of this node
+	logger    *slog.Logger
+	startTime time.Time
 
-	id          string // ID of this node
-	logger      *slog.Logger
-	startTime   time.Time
-	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
-	gate        *readgate.Gate
-	nodes       *fanout.Nodes
-	scheduler   httpapi.Scheduler
+	// The parts that several handlers use.
+	metrics   *metrics
+	access    *accessControl
+	gate      *readgate.Gate
+	admission *admission
+	scheduler httpapi.Scheduler
+	nodes     *fanout.Nodes
+
+	// The handlers.
+	prometheus  *v1.API
+	admin       *admin.API
 	targets     *targets.Handler
 	queryLists  *querylists.Handler
-	admin       *admin.API
-	metrics     *metrics
-	prometheus  *v1.API
-	local       *route.Router // the routes below /api/v1 that describe only this node
-	paths       []string      // the patterns of all routes, which tests compare with the table of roles
+	ruleLists   *ruleLists
+	ruleGroups  *ruleGroups
+	metricUsage *metricUsage
+	pages       *pages
+
+	local *route.Router // the routes below /api/v1 that describe only this node
+	paths []string      // the patterns of all routes, which tests compare with the table of roles
 }
 
 // New returns the handler for all HTTP requests, including gRPC calls over HTTP/2. It registers
 // metrics and the handlers for requests from other nodes. It starts no goroutines.
 func New(cfg Config) (http.Handler, error) { return newAPI(cfg).handler() }
-
-func newAPI(cfg Config) *API {
-	a := &API{
-		cfg:         cfg,
-		cluster:     cfg.Cluster,
-		id:          cfg.Cluster.Node.ID(),
-		logger:      cfg.Logger,
-		startTime:   time.Now().UTC(),
-		ruleParsers: promgate.New(maxRuleParsers),
-		nodes:       fanout.New(cfg.Cluster.Node.ID(), cfg.Cluster.Roster, cfg.Cluster.RPC),
-		scheduler:   httpapi.NewScheduler(cfg.Engine),
-		local:       route.New(),
-	}
-	a.gate = readgate.New(readgate.Config{
-		Options:  cfg.Reads,
-		FSM:      cfg.FSM,
-		Node:     cfg.Cluster.Node,
-		Roster:   cfg.Cluster.Roster,
-		Requests: cfg.Cluster.Requests,
-		Ruler:    cfg.Ruler,
-		Island:   cfg.Status.Island,
-		LastPod:  cfg.Status.LastPod,
-	})
-	a.guardSources()
-	a.targets = targets.New(targets.Config{
-		NodeID:    a.id,
-		Scraping:  cfg.Scraping,
-		Scraper:   cfg.Scraper,
-		Stock:     a.local,
-		Parser:    cfg.Parser,
-		Nodes:     a.nodes,
-		RPC:       cfg.Cluster.RPC,
-		Scheduler: a.scheduler,
-	})
-	recorder := cfg.Queries
-	if recorder == nil {
-		recorder = querystats.New(a.id)
-	}
-	a.queryLists = querylists.New(recorder, a.nodes, cfg.Cluster.RPC)
-	a.admin = a.newAdmin()
-	a.metrics = newMetrics(cfg.Registerer, a.cluster)
-	a.registerFeatures()
-	protocol.ReceiversField.Publish(a.cluster.Reporter, func() []string { return receivers(cfg.Write) })
-	a.prometheus = a.newPrometheusAPI()
-	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(warningCodec{encoding.Codec{}, a.gate.StalenessWarning, cfg.Status.Island})
-	return a
-}
-
-func (a *API) newAdmin() *admin.API {
-	cfg := a.cfg
-	return admin.New(admin.Config{
-		Options: cfg.Admin,
-		NodeID:  a.id,
-		FSM:     cfg.FSM,
-		Cluster: admin.Cluster{
-			Requests:           cfg.Cluster.Requests,
-			Membership:         cfg.Cluster.Membership,
-			RPC:                cfg.Cluster.RPC,
-			Ready:              cfg.Cluster.Node.Ready,
-			Leader:             cfg.Cluster.Roster.Leader,
-			PollMembers:        cfg.Cluster.Reporter.PollMembers,
-			TransferLeadership: cfg.Cluster.TransferLeadership,
-			ConfirmUpgrade:     cfg.Cluster.ConfirmUpgrade,
-		},
-		Nodes:          a.nodes,
-		Gate:           a.gate,
-		Budget:         cfg.Budget,
-		Parser:         cfg.Parser,
-		Gaps:           cfg.Gaps,
-		ExternalLabels: a.externalLabels,
-		Retention: admin.Retention{
-			Preview: cfg.Retention.Preview,
-			Limits:  cfg.Retention.Limits,
-			Hidden:  cfg.Retention.Hidden,
-			Choice:  cfg.Retention.Choice,
-		},
-		Backfill: admin.Backfill{
-			Source:           cfg.Source,
-			Engine:           cfg.Usage.Engine(cfg.Engine),
-			Queries:          cfg.Queries,
-			Oldest:           cfg.Oldest,
-			LookbackDelta:    cfg.LookbackDelta,
-			PrometheusConfig: cfg.PrometheusConfig,
-			FileGroups:       ruleGroups{a}.fileGroups,
-		},
-		RecentQueries:    a.queryLists.Recent,
-		BucketConfigFile: cfg.Status.Flags["objstore.config-file"],
-		CORSOrigin:       cfg.Site.CORSOrigin,
-		Logger:           cfg.Logger,
-	})
-}
 
 func (a *API) handler() (http.Handler, error) {
 	routes, err := a.routes()
@@ -223,13 +139,13 @@ func (a *API) handler() (http.Handler, error) {
 		return nil, err
 	}
 	a.prometheus.Register(a.local)
-	a.local.Get(metricUsagePath, metricUsage{a}.serveLocal)
-	a.local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
-	a.local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
+	a.local.Get(metricUsagePath, a.metricUsage.serveLocal)
+	a.local.Get("/rule_sources", a.site.withCORSAndCompression(a.ruleGroups.sources))
+	a.local.Get(fileGroupsPath, a.ruleGroups.serveFileGroups)
 	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(a.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
-	routes = a.authorize(a.withTracing(a.rejectCrossOrigin(routes)))
+	routes = a.access.authorize(a.withTracing(a.rejectCrossOrigin(routes)))
 	return a.recoverPanics(a.closeWhileUnready(a.enforceRequirements(routes))), nil
 }
 
@@ -255,13 +171,4 @@ func (o *SiteOptions) prefix() string {
 		return strings.TrimRight(o.ExternalURL.Path, "/")
 	}
 	return strings.TrimRight("/"+strings.Trim(o.RoutePrefix, "/"), "/")
-}
-
-// guardSources makes the storages in a.cfg fail the reads that would hide a gap from a program.
-func (a *API) guardSources() {
-	c := &a.cfg
-	a.withGaps = c.Exact
-	c.Source = a.gate.Guard(c.Source)
-	c.Exact = a.gate.Guard(c.Gaps.Refuse(gaps.ForPrograms, c.Exact))
-	c.Recent = a.gate.Guard(c.Gaps.Refuse(gaps.ForPrograms, c.Recent))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -27,14 +28,21 @@ const (
 	maxHeldBytes = 4 << 20
 )
 
-// untilLeaderAnswers repeats attempt until it succeeds, so that a change of leader only delays a
+// leaderClient sends requests to the leader, which evaluates the rules.
+type leaderClient struct {
+	roster     cluster.LeaderWatcher
+	leaderless func() error // see replication.Path.Leaderless
+	rpc        transport.PeerHTTP
+}
+
+// untilAnswered repeats attempt until it succeeds, so that a change of leader only delays a
 // request. It returns the error of attempt after ruleTimeout, if ctx is done, or if the cluster has
 // been without a leader for longer than an election takes.
-func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time.Time) error) error {
+func (c leaderClient) untilAnswered(ctx context.Context, attempt func(deadline time.Time) error) error {
 	deadline := time.Now().Add(ruleTimeout)
 	for {
 		err := attempt(deadline)
-		if err == nil || time.Until(deadline) <= leaderRetryDelay || a.cluster.Requests.Leaderless() != nil {
+		if err == nil || time.Until(deadline) <= leaderRetryDelay || c.leaderless() != nil {
 			return err
 		}
 		timeutil.Sleep(ctx, leaderRetryDelay)
@@ -44,14 +52,14 @@ func (a *API) untilLeaderAnswers(ctx context.Context, attempt func(deadline time
 	}
 }
 
-// askLeader sends a GET request to the leader. It fails if the leader is unavailable, if the header
+// ask sends a GET request to the leader. It fails if the leader is unavailable, if the header
 // of its response has not arrived by the deadline, or if it stops being the leader before
 // maxHeldBytes have arrived, because a frozen node never responds. The caller must close the body.
-func (a *API) askLeader(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
+func (c leaderClient) ask(ctx context.Context, deadline time.Time, leader, uri string, header http.Header) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopWatching := cluster.OnDeposed(a.cluster.Roster, leader, func() { cancel(errors.New("it is no longer the leader")) })
+	stopWatching := cluster.OnDeposed(c.roster, leader, func() { cancel(errors.New("it is no longer the leader")) })
 	silence := time.AfterFunc(time.Until(deadline), func() { cancel(fanout.ErrSilentNode) })
-	resp, err := a.cluster.RPC.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
+	resp, err := c.rpc.AskPeer(ctx, leader, http.MethodGet, uri, header, nil)
 	silence.Stop()
 	var held []byte
 	if err == nil {
@@ -83,7 +91,7 @@ func readStart(resp *http.Response) ([]byte, error) {
 	return held, err
 }
 
-// leaderBody is the body of a response of askLeader.
+// leaderBody is the body of a response of ask.
 type leaderBody struct {
 	io.Reader
 	source io.Closer

@@ -124,7 +124,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			FilesWarnings:  filesWarnings(members),
 		},
 		Nodes:  make([]nodeStatus, 0, len(members)),
-		Access: a.callerAccess(r),
+		Access: a.access.callerAccess(r),
 	}
 	if a.cluster.Requirements().Unverified&requirement.Protections != 0 { // These reveal stored data.
 		resp.Series.Top = []seriestable.MetricSeries{}

@@ -31,17 +31,17 @@ var readOnlyPostRoutes = [...]string{
 func (a *API) rejectCrossOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	for _, route := range readOnlyPostRoutes {
-		protection.AddInsecureBypassPattern("POST " + a.cfg.Site.prefix() + "/api/v1/" + route)
+		protection.AddInsecureBypassPattern("POST " + a.site.prefix() + "/api/v1/" + route)
 	}
-	own := originOf(a.cfg.Site.ExternalURL)
-	allowed := a.cfg.Site.CORSOrigin
+	own := originOf(a.site.ExternalURL)
+	allowed := a.site.CORSOrigin
 	// This is true for the default value.
 	allowsAny := allowed.MatchString("http://unnamed.invalid") || allowed.MatchString("https://unnamed.invalid")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origin := r.Header.Get("Origin")
 		trusted := origin != "" && (origin == own || !allowsAny && allowed.MatchString(origin))
 		if !trusted && protection.Check(r) != nil {
-			httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r) // Let the page read the error.
+			httputil.SetCORS(w, a.site.CORSOrigin, r) // Let the page read the error.
 			httpapi.RespondError(w, httpapi.Error{Err: errCrossOrigin, Code: http.StatusForbidden})
 			return
 		}

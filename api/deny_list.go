@@ -10,7 +10,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 )
 
@@ -33,7 +32,7 @@ func (a *API) listDenyRules(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("counts") == "true" && len(current) > 0 {
 		counts, warnings = a.sumDenyCounts(r.Context())
 	}
-	isAdmin := a.callerAccess(r).AdminRole
+	isAdmin := a.access.callerAccess(r).AdminRole
 	rules := []listedDenyRule{}
 	for _, active := range current {
 		rule := listedDenyRule{Rule: active.Rule}
@@ -77,27 +76,4 @@ func (a *API) ownDenyCounts(w http.ResponseWriter, _ *http.Request) {
 		counts[rule.ID] = rule.Denied()
 	}
 	httpapi.Respond(w, counts)
-}
-
-// refuseDenied returns the error for a read that a deny rule refuses, or nil. Load balancers retry
-// no 422, and Prometheus's clients show its text.
-func (a *API) refuseDenied(r *http.Request, kind, text string) error {
-	rules := a.cfg.FSM.DenyRules()
-	if len(rules.Rules) == 0 {
-		return nil
-	}
-	if kind == cardinalityRoute && a.isOperator(r) {
-		text = "" // Operators examine an offender with it. Other users could list its series.
-	}
-	rule := rules.MatchQuery(kind, text, web.SenderOf(r).Dashboard)
-	if rule == nil {
-		return nil
-	}
-	return httpapi.Error{Err: rule.Refuse(), Code: http.StatusUnprocessableEntity, Type: "denied"}
-}
-
-// isOperator reports whether the caller is trusted with other users' queries; see restrictQueries.
-func (a *API) isOperator(r *http.Request) bool {
-	access := a.callerAccess(r)
-	return access.AdminRole && (access.AdminAPI || a.cfg.Access.Policy != nil)
 }

@@ -25,7 +25,23 @@
 // storage.Querier takes no context. Once the state is recent enough, everything that the handler
 // reads is too.
 //
-// # Groups of files
+// # Packages
 //
-// Package web has the listeners, authentication and roles.
+// This package has the routes, and connects the handlers in parts.go. These have packages of their
+// own:
+//
+//	admin        the admin API
+//	federate     /federate
+//	querylists   the active and the most expensive queries of all nodes
+//	remotewrite  the receivers for remote write, OTLP and text
+//	targets      the lists of targets, merged from all nodes
+//	thanos       the APIs for Thanos Query
+//
+// The handlers share these:
+//
+//	encoding  the JSON encoder for results, and compression
+//	fanout    requests to all nodes
+//	httpapi   parameters, responses and errors
+//	readgate  the readiness check and consistency levels
+//	web       the listeners, authentication and roles
 package api

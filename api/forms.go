@@ -25,7 +25,7 @@ const maxFormMemory = 1 << 20
 // It also removes the temporary files of multipart forms. net/http does this only for the original
 // request, and handlers see copies of it.
 func (a *API) parseForms(next http.Handler) http.Handler {
-	prefix := a.cfg.Site.prefix()
+	prefix := a.site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer a.removeFiles(r)
 		if err := readForm(w, r, strings.TrimPrefix(r.URL.Path, prefix)); err != nil {

@@ -50,14 +50,14 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 		Engine:         a.cfg.Engine,
 		LookbackDelta:  a.cfg.LookbackDelta,
 		Gate:           a.gate,
-		RefuseDenied:   a.refuseDenied,
+		RefuseDenied:   a.admission.refuseDenied,
 		Budget:         a.cfg.Budget,
 		Scheduler:      a.scheduler,
 		Concurrency:    a.cfg.RemoteRead.Concurrency,
 		Queries:        a.cfg.Queries,
 		Usage:          a.cfg.Usage,
 	})
-	thanos.RegisterSidecar(s, a.recoverPanics(thanos.OnBehalfOfCall(a.cfg.Site.prefix(), routes)), a.externalLabels)
+	thanos.RegisterSidecar(s, a.recoverPanics(thanos.OnBehalfOfCall(a.site.prefix(), routes)), a.externalLabels)
 	reflection.Register(s)
 	return s
 }

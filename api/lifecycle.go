@@ -20,12 +20,15 @@ type LifecycleOptions struct {
 }
 
 // lifecycle serves the endpoints that reload and shut down this node.
-type lifecycle struct{ *API }
+type lifecycle struct {
+	opts    LifecycleOptions
+	metrics *metrics
+}
 
 // routes registers /-/reload and /-/quit. They respond with 403 unless they are enabled.
 func (a lifecycle) routes(mux router, prefix string) {
 	for name, h := range map[string]http.HandlerFunc{"/-/reload": a.reload, "/-/quit": a.quit()} {
-		if !a.cfg.Lifecycle.Enable {
+		if !a.opts.Enable {
 			h = func(w http.ResponseWriter, _ *http.Request) {
 				w.WriteHeader(http.StatusForbidden)
 				fmt.Fprint(w, "Lifecycle API is not enabled.")
@@ -43,7 +46,7 @@ func (a lifecycle) routes(mux router, prefix string) {
 
 // reload reloads the configuration of this node only.
 func (a lifecycle) reload(w http.ResponseWriter, _ *http.Request) {
-	if err := a.cfg.Lifecycle.Reload(); err != nil {
+	if err := a.opts.Reload(); err != nil {
 		http.Error(w, fmt.Sprintf("failed to reload config: %s", err), http.StatusInternalServerError)
 	}
 }
@@ -57,6 +60,6 @@ func (a lifecycle) quit() http.HandlerFunc {
 			return
 		}
 		fmt.Fprint(w, "Requesting termination... Goodbye!")
-		a.cfg.Lifecycle.Quit()
+		a.opts.Quit()
 	}
 }

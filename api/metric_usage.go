@@ -17,9 +17,11 @@ import (
 	"github.com/grafana/regexp"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/common/route"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
+	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/query/usage"
 )
@@ -33,14 +35,15 @@ const (
 var errNoUsage = httpapi.Error{Err: errors.New("this server does not record the usage of metrics"), Code: http.StatusNotImplemented}
 
 // metricUsage serves the reports of package usage.
-type metricUsage struct{ *API }
-
-func (a metricUsage) routes(handle func(methods, path string, h http.HandlerFunc)) {
-	handle("GET", metricUsagePath, a.withCORSAndCompression(a.read("/api/v1"+metricUsagePath, a.report)))
-	handle("GET POST", dropRulesPath, a.withCORSAndCompression(a.read("/api/v1"+dropRulesPath, a.dropRules)))
+type metricUsage struct {
+	tracker          *usage.Tracker // may be nil
+	nodes            *fanout.Nodes
+	ruler            Ruler
+	parser           parser.Parser
+	prometheusConfig func() config.Config
 }
 
-func (a metricUsage) report(w http.ResponseWriter, r *http.Request) {
+func (a *metricUsage) report(w http.ResponseWriter, r *http.Request) {
 	filter, err := parseUsageFilter(r)
 	if err != nil {
 		httpapi.RespondError(w, httpapi.BadData(err))
@@ -81,7 +84,7 @@ func parseUsageFilter(r *http.Request) (f usage.Filter, err error) {
 	return f, nil
 }
 
-func (a metricUsage) dropRules(w http.ResponseWriter, r *http.Request) {
+func (a *metricUsage) dropRules(w http.ResponseWriter, r *http.Request) {
 	names := httpapi.Form(r)["metric[]"]
 	rules, err := usage.NewDropRules(names)
 	if err != nil {
@@ -97,11 +100,11 @@ func (a metricUsage) dropRules(w http.ResponseWriter, r *http.Request) {
 	httpapi.Respond(w, rules, rules.Warnings...)
 }
 
-func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
-	if a.cfg.Usage == nil {
+func (a *metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
+	if a.tracker == nil {
 		return nil, errNoUsage
 	}
-	return a.cfg.Usage.Gather(ctx, func(ctx context.Context, id string) (node usage.NodeUsage, err error) {
+	return a.tracker.Gather(ctx, func(ctx context.Context, id string) (node usage.NodeUsage, err error) {
 		data, err := a.nodes.Fetch(ctx, id, metricUsagePath, "")
 		if err == nil {
 			err = json.Unmarshal(data, &node)
@@ -111,27 +114,27 @@ func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
 }
 
 // serveLocal serves this node's part of a report to another node.
-func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
-	if a.cfg.Usage == nil {
+func (a *metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
+	if a.tracker == nil {
 		httpapi.RespondError(w, errNoUsage)
 		return
 	}
 	var loaded []rules.Rule
-	for _, g := range a.cfg.Ruler.RuleGroups() {
+	for _, g := range a.ruler.RuleGroups() {
 		loaded = append(loaded, g.Rules()...)
 	}
-	uses, err := a.cfg.Usage.Recent(r.Context(), loaded)
+	uses, err := a.tracker.Recent(r.Context(), loaded)
 	if err != nil {
 		httpapi.RespondError(w, err)
 		return
 	}
-	httpapi.Respond(w, usage.NodeUsage{LastUses: uses, RemoteWrite: len(a.cfg.PrometheusConfig().RemoteWriteConfigs) > 0})
+	httpapi.Respond(w, usage.NodeUsage{LastUses: uses, RemoteWrite: len(a.prometheusConfig().RemoteWriteConfigs) > 0})
 }
 
 // recordLookups records the selectors of the routes that return labels or exemplars. Listing the
 // names of metrics does not use them. next reports invalid selectors. On the other routes, the
 // engine records the selectors, and only needs to know the sender.
-func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.HandlerFunc {
+func (a *metricUsage) recordLookups(path string, next http.HandlerFunc) http.HandlerFunc {
 	isLookup := path == "/query_exemplars" || slices.Contains(labelRoutes, path) && path != "/search/metric_names"
 	if !isLookup {
 		return markSavedQueries(next)
@@ -145,9 +148,9 @@ func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.Hand
 			texts = nil
 		}
 		for _, text := range texts {
-			if expr, err := a.cfg.Parser.ParseExpr(text); err == nil {
+			if expr, err := a.parser.ParseExpr(text); err == nil {
 				for _, selector := range parser.ExtractSelectors(expr) {
-					a.cfg.Usage.RecordLookup(selector)
+					a.tracker.RecordLookup(selector)
 				}
 			}
 		}

@@ -4,6 +4,7 @@
 package api
 
 import (
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 	"strings"
@@ -45,7 +46,7 @@ func (a *API) recoverPanics(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler { // The handler is aborting the response on purpose.
 				panic(p)
 			}
-			a.logPanic(r, p)
+			logPanic(a.logger, r, p)
 			http.Error(w, "internal error", http.StatusInternalServerError)
 		}()
 		next.ServeHTTP(w, r)
@@ -53,8 +54,8 @@ func (a *API) recoverPanics(next http.Handler) http.Handler {
 }
 
 // logPanic must be called by the deferred function that has recovered p.
-func (a *API) logPanic(r *http.Request, p any) {
-	a.logger.Error("Panic while serving a request",
+func logPanic(logger *slog.Logger, r *http.Request, p any) {
+	logger.Error("Panic while serving a request",
 		"client", r.RemoteAddr, "url", r.URL.String(), "err", p, "stack", string(debug.Stack()))
 }
 
@@ -66,10 +67,10 @@ func withPath(next http.Handler) http.Handler {
 }
 
 // withCORSAndCompression adds the middleware that Prometheus applies to all of its API handlers.
-func (a *API) withCORSAndCompression(next http.HandlerFunc) http.HandlerFunc {
+func (o *SiteOptions) withCORSAndCompression(next http.HandlerFunc) http.HandlerFunc {
 	compressed := encoding.WithCompression(next)
 	return func(w http.ResponseWriter, r *http.Request) {
-		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
+		httputil.SetCORS(w, o.CORSOrigin, r)
 		compressed(w, r)
 	}
 }
@@ -110,7 +111,7 @@ func (w *optionsWriter) Write(b []byte) (int, error) {
 // memory admission.
 func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
 	canWarn := strings.HasPrefix(kind, "/api/v1/")
-	return a.gate.WhenReady(a.gate.WithConsistency(canWarn, a.withAdmission(kind, httpapi.QueryText, next)))
+	return a.gate.WhenReady(a.gate.WithConsistency(canWarn, a.admission.wrap(kind, httpapi.QueryText, next)))
 }
 
 // markCacheable lets a range query use the result cache, unless it asks for statistics, which must

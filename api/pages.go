@@ -14,11 +14,14 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/query"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 	"github.com/deucaliondb/deucalion/ui"
@@ -43,26 +46,36 @@ var pagePaths = [...]string{
 }
 
 // pages serves the web UI and the console templates.
-type pages struct{ *API }
+type pages struct {
+	opts    PageOptions
+	site    *SiteOptions
+	metrics *metrics
 
-func (a pages) routes(mux router, prefix string) {
+	// The console templates need the rest.
+	fsm            *fsm.FSM
+	engine         promql.QueryEngine
+	source         storage.Queryable
+	externalLabels func() labels.Labels
+}
+
+func (a *pages) routes(mux router, prefix string) {
 	handle := func(path, name string, h http.HandlerFunc) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, h))
 	}
-	page := ui.New(ui.Options{Title: a.cfg.Pages.Title, Consoles: a.consolesPath()})
+	page := ui.New(ui.Options{Title: a.opts.Title, Consoles: a.consolesPath()})
 	for _, path := range pagePaths {
 		handle(path, path, page.Index)
 	}
 	handle("/assets/{file}", "/assets/*filepath", page.Asset)
 	handle("/{$}", "/", func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, a.cfg.Site.ExternalURL.Path+"/query", http.StatusFound)
+		http.Redirect(w, r, a.site.ExternalURL.Path+"/query", http.StatusFound)
 	})
 	toQueryPage := func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, a.cfg.Site.ExternalURL.Path+"/query?"+r.URL.RawQuery, http.StatusFound)
+		http.Redirect(w, r, a.site.ExternalURL.Path+"/query?"+r.URL.RawQuery, http.StatusFound)
 	}
 	handle("/graph", "/graph", toQueryPage)
 	handle("/graph/{$}", "/graph", toQueryPage)
-	if dir := a.cfg.Pages.UserAssets; dir != "" {
+	if dir := a.opts.UserAssets; dir != "" {
 		handle("/user/", "/user/*filepath", http.StripPrefix(prefix+"/user", http.FileServer(http.Dir(dir))).ServeHTTP)
 	}
 	if prefix != "" {
@@ -72,8 +85,8 @@ func (a pages) routes(mux router, prefix string) {
 
 // consolesPath returns the path of the console start page, which it locates as Prometheus does, or
 // "" if there is none.
-func (a pages) consolesPath() string {
-	opts := a.cfg.Pages
+func (a *pages) consolesPath() string {
+	opts := a.opts
 	if opts.ConsoleTemplates == "" {
 		return ""
 	}
@@ -96,9 +109,9 @@ type consoleData struct {
 }
 
 // console renders a console template with Prometheus's template language.
-func (a pages) console(w http.ResponseWriter, r *http.Request) {
+func (a *pages) console(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("path")
-	text, err := readFile(a.cfg.Pages.ConsoleTemplates, name)
+	text, err := readFile(a.opts.ConsoleTemplates, name)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
 		return
@@ -112,7 +125,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 	for key, values := range raw {
 		data.Params[key] = values[0]
 	}
-	libraries, err := filepath.Glob(filepath.Join(a.cfg.Pages.ConsoleLibraries, "*.lib"))
+	libraries, err := filepath.Glob(filepath.Join(a.opts.ConsoleLibraries, "*.lib"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -120,7 +133,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 	ctx := seriesutil.WithFlags(httputil.ContextFromRequest(r.Context(), r), seriesutil.WarningsIgnored)
 	page := template.NewTemplateExpander(
 		ctx, consolePreamble+string(text), "__console_/"+name, data, model.Now(),
-		a.consoleQuery, a.cfg.Site.ExternalURL, nil,
+		a.consoleQuery, a.site.ExternalURL, nil,
 	)
 	result, err := page.ExpandHTML(libraries)
 	if err != nil {
@@ -131,15 +144,15 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 }
 
 // consoleQuery evaluates a query of a console, which may contain the parameters of the request.
-func (a pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
+func (a *pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
 	if err := query.CheckExpansion(text); err != nil {
 		return nil, err
 	}
-	rule := a.cfg.FSM.DenyRules().MatchQuery("/consoles", text, "")
+	rule := a.fsm.DenyRules().MatchQuery("/consoles", text, "")
 	if rule != nil {
 		return nil, rule.Refuse()
 	}
-	return rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)(ctx, text, at)
+	return rules.EngineQueryFunc(a.engine, a.source)(ctx, text, at)
 }
 
 // readFile reads the named file in dir. It uses http.Dir to prevent path traversal.

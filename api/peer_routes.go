@@ -30,9 +30,9 @@ func (a *API) peerHandler() http.Handler {
 	}
 	for _, path := range ruleRoutes {
 		list := a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(limited.ServeHTTP))
-		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list))
+		mux.Handle("GET /api/v1"+path, a.ruleLists.requireRuleEvaluator(list))
 	}
-	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(limited))
+	mux.Handle("GET /api/v1/rule_sources", a.ruleLists.requireRuleEvaluator(limited))
 	mux.Handle("GET /api/v1"+fileGroupsPath, limited)
 	return mux
 }

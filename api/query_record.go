@@ -17,16 +17,16 @@ import (
 )
 
 // recordRequest lists an HTTP request as an active query. The caller must end the query.
-func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *readbudget.Read) (context.Context, *querystats.Query) {
+func (a *admission) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *readbudget.Read) (context.Context, *querystats.Query) {
 	listsTargets := targets.HasPath(strings.TrimPrefix(kind, "/api/v1"))
-	if a.cfg.Queries == nil || listsTargets {
+	if a.queries == nil || listsTargets {
 		return ctx, nil
 	}
 	if kind == "/api/v1/label/:name/values" {
 		kind = "/api/v1" + r.URL.Path
 	}
 	subject := querystats.Subject{Kind: kind, Query: text}
-	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: web.SenderOf(r)}, read)
+	return a.queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: web.SenderOf(r)}, read)
 }
 
 // requestedRange returns the time range of a request. It ignores invalid values, which the handler

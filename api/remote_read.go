@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"sync"
@@ -40,18 +41,22 @@ type RemoteReadLimits struct {
 // remoteRead serves /api/v1/read. Prometheus's handler holds a response of samples in a form that
 // takes three times the memory of its encoding, and lets slow senders occupy its slots.
 type remoteRead struct {
-	*API
-	source   storage.SampleAndChunkQueryable
-	slots    chan struct{}
-	frames   sync.Pool
-	queries  prometheus.Gauge
-	slotWait prometheus.Histogram
+	limits    RemoteReadLimits
+	admission *admission
+	logger    *slog.Logger
+	source    storage.SampleAndChunkQueryable
+	slots     chan struct{}
+	frames    sync.Pool
+	queries   prometheus.Gauge
+	slotWait  prometheus.Histogram
 }
 
 func (a *API) newRemoteRead() http.HandlerFunc {
 	exact, with := a.cfg.Usage.Queryable(a.cfg.Exact), promauto.With(a.cfg.Registerer)
 	h := &remoteRead{
-		API: a,
+		limits:    a.cfg.RemoteRead,
+		admission: a.admission,
+		logger:    a.logger,
 		source: externalLabelsQueryable{struct {
 			storage.Queryable
 			storage.ChunkQueryable // not metered, because chunks are streamed
@@ -83,7 +88,7 @@ func (h *remoteRead) serve(w http.ResponseWriter, r *http.Request) {
 		respondPlainError(w, httpapi.BadData(err))
 		return
 	}
-	h.withAdmission(remoteReadRoute, func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
+	h.admission.wrap(remoteReadRoute, func(*http.Request) string { return selectors }, func(w http.ResponseWriter, r *http.Request) {
 		if err := h.respond(w, r, request); err != nil {
 			classified, _ := errors.AsType[httpapi.Error](err)
 			http.Error(w, err.Error(), cmp.Or(classified.Code, http.StatusInternalServerError))
@@ -144,7 +149,7 @@ func (h *remoteRead) streamChunks(r *http.Request, frames io.Writer, index int, 
 	defer source.Close()
 	compatible := querier.CompatibleChunks(source, func(context.Context) bool { return !supportsStartTimestamps(r.UserAgent()) })
 	set := compatible.Select(seriesutil.WithFlags(r.Context(), seriesutil.StoredChunks), true, readHints(q.Hints), matchers...)
-	warnings, err := remote.StreamChunkedReadResponses(frames, int64(index), set, nil, h.cfg.RemoteRead.BytesInFrame, &h.frames)
+	warnings, err := remote.StreamChunkedReadResponses(frames, int64(index), set, nil, h.limits.BytesInFrame, &h.frames)
 	h.logWarnings(warnings)
 	return err
 }

@@ -32,7 +32,7 @@ const (
 )
 
 func (h *remoteRead) respondWithSamples(ctx context.Context, w http.ResponseWriter, queries []*prompb.Query) error {
-	response := &sampleResponse{limit: h.cfg.RemoteRead.Samples, meter: readbudget.FromContext(ctx).NewMeter(ctx)}
+	response := &sampleResponse{limit: h.limits.Samples, meter: readbudget.FromContext(ctx).NewMeter(ctx)}
 	for _, q := range queries {
 		if err := h.addResult(ctx, response, q); err != nil {
 			return err

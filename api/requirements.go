@@ -37,7 +37,7 @@ var (
 // data. It precedes authorize, because a node that has roles but has lost its users would deny every
 // sender, and senders drop their samples after status 403.
 func (a *API) enforceRequirements(next http.Handler) http.Handler {
-	prefix := a.cfg.Site.prefix()
+	prefix := a.site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verdict := a.cluster.Requirements()
 		if verdict == (requirement.Verdict{}) || !isRefused(verdict, r, prefix) {

@@ -57,12 +57,12 @@ func (r router) Handle(pattern string, h http.Handler) {
 // the catch-all pattern of Prometheus's router. This package's handlers therefore serve their own
 // methods, and Prometheus's router serves the rest (405, or 204 with CORS headers for OPTIONS).
 func (a *API) routes() (http.Handler, error) {
-	prefix := a.cfg.Site.prefix()
+	prefix := a.site.prefix()
 	mux := a.newRouter("")
 	a.rootRoutes(mux, prefix)
 	a.dataRoutes(mux, prefix)
-	pages{a}.routes(mux, prefix)
-	lifecycle{a}.routes(mux, prefix)
+	a.pages.routes(mux, prefix)
+	lifecycle{a.cfg.Lifecycle, a.metrics}.routes(mux, prefix)
 	a.debugRoutes(mux, prefix)
 	a.admin.GatewayRoutes(func(path string, h http.HandlerFunc) {
 		mux.Handle("POST "+prefix+path, a.metrics.instrument(path, a.gate.WhenReady(h)))
@@ -80,7 +80,7 @@ func (a *API) routes() (http.Handler, error) {
 			h = httpapi.WithLookback(a.cfg.LookbackDelta, h)
 		}
 		if slices.Contains(readRoutes, name) {
-			h = a.read("/api/v1"+name, metricUsage{a}.recordLookups(name, h))
+			h = a.read("/api/v1"+name, a.metricUsage.recordLookups(name, h))
 		}
 		switch name {
 		case "/query_range":
@@ -88,18 +88,18 @@ func (a *API) routes() (http.Handler, error) {
 		case "/search/metric_names":
 			h = markSearch(h)
 		case "/format_query":
-			h = a.withCORSAndCompression(a.gate.WhenReady(a.formatQuery))
+			h = a.site.withCORSAndCompression(a.gate.WhenReady(a.formatQuery))
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
 		case "/status/tsdb":
-			h = a.withCardinality(a.withCORSAndCompression(a.gate.WhenReady(a.tsdbStatus)))
+			h = a.withCardinality(a.site.withCORSAndCompression(a.gate.WhenReady(a.tsdbStatus)))
 		case "/status/buildinfo":
 			if a.cfg.RuleGroups.Enable {
-				h = a.withCORSAndCompression(a.gate.WhenReady(a.buildInfoWithFeatures))
+				h = a.site.withCORSAndCompression(a.gate.WhenReady(a.buildInfoWithFeatures))
 			}
 		}
 		if slices.Contains(ruleRoutes, name) {
-			h = a.serveOrForwardRules(a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(h)))
+			h = a.ruleLists.serveOrForwardRules(a.scheduler.InTurns(maxConcurrentLists, encoding.WithPooledGzip(h)))
 		}
 		return a.metrics.instrument("/api/v1"+name, h)
 	})
@@ -108,7 +108,7 @@ func (a *API) routes() (http.Handler, error) {
 	v1 := a.newRouter(prefix + "/api/v1")
 	v1.mux.Handle("/", stock)
 	mux.mux.Handle(prefix+"/api/v1/", a.withNodeHeader(exposeHeaders(withPath(http.StripPrefix(prefix+"/api/v1", v1.mux)))))
-	return handleOptions(rulerConfig{ruleGroups{a}}.wrap(mux.mux, prefix)), a.ownRoutes(v1)
+	return handleOptions(rulerConfig{a.ruleGroups, a.metrics}.wrap(mux, prefix)), a.ownRoutes(v1)
 }
 
 // withNodeHeader names this node in the response, because a client behind a load balancer cannot
@@ -133,29 +133,30 @@ func (a *API) ownRoutes(mux router) error {
 		}
 	}
 	handle("POST", "/read", a.gate.WhenReady(a.gate.WithConsistency(false, a.newRemoteRead())))
-	handle("GET POST", "/export", a.gate.WhenReady(a.gate.WithConsistency(false, a.withAdmission(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
-	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
+	handle("GET POST", "/export", a.gate.WhenReady(a.gate.WithConsistency(false, a.admission.wrap(exportRoute, httpapi.QueryText, encoding.WithAnyGzip(a.export)))))
+	handle("GET", "/metadata", a.site.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targets.Paths() {
-		serve := a.withCORSAndCompression(a.gate.WhenReady(a.targets.Merged(path)))
-		handle("GET", path, a.withAdmission("/api/v1"+path, httpapi.QueryText, a.targets.InQueues(serve)))
+		serve := a.site.withCORSAndCompression(a.gate.WhenReady(a.targets.Merged(path)))
+		handle("GET", path, a.admission.wrap("/api/v1"+path, httpapi.QueryText, a.targets.InQueues(serve)))
 	}
-	handle("GET", "/status/config", a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, _ *http.Request) {
+	handle("GET", "/status/config", a.site.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, _ *http.Request) {
 		httpapi.Respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})
 	})))
-	handle("GET", "/status/retention", a.withCORSAndCompression(a.gate.WhenReady(a.retentionStatus)))
-	handle("GET", "/status/deny_rules", a.withCORSAndCompression(a.gate.WhenReady(a.listDenyRules)))
-	handle("GET", "/cluster", a.withCORSAndCompression(a.clusterStatus))
+	handle("GET", "/status/retention", a.site.withCORSAndCompression(a.gate.WhenReady(a.retentionStatus)))
+	handle("GET", "/status/deny_rules", a.site.withCORSAndCompression(a.gate.WhenReady(a.listDenyRules)))
+	handle("GET", "/cluster", a.site.withCORSAndCompression(a.clusterStatus))
 	handle("GET", "/sign_in", signIn)
-	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
-	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
-	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))
-	handle("GET", "/status/active_queries", a.withCORSAndCompression(a.restrictQueries(a.queryLists.Active)))
+	handle("GET", "/rule_sources", a.ruleLists.serveOrForwardRules(a.site.withCORSAndCompression(a.ruleGroups.sources)))
+	handle("GET", "/rule_groups", a.ruleGroups.serveJSON(a.ruleGroups.list))
+	handle("POST", "/rule_groups", a.ruleGroups.serveJSON(a.ruleGroups.change))
+	handle("GET", "/status/active_queries", a.site.withCORSAndCompression(a.restrictQueries(a.queryLists.Active)))
 	rankings := httpapi.LimitConcurrency(querylists.MaxConcurrentRankings, http.HandlerFunc(a.queryLists.Top))
-	handle("GET", "/status/top_queries", a.withCORSAndCompression(a.restrictQueries(rankings.ServeHTTP)))
+	handle("GET", "/status/top_queries", a.site.withCORSAndCompression(a.restrictQueries(rankings.ServeHTTP)))
 	a.admin.Routes(handle)
-	handle("POST PUT", "/admin/rule_groups/restore", a.admin.Guard(ruleGroups{a}.serveRestore))
+	handle("POST PUT", "/admin/rule_groups/restore", a.admin.Guard(a.ruleGroups.serveRestore))
 	handle("POST PUT", "/admin/queries/cancel", a.admin.WhenEnabled(a.queryLists.Cancel))
-	metricUsage{a}.routes(handle)
+	handle("GET", metricUsagePath, a.site.withCORSAndCompression(a.read("/api/v1"+metricUsagePath, a.metricUsage.report)))
+	handle("GET POST", dropRulesPath, a.site.withCORSAndCompression(a.read("/api/v1"+dropRulesPath, a.metricUsage.dropRules)))
 	return a.writeRoutes(handle)
 }
 
@@ -186,7 +187,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 		Registerer:     a.cfg.Registerer,
 	})))
 	if a.cfg.Pages.ConsoleTemplates != "" { // http.Dir would treat "" as the working directory.
-		handle("/consoles/{path...}", "/consoles/*filepath", withPath(http.HandlerFunc(pages{a}.console)))
+		handle("/consoles/{path...}", "/consoles/*filepath", withPath(http.HandlerFunc(a.pages.console)))
 	}
 }
 
@@ -230,4 +231,13 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	}
 	handle("POST", "/otlp/v1/metrics", a.gate.WhenReady(otlp.ServeHTTP))
 	return nil
+}
+
+// restrictQueries keeps the queries, names and addresses of users from each other. Roles leave them to
+// admin. Without roles, the admin API is the only sign that every client is trusted that far.
+func (a *API) restrictQueries(next http.HandlerFunc) http.HandlerFunc {
+	if a.cfg.Access.Policy != nil {
+		return next
+	}
+	return a.admin.WhenEnabled(next)
 }

@@ -25,21 +25,21 @@ var errRuleFile = httpapi.BadData(errors.New("the namespace is the path of a rul
 
 // fileGroups returns the groups of rule files that id selects. They come from the same node as
 // /api/v1/rules, because the paths and contents of the files can differ between nodes.
-func (a ruleGroups) fileGroups(ctx context.Context, id rulestore.ID) (groups []rulestore.Group, err error) {
-	err = a.untilLeaderAnswers(ctx, func(deadline time.Time) (err error) {
+func (a *ruleGroups) fileGroups(ctx context.Context, id rulestore.ID) (groups []rulestore.Group, err error) {
+	err = a.leader.untilAnswered(ctx, func(deadline time.Time) (err error) {
 		groups, err = a.fileGroupsOfLeader(ctx, deadline, id)
 		return err
 	})
 	return groups, err
 }
 
-func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulestore.ID) ([]rulestore.Group, error) {
-	leader, ok := a.cluster.Roster.Leader()
+func (a *ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulestore.ID) ([]rulestore.Group, error) {
+	leader, ok := a.leader.roster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
-		return a.cfg.RuleGroups.Files(id), nil
+		return a.opts.Files(id), nil
 	}
 	query := url.Values{"file": {id.Namespace}, "group": {id.Name}}
-	resp, err := a.askLeader(ctx, deadline, leader, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{})
+	resp, err := a.leader.ask(ctx, deadline, leader, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{})
 	if err != nil {
 		return nil, fmt.Errorf("list the rule files: %w", err)
 	}
@@ -54,7 +54,7 @@ func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, 
 	return body.Data, nil
 }
 
-func (a ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
+func (a *ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	httpapi.Respond(w, a.cfg.RuleGroups.Files(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
+	httpapi.Respond(w, a.opts.Files(rulestore.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
 }

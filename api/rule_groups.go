@@ -10,10 +10,12 @@ import (
 	"fmt"
 	"net/http"
 
+	promgate "github.com/prometheus/prometheus/util/gate"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/readgate"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
@@ -42,13 +44,22 @@ var errRulesAPIDisabled = httpapi.Error{
 
 // ruleGroups serves the stored rule groups under /api/v1. rulerConfig serves them to Mimir's
 // clients.
-type ruleGroups struct{ *API }
+type ruleGroups struct {
+	opts    RuleGroupOptions
+	id      string
+	fsm     *fsm.FSM
+	leader  leaderClient
+	gate    *readgate.Gate
+	island  func() string // see StatusOptions.Island
+	site    *SiteOptions
+	parsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
+}
 
 // serveJSON returns a handler that runs call if the rules API is enabled.
-func (a ruleGroups) serveJSON(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
-	return a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
+func (a *ruleGroups) serveJSON(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
+	return a.site.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(httpapi.HeaderNode, a.id)
-		if !a.cfg.RuleGroups.Enable {
+		if !a.opts.Enable {
 			httpapi.RespondError(w, errRulesAPIDisabled)
 			return
 		}
@@ -72,7 +83,7 @@ func classifyRuleError(err error) error {
 // unless r names another level, because clients read a group, edit it and write it back through a
 // load balancer. The exception is Grafana in island mode, because it shows no alert unless it can
 // read the groups.
-func (a ruleGroups) awaitGroups(r *http.Request) error {
+func (a *ruleGroups) awaitGroups(r *http.Request) error {
 	level, minIndex, err := a.gate.ParseConsistency(r)
 	if err != nil {
 		return httpapi.BadData(err)
@@ -89,27 +100,27 @@ func (a ruleGroups) awaitGroups(r *http.Request) error {
 }
 
 // isAlone reports whether this node serves its own state for lack of a quorum.
-func (a ruleGroups) isAlone() bool { return a.cfg.Status.Island() != "" || a.gate.IsLastPod() }
+func (a *ruleGroups) isAlone() bool { return a.island() != "" || a.gate.IsLastPod() }
 
 // list returns all stored groups.
-func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
+func (a *ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if err := a.awaitGroups(r); err != nil {
 		return nil, err
 	}
-	return rulestore.List(a.cfg.FSM, "")
+	return rulestore.List(a.fsm, "")
 }
 
 // change sets and deletes any number of groups atomically.
-func (a ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) {
+func (a *ruleGroups) change(w http.ResponseWriter, r *http.Request) (any, error) {
 	c, err := a.decodeChange(w, r)
 	if err != nil {
 		return nil, err
 	}
-	return nil, a.cfg.RuleGroups.Store.Apply(r.Context(), c)
+	return nil, a.opts.Store.Apply(r.Context(), c)
 }
 
 // serveRestore serves /admin/rule_groups/restore.
-func (a ruleGroups) serveRestore(w http.ResponseWriter, r *http.Request) {
+func (a *ruleGroups) serveRestore(w http.ResponseWriter, r *http.Request) {
 	if err := a.restore(w, r); err != nil {
 		httpapi.RespondError(w, err)
 		return
@@ -118,7 +129,7 @@ func (a ruleGroups) serveRestore(w http.ResponseWriter, r *http.Request) {
 }
 
 // restore adds the groups of a backup, except for those that already exist.
-func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) error {
+func (a *ruleGroups) restore(w http.ResponseWriter, r *http.Request) error {
 	c, err := a.decodeChange(w, r)
 	if err != nil {
 		return err
@@ -126,15 +137,15 @@ func (a ruleGroups) restore(w http.ResponseWriter, r *http.Request) error {
 	if len(c.Delete) > 0 {
 		return httpapi.BadData(errors.New("a restore cannot delete rule groups"))
 	}
-	return classifyRuleError(a.cfg.RuleGroups.Store.Add(r.Context(), c.Set))
+	return classifyRuleError(a.opts.Store.Add(r.Context(), c.Set))
 }
 
 // decodeChange reads and decodes a change. It takes its turn first, because the body can be large.
-func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rulestore.Change, _ error) {
+func (a *ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rulestore.Change, _ error) {
 	if err := a.awaitParser(r.Context()); err != nil {
 		return c, err
 	}
-	defer a.ruleParsers.Done()
+	defer a.parsers.Done()
 	body, err := httpapi.ReadBody(w, r, maxRuleChangeBytes)
 	if err != nil {
 		return c, err
@@ -145,11 +156,11 @@ func (a ruleGroups) decodeChange(w http.ResponseWriter, r *http.Request) (c rule
 	return c, nil
 }
 
-// awaitParser waits for a place in ruleParsers. Unless it fails, the caller must release it.
-func (a ruleGroups) awaitParser(ctx context.Context) error {
+// awaitParser waits for a place in parsers. Unless it fails, the caller must release it.
+func (a *ruleGroups) awaitParser(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rulestore.Timeout)
 	defer cancel()
-	if err := a.ruleParsers.Start(ctx); err != nil {
+	if err := a.parsers.Start(ctx); err != nil {
 		return fmt.Errorf("too many rule groups are being received by this node: %w", err)
 	}
 	return nil
@@ -157,7 +168,7 @@ func (a ruleGroups) awaitParser(ctx context.Context) error {
 
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
-func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
+func (a *ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
 	stored := append([]rulestore.Status{}, rulesFor(r.Context()).StoredGroups()...)
 	httpapi.Respond(w, map[string]any{"stored": stored})
 }

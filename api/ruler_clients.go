@@ -18,7 +18,7 @@ func isGrafana(r *http.Request) bool { return r.URL.Query().Get("subtype") == "m
 
 // visibleGroups returns the groups that id selects, sorted by ID, in the form that the client needs.
 func (a rulerConfig) visibleGroups(r *http.Request, id rulestore.ID) ([]rulestore.Group, error) {
-	groups, err := rulestore.Select(a.cfg.FSM, id)
+	groups, err := rulestore.Select(a.fsm, id)
 	if err != nil {
 		return nil, err
 	}

@@ -34,17 +34,21 @@ var (
 
 // rulerConfig serves the stored rule groups with the ruler configuration API of Grafana Mimir.
 // There are no tenants, so it ignores the header X-Scope-OrgID.
-type rulerConfig struct{ ruleGroups }
+type rulerConfig struct {
+	*ruleGroups
+	metrics *metrics
+}
 
-// wrap returns a handler that serves the API, and passes all other requests to next.
+// wrap returns a handler that serves the API, and passes all other requests to mux.
 //
 // The routes are not in an http.ServeMux, which redirects to the cleaned path: a request to delete
 // the group "." would become a request to delete its namespace.
-func (a rulerConfig) wrap(next http.Handler, prefix string) http.Handler {
+func (a rulerConfig) wrap(mux router, prefix string) http.Handler {
+	var next http.Handler = mux.mux
 	for _, path := range []string{rulerConfigPath, mimirPrefix + rulerConfigPath} {
 		base, other := prefix+path, next
-		a.paths = append(a.paths, base, base+"/")
-		serve := a.metrics.instrument(path, a.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
+		*mux.paths = append(*mux.paths, base, base+"/")
+		serve := a.metrics.instrument(path, a.site.withCORSAndCompression(a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
 			names, _ := segmentsAfter(r.URL, base)
 			if err := a.serve(w, r, names); err != nil {
 				respondPlainError(w, classifyRuleError(err))
@@ -82,7 +86,7 @@ func segmentsAfter(u *url.URL, base string) ([]string, bool) {
 // serve serves a request whose path ends with names: nothing, a namespace, or also a group.
 func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []string) error {
 	w.Header().Set(httpapi.HeaderNode, a.id)
-	if !a.cfg.RuleGroups.Enable {
+	if !a.opts.Enable {
 		return errRulesAPIDisabled
 	}
 	// A trailing slash may be an empty name, which must not widen a deletion to the namespace.
@@ -145,7 +149,7 @@ func (a rulerConfig) set(w http.ResponseWriter, r *http.Request, namespace strin
 	if err != nil {
 		return err
 	}
-	if err := a.cfg.RuleGroups.Store.Apply(r.Context(), rulestore.Change{Set: []rulestore.Group{g}}); err != nil {
+	if err := a.opts.Store.Apply(r.Context(), rulestore.Change{Set: []rulestore.Group{g}}); err != nil {
 		return err
 	}
 	respondAccepted(w)
@@ -156,7 +160,7 @@ func (a rulerConfig) parse(ctx context.Context, namespace string, body []byte) (
 	if err := a.awaitParser(ctx); err != nil {
 		return g, err
 	}
-	defer a.ruleParsers.Done()
+	defer a.parsers.Done()
 	if g, err = rulestore.Parse(namespace, body); err != nil {
 		return g, fmt.Errorf("%w: %w", rulestore.ErrInvalid, err)
 	}
@@ -164,7 +168,7 @@ func (a rulerConfig) parse(ctx context.Context, namespace string, body []byte) (
 }
 
 func (a rulerConfig) delete(w http.ResponseWriter, r *http.Request, id rulestore.ID) error {
-	switch err := a.cfg.RuleGroups.Store.Delete(r.Context(), id); {
+	switch err := a.opts.Store.Delete(r.Context(), id); {
 	case errors.Is(err, rulestore.ErrNotFound) && id.Name == "":
 		return errNoRuleGroups
 	case errors.Is(err, rulestore.ErrNotFound):

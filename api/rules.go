@@ -51,16 +51,25 @@ func rulesFor(ctx context.Context) rulestore.Evaluation {
 	return ctx.Value(evaluationKey{}).(rulestore.Evaluation)
 }
 
+// ruleLists passes the requests for ruleRoutes to the node that evaluates the rules.
+type ruleLists struct {
+	id     string
+	ruler  Ruler
+	leader leaderClient
+	gate   *readgate.Gate
+	site   *SiteOptions
+}
+
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node
 // evaluates the rules, and forwards the request to the leader otherwise.
-func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
+func (a *ruleLists) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 	return a.gate.WhenReady(func(w http.ResponseWriter, r *http.Request) {
-		err := a.untilLeaderAnswers(r.Context(), func(deadline time.Time) error {
+		err := a.leader.untilAnswered(r.Context(), func(deadline time.Time) error {
 			ownErr := a.serveOwnRules(deadline, w, r, next)
 			if ownErr == nil {
 				return nil
 			}
-			leader, ok := a.cluster.Roster.Leader()
+			leader, ok := a.leader.roster.Leader()
 			switch {
 			case !ok:
 				return errors.New("no leader: rules are not being evaluated")
@@ -70,7 +79,7 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 			return a.forwardToLeader(deadline, leader, w, r)
 		})
 		if err != nil {
-			httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
+			httputil.SetCORS(w, a.site.CORSOrigin, r)
 			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusServiceUnavailable, Type: "unavailable", RetryAfter: "1"})
 		}
 	})
@@ -78,16 +87,16 @@ func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 
 // serveOwnRules runs next if a quorum confirms before the deadline that this node evaluates the
 // rules. If it returns an error, nothing has been written to w.
-func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.Request, next http.HandlerFunc) error {
+func (a *ruleLists) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.Request, next http.HandlerFunc) error {
 	ctx, cancel := context.WithDeadline(r.Context(), deadline)
 	defer cancel()
-	evaluation, err := a.cfg.Ruler.Evaluation(ctx)
+	evaluation, err := a.ruler.Evaluation(ctx)
 	if err != nil {
 		return err
 	}
 	w.Header().Set(httpapi.HeaderNode, a.id)
 	if strings.HasSuffix(r.URL.Path, "/alertmanagers") {
-		next = a.withCORSAndCompression(listAlertmanagers)
+		next = a.site.withCORSAndCompression(listAlertmanagers)
 	}
 	if strings.HasSuffix(r.URL.Path, "/rules") {
 		if held := evaluation.HeldRules(); len(held) > 0 {
@@ -130,7 +139,7 @@ func (w warningWriter) Write(p []byte) (int, error) {
 }
 
 // forwardToLeader proxies r to the leader. If it returns an error, nothing has been written to w.
-func (a *API) forwardToLeader(deadline time.Time, leader string, w http.ResponseWriter, r *http.Request) error {
+func (a *ruleLists) forwardToLeader(deadline time.Time, leader string, w http.ResponseWriter, r *http.Request) error {
 	header := http.Header{}
 	for _, name := range forwardHeaders {
 		if v := r.Header.Values(name); len(v) > 0 {
@@ -138,7 +147,7 @@ func (a *API) forwardToLeader(deadline time.Time, leader string, w http.Response
 		}
 	}
 	path := r.URL.Path[strings.LastIndex(r.URL.Path, "/"):] // Strip the route prefix and /api/v1.
-	resp, err := a.askLeader(r.Context(), deadline, leader, "/api/v1"+path+"?"+r.URL.RawQuery, header)
+	resp, err := a.leader.ask(r.Context(), deadline, leader, "/api/v1"+path+"?"+r.URL.RawQuery, header)
 	if err != nil {
 		return err
 	}
@@ -160,7 +169,7 @@ func (a *API) forwardToLeader(deadline time.Time, leader string, w http.Response
 
 // requireRuleEvaluator wraps a handler for rule requests that other nodes have forwarded. It fails
 // if this node does not evaluate the rules, and never forwards a request again.
-func (a *API) requireRuleEvaluator(next http.Handler) http.Handler {
+func (a *ruleLists) requireRuleEvaluator(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := a.serveOwnRules(time.Now().Add(ruleTimeout), w, r, next.ServeHTTP); err != nil {
 			httpapi.RespondError(w, err)

@@ -35,7 +35,7 @@ const (
 
 // withCardinality passes a request to plain unless it has any of cardinalityParams.
 func (a *API) withCardinality(plain http.HandlerFunc) http.HandlerFunc {
-	own := a.withCORSAndCompression(a.read(cardinalityRoute, a.cardinality))
+	own := a.site.withCORSAndCompression(a.read(cardinalityRoute, a.cardinality))
 	return func(w http.ResponseWriter, r *http.Request) {
 		if slices.ContainsFunc(cardinalityParams, httpapi.Form(r).Has) {
 			own(w, r)

@@ -18,7 +18,7 @@ var (
 // contextValues lists the functions that call context.WithValue, each with the interface of a library
 // that lies between it and a reader of the value, and that has no parameter for it.
 var contextValues = map[string]string{
-	"api.API.serveOwnRules":              "Prometheus's v1.API",
+	"api.ruleLists.serveOwnRules":        "Prometheus's v1.API",
 	"api.markSearch":                     "Prometheus's v1.API",
 	"api/targets.targetStream.sendStock": "Prometheus's v1.API",
 	"api/readgate.WithFallback":          "Prometheus's v1.API and storage.Querier",
