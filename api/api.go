@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/api/targets"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/query/usage"
 	"github.com/deucaliondb/deucalion/storage/gaps"
@@ -142,7 +143,7 @@ func (a *API) handler() (http.Handler, error) {
 	a.local.Get(metricUsagePath, a.metricUsage.serveLocal)
 	a.local.Get("/rule_sources", a.site.withCORSAndCompression(a.ruleGroups.sources))
 	a.local.Get(fileGroupsPath, a.ruleGroups.serveFileGroups)
-	a.cluster.RPC.HandlePeers("/api/v1/", a.recoverPanics(a.peerHandler()))
+	a.cluster.RPC.HandlePeers(protocol.APIPath, a.recoverPanics(a.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)
 	routes = a.access.authorize(a.withTracing(a.rejectCrossOrigin(routes)))

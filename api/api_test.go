@@ -38,10 +38,10 @@ import (
 	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/backup/schedule"
@@ -65,7 +65,7 @@ type fakeComponents interface {
 	Newest() (sure, never time.Time)
 	TransferLeadership(ctx context.Context, id string) error
 	HeldUpgrade() *raftnode.HeldUpgrade
-	ConfirmUpgrade(ctx context.Context) (settings.Confirmation, error)
+	ConfirmUpgrade(ctx context.Context) (protocol.UpgradeConfirmation, error)
 }
 
 func clusterOf(n fakeComponents) api.Cluster {

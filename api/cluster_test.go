@@ -23,11 +23,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/test/testkit/solo"
@@ -137,8 +136,8 @@ func (n *node) Agreement() *rollout.Registry { return rollout.NewRegistry(n.ID()
 func (n *node) HeldUpgrade() *raftnode.HeldUpgrade { return n.now().Held }
 
 // ConfirmUpgrade reports a confirmation at index 7 without changing anything.
-func (n *node) ConfirmUpgrade(context.Context) (settings.Confirmation, error) {
-	return settings.Confirmation{Index: 7}, n.now().MembershipErr
+func (n *node) ConfirmUpgrade(context.Context) (protocol.UpgradeConfirmation, error) {
+	return protocol.UpgradeConfirmation{Index: 7}, n.now().MembershipErr
 }
 
 // AddStatusField stores value for Nodes.
@@ -206,7 +205,7 @@ func (n *node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 }
 
 // Digest runs a consistency check, whose result is always equal because there is one node.
-func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*consistency.Report, error) {
+func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*protocol.DigestReport, error) {
 	if err := n.now().DigestErr; err != nil {
 		return nil, err
 	}
@@ -215,8 +214,8 @@ func (n *node) Digest(ctx context.Context, ranges []entry.TimeRange) (*consisten
 		return nil, err
 	}
 	d, err := n.FSM.WaitDigest(ctx, "d")
-	return &consistency.Report{
-		ID: "d", Index: r.Index, Ranges: ranges, Result: consistency.Equal, Nodes: []consistency.Node{{ID: n.ID(), Result: &d}},
+	return &protocol.DigestReport{
+		ID: "d", Index: r.Index, Ranges: ranges, Result: consistency.Equal, Nodes: []protocol.DigestNode{{ID: n.ID(), Result: &d}},
 	}, err
 }
 
@@ -251,15 +250,15 @@ func (n *node) AskPeer(ctx context.Context, id, method, uri string, header http.
 func (n *node) TransferLeadership(context.Context, string) error { return n.now().MembershipErr }
 
 // RemovePeer reports a removal at index 7 without changing anything.
-func (n *node) RemovePeer(context.Context, string) (*membership.Removal, error) {
+func (n *node) RemovePeer(context.Context, string) (*protocol.Removal, error) {
 	if err := n.now().MembershipErr; err != nil {
 		return nil, err
 	}
-	return &membership.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
+	return &protocol.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
 }
 
 // ForceRemovePeer is like RemovePeer, and reports a released setting.
-func (n *node) ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error) {
+func (n *node) ForceRemovePeer(ctx context.Context, id string) (*protocol.Removal, error) {
 	removal, err := n.RemovePeer(ctx, id)
 	if err == nil {
 		removal.Released = []string{"rule_files"}

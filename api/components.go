@@ -14,10 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -36,7 +36,7 @@ type Cluster struct {
 	Newest             func() (sure, never time.Time)
 	TransferLeadership func(ctx context.Context, id string) error
 	HeldUpgrade        func() *raftnode.HeldUpgrade
-	ConfirmUpgrade     func(ctx context.Context) (settings.Confirmation, error)
+	ConfirmUpgrade     func(ctx context.Context) (protocol.UpgradeConfirmation, error)
 }
 
 // ClusterOf returns the components of n. requirements is the Check of its requirement.Guard.

@@ -35,7 +35,7 @@ import (
 
 var everything = []entry.TimeRange{{Mint: math.MinInt64, Maxt: math.MaxInt64}}
 
-func (n *testNode) digest(ranges []entry.TimeRange) *consistency.Report {
+func (n *testNode) digest(ranges []entry.TimeRange) *protocol.DigestReport {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 60*time.Second)
 	defer cancel()
@@ -46,11 +46,11 @@ func (n *testNode) digest(ranges []entry.TimeRange) *consistency.Report {
 
 // digestOfAll repeats a consistency check until every member has a result. The others may not know
 // yet that a node is back, or the node may still be computing a digest that it missed.
-func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *consistency.Report) {
+func (n *testNode) digestOfAll(ranges []entry.TimeRange) (r *protocol.DigestReport) {
 	n.t.Helper()
 	n.eventually("all members return a digest", func() bool {
 		r = n.digest(ranges)
-		return !slices.ContainsFunc(r.Nodes, func(d consistency.Node) bool { return d.Result == nil || d.Result.Err != "" })
+		return !slices.ContainsFunc(r.Nodes, func(d protocol.DigestNode) bool { return d.Result == nil || d.Result.Err != "" })
 	})
 	return r
 }

@@ -7,9 +7,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
@@ -52,7 +50,9 @@ func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, e
 }
 
 // Candidacy returns what the node tells its peers about its part in elections.
-func (n *Node) Candidacy() peers.Candidacy { return n.Reporter.Report(peers.PollRequest{}).Candidacy }
+func (n *Node) Candidacy() protocol.Candidacy {
+	return n.Reporter.Report(protocol.PollRequest{}).Candidacy
+}
 
 // ClusterID returns the ID of the node's cluster.
 func (n *Node) ClusterID() string { return n.identity.ClusterID() }
@@ -77,8 +77,7 @@ func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.LeadingTerm(
 
 // Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {
-	_, err := transport.CallJSON[struct{}](context.Background(), n.RPC, n.id, "reserve",
-		map[string]any{"for": from, "expect": len(group), "group": group, "form": form})
+	_, err := protocol.ReserveCall.Do(context.Background(), n.RPC, n.id, protocol.Reservation{For: from, Expect: len(group), Group: group, Form: form})
 	return err
 }
 

@@ -19,7 +19,8 @@ func TestLongPollLastsWhileTheOtherNodeProgresses(t *testing.T) {
 		nodes := startCluster(t, nil)
 		background, worker := progress.Track(t.Context())
 		step := progress.Begin(background, "Rewriting", 0, "blocks")
-		transport.HandleLongPoll(nodes[1].RPC, "slow", func(ctx context.Context, _ struct{}) (struct{}, error) {
+		slow := transport.NewLongPoll[struct{}, struct{}]("slow")
+		slow.Handle(nodes[1].RPC, func(ctx context.Context, _ struct{}) (struct{}, error) {
 			defer progress.Follow(ctx, worker)()
 			<-ctx.Done()
 			return struct{}{}, ctx.Err()
@@ -28,7 +29,7 @@ func TestLongPollLastsWhileTheOtherNodeProgresses(t *testing.T) {
 		defer cancel()
 		ended := make(chan error, 1)
 		go func() {
-			_, err := transport.LongPoll[struct{}](ctx, nodes[0].RPC, nodes[0].Roster.Alive, nodes[1].ID(), "slow", struct{}{})
+			_, err := slow.Do(ctx, nodes[0].RPC, nodes[0].Roster.Alive, nodes[1].ID(), struct{}{})
 			ended <- err
 		}()
 		time.Sleep(time.Second)

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -339,7 +340,7 @@ func TestLaggingFollowerIncludesNewMember(t *testing.T) {
 		res, err := a.Requests.Propose(t.Context(), entry.EncodeDigest(entry.Digest{ID: "digest", Hurry: true}))
 		require.NoError(t, err)
 
-		failed, report := make(chan error, 1), make(chan *consistency.Report, 1)
+		failed, report := make(chan error, 1), make(chan *protocol.DigestReport, 1)
 		go func() {
 			_, err := b.Requests.AwaitAll(t.Context(), res.Index, "no such task")
 			failed <- err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -100,7 +101,7 @@ func askQuorum(calls *transport.RPC, httpAddr, clusterAddr, readyPath string, us
 	return func(ctx context.Context, ip string) (bool, error) {
 		pollCtx, cancel := context.WithTimeout(ctx, peers.StaleAfter) // Leaves time for the other port.
 		defer cancel()
-		report, pollErr := transport.CallJSONAt[peers.Report](pollCtx, calls, "", net.JoinHostPort(ip, clusterPort), peers.Call, peers.PollRequest{})
+		report, pollErr := protocol.ReportCall.Single().DoAt(pollCtx, calls, net.JoinHostPort(ip, clusterPort), protocol.ReportRequest{})
 		if pollErr == nil {
 			return report.Hears != "", nil
 		}

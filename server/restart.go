@@ -19,7 +19,7 @@ import (
 func (s *Server) openRestartGate(c *cluster.Node) {
 	s.restartGate = maintenance.NewRestartGate(s.restartable(c), s.cfg.Restart, s.logger)
 	protocol.RestartField.Publish(c.Reporter, s.restartGate.State)
-	c.RPC.HandlePeers(maintenance.RestartPeerPath, s.restartGate)
+	c.RPC.HandlePeers(protocol.RestartPath, s.restartGate)
 }
 
 // restartableNode implements maintenance.RestartNode.

@@ -15,10 +15,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/consistency"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -36,7 +34,7 @@ type Cluster struct {
 	Leader             func() (id string, ok bool)
 	PollMembers        func(ctx context.Context) []peers.Status
 	TransferLeadership func(ctx context.Context, id string) error
-	ConfirmUpgrade     func(ctx context.Context) (settings.Confirmation, error)
+	ConfirmUpgrade     func(ctx context.Context) (protocol.UpgradeConfirmation, error)
 }
 
 // Requests is implemented by *replication.Path.
@@ -47,8 +45,8 @@ type Requests interface {
 
 // Membership is implemented by *membership.Manager.
 type Membership interface {
-	RemovePeer(ctx context.Context, id string) (*membership.Removal, error)
-	ForceRemovePeer(ctx context.Context, id string) (*membership.Removal, error)
+	RemovePeer(ctx context.Context, id string) (*protocol.Removal, error)
+	ForceRemovePeer(ctx context.Context, id string) (*protocol.Removal, error)
 }
 
 // pollTimeout limits the poll of the members.
@@ -138,7 +136,7 @@ const digestPartSamples = 20e9
 // ConsistencyChecker runs a consistency check across the nodes. *consistency.Comparer implements it.
 type ConsistencyChecker interface {
 	// Digest has all members hash their data at the same Raft index, and compares the hashes.
-	Digest(ctx context.Context, ranges []entry.TimeRange) (*consistency.Report, error)
+	Digest(ctx context.Context, ranges []entry.TimeRange) (*protocol.DigestReport, error)
 }
 
 // digest compares the data of all nodes at one Raft index and returns each node's result. The start

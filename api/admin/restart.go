@@ -15,8 +15,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // maxRefusalBytes limits the reason that a node gives for not restarting.
@@ -34,7 +34,7 @@ func (a *API) restartNode(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	if !slices.ContainsFunc(a.cfg.Cluster.PollMembers(ctx), func(s peers.Status) bool { return s.ID == id }) {
 		return adminResult{}, httpapi.Error{Err: fmt.Errorf("%s is not a cluster member", id), Code: http.StatusNotFound}
 	}
-	resp, err := a.cfg.Cluster.RPC.AskPeer(ctx, id, http.MethodPost, maintenance.RestartPeerPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
+	resp, err := a.cfg.Cluster.RPC.AskPeer(ctx, id, http.MethodPost, protocol.RestartPath+"?run="+url.QueryEscape(run), nil, http.NoBody)
 	if err != nil {
 		return adminResult{}, httpapi.Error{Err: fanout.NodeError{ID: id, Cause: err}, Code: http.StatusServiceUnavailable}
 	}

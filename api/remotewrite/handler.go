@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -133,7 +134,7 @@ func New(cfg Config) *Handler {
 		return req
 	}
 	h.otlp = newOTLPHandler(h)
-	cfg.RPC.HandlePeers(deltasPath, http.HandlerFunc(h.otlp.serveForwarded))
+	cfg.RPC.HandlePeers(protocol.OTLPDeltasPath, http.HandlerFunc(h.otlp.serveForwarded))
 	return h
 }
 

@@ -15,14 +15,13 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
 const (
-	// deltasPath receives forwarded requests on the cluster port.
-	deltasPath = "/api/v1/otlp/deltas"
 	// headerCaller carries the original caller of a forwarded request, encoded as a URL query.
 	headerCaller = "X-Deucalion-Caller"
 	// leaderRetryDelay is the pause between two attempts to reach the leader.
@@ -92,7 +91,7 @@ func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export,
 	header.Set(headerCaller, encodeCaller(callerOf(r)))
 	// The transport may still read the body after the buffer has returned to the pool.
 	body := bytes.Clone(e.compressed.Bytes())
-	resp, err := o.cfg.RPC.AskPeer(ctx, leader, http.MethodPost, deltasPath, header, bytes.NewReader(body))
+	resp, err := o.cfg.RPC.AskPeer(ctx, leader, http.MethodPost, protocol.OTLPDeltasPath, header, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", errNoResponse, leader, err)
 	}
@@ -114,8 +113,9 @@ func (o *otlpHandler) forward(w http.ResponseWriter, r *http.Request, e *export,
 	return nil
 }
 
-// serveForwarded serves deltasPath. The forwarding node has authorized the request, and its flags
-// have enabled the conversion, so a leader without those flags does not interrupt the series.
+// serveForwarded serves protocol.OTLPDeltasPath. The forwarding node has authorized the request,
+// and its flags have enabled the conversion, so a leader without those flags does not interrupt the
+// series.
 func (o *otlpHandler) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	o.serve(w, r, func(e *export) error {
 		markDeltas(e.metrics, &e.dropped)
@@ -133,11 +133,11 @@ func encodeCaller(c querystats.Caller) string {
 	return url.Values{"user": {c.User}, "remote_addr": {c.RemoteAddr}, "forwarded_for": {c.ForwardedFor}}.Encode()
 }
 
-// callerOf returns the sender of r. It trusts headerCaller only on deltasPath, where the request
-// comes from another node.
+// callerOf returns the sender of r. It trusts headerCaller only on protocol.OTLPDeltasPath, where
+// the request comes from another node.
 func callerOf(r *http.Request) querystats.Caller {
 	c := web.SenderOf(r)
-	if r.URL.Path == deltasPath {
+	if r.URL.Path == protocol.OTLPDeltasPath {
 		original, _ := url.ParseQuery(r.Header.Get(headerCaller)) // The fields then stay empty.
 		c.User, c.ForwardedFor = original.Get("user"), original.Get("forwarded_for")
 		c.RemoteAddr = original.Get("remote_addr")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -72,7 +73,7 @@ func (c *Comparer) checkNewest(ctx context.Context, unchecked entry.TimeRange) e
 		return err
 	}
 	leader, _ := c.Cluster.Roster.Leader()
-	differs, err := r.judge(c.Cluster.ID(), leader)
+	differs, err := judge(r, c.Cluster.ID(), leader)
 	switch {
 	case err != nil:
 		return err
@@ -87,9 +88,9 @@ func (c *Comparer) checkNewest(ctx context.Context, unchecked entry.TimeRange) e
 // judge reports whether the node self must be repaired. That needs a majority of all members that
 // agrees on other data, and a leader from which that data can be fetched. The node is right if it has
 // been compared with another member, and none differs. Anything else is an error.
-func (r *Report) judge(self, leader string) (differs bool, _ error) {
-	hashed := slices.DeleteFunc(slices.Clone(r.Nodes), func(d Node) bool { return d.hash(-1) == "" })
-	i := slices.IndexFunc(hashed, func(d Node) bool { return d.ID == self })
+func judge(r *protocol.DigestReport, self, leader string) (differs bool, _ error) {
+	hashed := slices.DeleteFunc(slices.Clone(r.Nodes), func(d protocol.DigestNode) bool { return hashOf(d, -1) == "" })
+	i := slices.IndexFunc(hashed, func(d protocol.DigestNode) bool { return d.ID == self })
 	switch {
 	case i < 0:
 		return false, errors.New("this node has not hashed its data")
@@ -99,21 +100,21 @@ func (r *Report) judge(self, leader string) (differs bool, _ error) {
 		return false, nil
 	}
 	leaderDiffers := leader != self && slices.Contains(r.Differing, leader)
-	if !leaderDiffers && r.isOutvoted(hashed[i]) {
+	if !leaderDiffers && isOutvoted(r, hashed[i]) {
 		return true, nil
 	}
 	return false, fmt.Errorf("members %v differ", r.Differing)
 }
 
 // isOutvoted reports whether a majority of all members agrees on another hash than d's for any part.
-func (r *Report) isOutvoted(d Node) bool {
+func isOutvoted(r *protocol.DigestReport, d protocol.DigestNode) bool {
 	for part := -1; part < len(r.Ranges); part++ {
 		votes := map[string]int{}
 		for _, other := range r.Nodes {
-			votes[other.hash(part)]++
+			votes[hashOf(other, part)]++
 		}
 		for hash, count := range votes {
-			if hash != "" && hash != d.hash(part) && 2*count > len(r.Nodes) {
+			if hash != "" && hash != hashOf(d, part) && 2*count > len(r.Nodes) {
 				return true
 			}
 		}

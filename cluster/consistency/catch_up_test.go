@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -34,16 +35,16 @@ func TestJudge(t *testing.T) {
 		{"bba", "1", unknown},   // It may have copied the leader's loss.
 		{"bbaaa", "1", unknown}, // The leader would send the same data again.
 	} {
-		r := &Report{Ranges: []entry.TimeRange{{}}}
+		r := &protocol.DigestReport{Ranges: []entry.TimeRange{{}}}
 		for i, hash := range c.hashes {
-			d := Node{ID: fmt.Sprint(i)}
+			d := protocol.DigestNode{ID: fmt.Sprint(i)}
 			if hash != '-' {
 				d.Result = &fsm.DigestResult{StateHash: "tables", Ranges: []fsm.DigestRange{{Hash: string(hash)}}}
 			}
 			r.Nodes = append(r.Nodes, d)
 		}
 		compare(r)
-		differs, err := r.judge("0", c.leader)
+		differs, err := judge(r, "0", c.leader)
 		got := right
 		switch {
 		case err != nil:

@@ -9,15 +9,17 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // compare sets the result of r. The FSM's tables and each time range are compared separately. The
 // hash of a majority of the nodes that returned one is taken as correct.
-func compare(r *Report) {
-	r.keepOneIndex()
+func compare(r *protocol.DigestReport) {
+	keepOneIndex(r)
 	differs := map[string]bool{}
 	for part := -1; part < len(r.Ranges); part++ {
-		for _, id := range r.minority(part) {
+		for _, id := range minority(r, part) {
 			differs[id] = true
 		}
 	}
@@ -25,18 +27,18 @@ func compare(r *Report) {
 		r.Nodes[i].Differs = differs[r.Nodes[i].ID]
 	}
 	r.Differing = slices.Sorted(maps.Keys(differs))
-	r.Result = r.resultIfEqual()
+	r.Result = resultIfEqual(r)
 	if len(differs) > 0 {
 		r.Result = Mismatch
 	}
 }
 
 // resultIfEqual returns the result for the case that no hashes differ.
-func (r *Report) resultIfEqual() string {
+func resultIfEqual(r *protocol.DigestReport) string {
 	switch {
-	case slices.ContainsFunc(r.Nodes, Node.failed):
+	case slices.ContainsFunc(r.Nodes, hasFailed):
 		return Failed
-	case slices.ContainsFunc(r.Nodes, Node.absent):
+	case slices.ContainsFunc(r.Nodes, isAbsent):
 		return Incomplete
 	}
 	return Equal
@@ -45,10 +47,10 @@ func (r *Report) resultIfEqual() string {
 // keepOneIndex discards hashes that were computed at a later index than the earliest one. If the
 // proposal was retried after a lost response, the entry is in the log twice, and a member that
 // skipped the first entry has hashed at the second.
-func (r *Report) keepOneIndex() {
+func keepOneIndex(r *protocol.DigestReport) {
 	first := uint64(math.MaxUint64)
 	for _, d := range r.Nodes {
-		if d.hash(-1) != "" {
+		if hashOf(d, -1) != "" {
 			first = min(first, d.Result.Index)
 		}
 	}
@@ -57,7 +59,7 @@ func (r *Report) keepOneIndex() {
 	}
 	r.Index = first
 	for i := range r.Nodes {
-		if d := &r.Nodes[i]; d.hash(-1) != "" && d.Result.Index != first {
+		if d := &r.Nodes[i]; hashOf(*d, -1) != "" && d.Result.Index != first {
 			d.Missing, d.Result = errSkipped.Error(), nil
 		}
 	}
@@ -65,11 +67,11 @@ func (r *Report) keepOneIndex() {
 
 // minority returns the nodes that differ from the majority in one part, or all nodes with a hash if
 // there is no majority.
-func (r *Report) minority(part int) []string {
+func minority(r *protocol.DigestReport, part int) []string {
 	groups := map[string][]string{}
 	total := 0
 	for _, d := range r.Nodes {
-		if h := d.hash(part); h != "" {
+		if h := hashOf(d, part); h != "" {
 			groups[h] = append(groups[h], d.ID)
 			total++
 		}
@@ -83,15 +85,17 @@ func (r *Report) minority(part int) []string {
 	return out
 }
 
-// failed reports whether the node could not read its data.
-func (d Node) failed() bool { return d.Result != nil && d.Result.Err != "" && !d.Result.Busy }
+// hasFailed reports whether the node could not read its data.
+func hasFailed(d protocol.DigestNode) bool {
+	return d.Result != nil && d.Result.Err != "" && !d.Result.Busy
+}
 
-// absent reports whether the node was unreachable or too busy to compute the digest.
-func (d Node) absent() bool { return d.Result == nil || d.Result.Busy }
+// isAbsent reports whether the node was unreachable or too busy to compute the digest.
+func isAbsent(d protocol.DigestNode) bool { return d.Result == nil || d.Result.Busy }
 
-// hash returns the node's hash of the given range, or of the tables if part is -1. It returns "" if
+// hashOf returns the node's hash of the given range, or of the tables if part is -1. It returns "" if
 // the node has none.
-func (d Node) hash(part int) string {
+func hashOf(d protocol.DigestNode, part int) string {
 	if d.Result == nil || d.Result.Err != "" || part >= len(d.Result.Ranges) {
 		return ""
 	}
@@ -102,8 +106,8 @@ func (d Node) hash(part int) string {
 	return fmt.Sprintf("%s/%d/%d", x.Hash, x.Series, x.Samples)
 }
 
-// hashes formats the node's result for logging.
-func (d Node) hashes() string {
+// hashesOf formats the node's result for logging.
+func hashesOf(d protocol.DigestNode) string {
 	switch {
 	case d.Result == nil:
 		return d.Missing

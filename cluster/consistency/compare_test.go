@@ -10,16 +10,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // reportOf builds a report for nodes a, b, c and so on. Each node is given as one character per
 // hash, first of the tables and then of each range, or as "gone", "busy" or "broken".
-func reportOf(ranges []entry.TimeRange, nodes ...string) *Report {
-	r := &Report{Ranges: ranges}
+func reportOf(ranges []entry.TimeRange, nodes ...string) *protocol.DigestReport {
+	r := &protocol.DigestReport{Ranges: ranges}
 	for i, text := range nodes {
-		d := Node{ID: string(rune('a' + i))}
+		d := protocol.DigestNode{ID: string(rune('a' + i))}
 		switch text {
 		case "gone":
 			d.Missing = "node is unreachable"
@@ -61,7 +62,7 @@ func TestCompareDigests(t *testing.T) {
 		require.Equal(t, tc.want, r.Result+" "+fmt.Sprint(append([]string{}, r.Differing...)), tc.nodes)
 		for _, d := range r.Nodes {
 			require.Equal(t, strings.Contains(tc.want, d.ID+" ") || strings.Contains(tc.want, d.ID+"]"), d.Differs, tc.nodes)
-			require.NotEmpty(t, d.hashes())
+			require.NotEmpty(t, hashesOf(d))
 		}
 	}
 	r := reportOf(two[:1], "sx", "sx")

@@ -29,7 +29,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/progress"
@@ -47,9 +46,6 @@ const (
 	staleWait    = 3 * time.Second
 	// outcomeTimeout is the time limit for sending the outcome to the members.
 	outcomeTimeout = 5 * time.Second
-
-	callCompute = "digest"
-	callOutcome = "digest-outcome"
 )
 
 // The possible results of a comparison.
@@ -59,31 +55,6 @@ const (
 	Failed     = "error"      // A node cannot read its data, and the others agree.
 	Incomplete = "incomplete" // Some members did not respond, and the others agree.
 )
-
-// Report is the result of comparing the members' data at one log index.
-type Report struct {
-	ID     string            `json:"id"`
-	Index  uint64            `json:"index"`
-	Time   time.Time         `json:"time"`
-	Ranges []entry.TimeRange `json:"ranges"`
-	// Partial is set if the caller has asked for a part of the ranges, and older samples remain.
-	Partial bool `json:"partial,omitempty"`
-	// Scheduled is true for the leader's periodic comparison, and false for one on demand.
-	Scheduled bool   `json:"scheduled"`
-	Result    string `json:"result"`
-	// Differing lists the members whose hashes differ from the majority's. If there is no majority,
-	// it lists all members that responded.
-	Differing []string `json:"differing,omitempty"`
-	Nodes     []Node   `json:"nodes"`
-}
-
-// Node is one member's result in a Report.
-type Node struct {
-	ID      string            `json:"id"`
-	Differs bool              `json:"differs"`
-	Missing string            `json:"missing,omitempty"` // Why Result is nil.
-	Result  *fsm.DigestResult `json:"result,omitempty"`
-}
 
 // Options configures a Comparer.
 type Options struct {
@@ -143,8 +114,8 @@ func New(o Options) *Comparer {
 		Name: "deucalion_cluster_digest_backlog_seconds",
 		Help: "Total length of the new or changed time ranges that await a consistency check, including the one after a catch-up of this node.",
 	}, c.backlogSeconds)
-	transport.HandleLongPoll(o.Cluster.RPC, callCompute, c.compute)
-	transport.HandleJSON(o.Cluster.RPC, callOutcome, c.handleOutcome)
+	protocol.DigestCall.Handle(o.Cluster.RPC, c.compute)
+	protocol.DigestOutcomeCall.Handle(o.Cluster.RPC, c.handleOutcome)
 	protocol.DigestField.PublishUnlessNil(o.Cluster.Reporter, c.outcomes.status)
 	o.Cluster.Life.Go(c.checkCatchUps)
 	if c.Interval > 0 {
@@ -159,7 +130,7 @@ func New(o Options) *Comparer {
 //
 // Digest can be called on any node. It returns when all members have responded, ctx is done, or no
 // member has made progress for 10 minutes. An error means that nothing was compared.
-func (c *Comparer) Digest(ctx context.Context, ranges []entry.TimeRange) (*Report, error) {
+func (c *Comparer) Digest(ctx context.Context, ranges []entry.TimeRange) (*protocol.DigestReport, error) {
 	return c.digest(ctx, ranges, onDemand)
 }
 
@@ -172,13 +143,13 @@ const (
 	afterCatchUp
 )
 
-func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why trigger) (*Report, error) {
+func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why trigger) (*protocol.DigestReport, error) {
 	if len(ranges) > entry.MaxDigestRanges {
 		return nil, fmt.Errorf("too many ranges: %d, the limit is %d", len(ranges), entry.MaxDigestRanges)
 	}
 	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
-	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: why == onSchedule}
+	r := &protocol.DigestReport{ID: rand.Text(), Ranges: ranges, Scheduled: why == onSchedule}
 	propose := c.Cluster.Requests.Propose
 	if r.Scheduled {
 		propose = c.Cluster.Requests.ProposeAsLeader
@@ -207,25 +178,20 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why tri
 
 // collect fetches the results of all members concurrently. It first waits briefly for the local
 // node to apply the entry. If that fails, it compares the members that the node knows of.
-func (c *Comparer) collect(ctx context.Context, r *Report) {
+func (c *Comparer) collect(ctx context.Context, r *protocol.DigestReport) {
 	wctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	_ = c.Cluster.Requests.AwaitLocal(wctx, r.Index, "")
 	cancel()
-	r.Nodes = peers.AskEach(c.Cluster.Roster.Servers(), func(id string) Node {
+	r.Nodes = peers.AskEach(c.Cluster.Roster.Servers(), func(id string) protocol.DigestNode {
 		// LongPoll gives up on a dead or unreachable member. After a restart, that member would skip
 		// the digest anyway.
-		res, err := transport.LongPoll[fsm.DigestResult](ctx, c.Cluster.RPC, c.Cluster.Roster.Alive, id, callCompute,
-			computeRequest{r.Index, r.ID})
+		res, err := protocol.DigestCall.Do(ctx, c.Cluster.RPC, c.Cluster.Roster.Alive, id,
+			protocol.DigestRequest{Index: r.Index, ID: r.ID})
 		if err != nil {
-			return Node{ID: id, Missing: err.Error()}
+			return protocol.DigestNode{ID: id, Missing: err.Error()}
 		}
-		return Node{ID: id, Result: &res}
+		return protocol.DigestNode{ID: id, Result: &res}
 	})
-}
-
-type computeRequest struct {
-	Index uint64 `json:"index"`
-	ID    string `json:"id"`
 }
 
 var (
@@ -235,7 +201,7 @@ var (
 )
 
 // compute waits for the local node's result and returns it.
-func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestResult, error) {
+func (c *Comparer) compute(ctx context.Context, q protocol.DigestRequest) (fsm.DigestResult, error) {
 	if c.isFarBehind(ctx, q.Index) {
 		return fsm.DigestResult{}, errCatchingUp
 	}
@@ -265,14 +231,14 @@ func (c *Comparer) isFarBehind(ctx context.Context, index uint64) bool {
 }
 
 // log logs the outcome, with each member's hashes unless all are equal.
-func (c *Comparer) log(r *Report) {
+func (c *Comparer) log(r *protocol.DigestReport) {
 	attrs := []any{"result", r.Result, "index", r.Index, "ranges", fmt.Sprint(r.Ranges)}
 	if r.Result == Equal {
 		c.Logger.Info("Consistency check passed: all members hold the same data", attrs...)
 		return
 	}
 	for _, d := range r.Nodes {
-		attrs = append(attrs, d.ID, d.hashes())
+		attrs = append(attrs, d.ID, hashesOf(d))
 	}
 	switch r.Result {
 	case Incomplete:
@@ -288,13 +254,13 @@ func (c *Comparer) log(r *Report) {
 
 // broadcast sends the report to all members. It does not retry, because the leader
 // replicates the findings.
-func (c *Comparer) broadcast(ctx context.Context, r *Report) {
+func (c *Comparer) broadcast(ctx context.Context, r *protocol.DigestReport) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outcomeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, d := range r.Nodes {
 		wg.Go(func() {
-			if _, err := transport.CallJSON[struct{}](ctx, c.Cluster.RPC, d.ID, callOutcome, r); err != nil {
+			if _, err := protocol.DigestOutcomeCall.Do(ctx, c.Cluster.RPC, d.ID, *r); err != nil {
 				c.Logger.Debug("Failed to send the outcome of a consistency check to a member", "member", d.ID, "err", err)
 			}
 		})
@@ -303,7 +269,7 @@ func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 }
 
 // handleOutcome records the report of a comparison.
-func (c *Comparer) handleOutcome(ctx context.Context, r Report) (none struct{}, err error) {
+func (c *Comparer) handleOutcome(ctx context.Context, r protocol.DigestReport) (none struct{}, err error) {
 	if c.outcomes.add(&r, c.Cluster.ID()) {
 		c.Logger.Error("This node's data differs from that of the other members, or cannot be read",
 			"index", r.Index, "result", r.Result)

@@ -30,11 +30,11 @@ const maxFindings = 64
 
 // add updates the findings from a report. A range that is now equal is removed from the
 // findings. An incomplete comparison clears nothing.
-func (f *findings) add(r *Report) {
+func (f *findings) add(r *protocol.DigestReport) {
 	f.Version = max(f.Version+1, r.Index)
-	worst := r.resultIfEqual()
+	worst := resultIfEqual(r)
 	for part := -1; part < len(r.Ranges); part++ {
-		bad := len(r.minority(part)) > 0 || worst == Failed
+		bad := len(minority(r, part)) > 0 || worst == Failed
 		if !bad && worst == Incomplete {
 			continue
 		}
@@ -71,7 +71,7 @@ type outcomes struct {
 
 // add records a report. It returns true if the report is the latest one and shows that node self
 // differs or cannot read its data.
-func (o *outcomes) add(r *Report, self string) (differing bool) {
+func (o *outcomes) add(r *protocol.DigestReport, self string) (differing bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.refreshLocked()
@@ -82,7 +82,7 @@ func (o *outcomes) add(r *Report, self string) (differing bool) {
 	s := &protocol.DigestStatus{Index: r.Index, Time: r.Time, Result: r.Result}
 	for _, d := range r.Nodes {
 		if d.ID == self {
-			s.Differing = d.Differs || d.failed()
+			s.Differing = d.Differs || hasFailed(d)
 		}
 	}
 	o.last = s

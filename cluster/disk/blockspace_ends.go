@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 )
 
-// maxEnds limits the size of a Request. Later blocks are listed once the oldest are gone.
+// maxEnds limits the size of a protocol.SpaceRequest. Later blocks are listed once the oldest are gone.
 const maxEnds = 128
 
 // Ends holds the oldest cutoffs that are worth their loss, in ascending order. A cutoff frees only

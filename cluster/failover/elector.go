@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
@@ -191,7 +192,7 @@ func (e *elector) reportPostponement(leader string, stall time.Duration, overloa
 }
 
 // report returns the values of Report.Hears and Report.Candidacy for a report with the given term.
-func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
+func (e *elector) report(term uint64) (hears string, c protocol.Candidacy) {
 	hears, _ = e.raft.Leader()
 	e.mu.Lock()
 	state, led := e.raft.Get().State(), e.ledTerm == term

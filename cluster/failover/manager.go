@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
@@ -90,7 +91,7 @@ func New(c Config) *Manager {
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, peers: table, clock: c.Clock, disk: c.Disk, transferrer: m.transferrer,
 		progress: c.Progress, elector: e, logger: c.Logger, onDiskLevel: c.OnDiskLevel,
 	}
-	raftnode.HandleAdminRequest(c.Leader, callTransfer, m.transferrer.transferAsLeader)
+	protocol.TransferLeaderCall.Handle(c.Network.Calls(), raftnode.IfLeader(c.Leader, m.transferrer.transferAsLeader))
 	c.Reporter.Extend(func(r *peers.Report) {
 		r.Fitness = m.fitness.report()
 		r.Hears, r.Candidacy = e.report(r.Term)

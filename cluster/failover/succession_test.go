@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // Of three voters, a and b respond and have given up on the leader.
@@ -30,7 +31,7 @@ func TestChoose(t *testing.T) {
 		"both abstain":             {func(a, b *peers.Report) { a.Candidacy.Abstains, b.Candidacy.Abstains = true, true }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := peers.Report{LastIndex: 10, Process: peers.Process{Run: "1"}, Candidacy: peers.Candidacy{LastTerm: 2}}
+			a := peers.Report{LastIndex: 10, Process: protocol.Process{Run: "1"}, Candidacy: protocol.Candidacy{LastTerm: 2}}
 			b := a
 			tc.change(&a, &b)
 			got, _ := chooseSuccessor(3, map[string]peers.Report{"a": a, "b": b})

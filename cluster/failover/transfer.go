@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -28,8 +29,6 @@ const (
 
 	// MaxVoterLag is the number of entries by which a voter may lag and still count as caught up.
 	MaxVoterLag = 256
-
-	callTransfer = "transfer-leader"
 )
 
 // transferrer moves the leadership to another node.
@@ -48,7 +47,7 @@ type transferrer struct {
 
 // transfer implements Manager.TransferLeadership.
 func (t *transferrer) transfer(ctx context.Context, id string) error {
-	previous, _, err := raftnode.RunOnLeader(ctx, t.leader, callTransfer, raftnode.AdminRequest{Target: id}, t.transferAsLeader)
+	previous, _, err := raftnode.RunOnLeader(ctx, t.leader, protocol.TransferLeaderCall, protocol.AdminRequest{Target: id}, t.transferAsLeader)
 	if err != nil {
 		return err
 	}
@@ -74,7 +73,7 @@ func (t *transferrer) transfer(ctx context.Context, id string) error {
 
 // transferAsLeader is the leader's part of TransferLeadership. It returns the ID of the previous
 // leader, or "" if the target already is the leader.
-func (t *transferrer) transferAsLeader(ctx context.Context, req raftnode.AdminRequest) (previous string, err error) {
+func (t *transferrer) transferAsLeader(ctx context.Context, req protocol.AdminRequest) (previous string, err error) {
 	if req.Target == t.id {
 		return "", nil
 	}

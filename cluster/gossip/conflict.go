@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // movedTimeout is how long a member's new address is trusted without confirmation by memberlist.
@@ -23,15 +23,6 @@ type move struct {
 	since time.Time
 	from  string // The IP address and port that memberlist still has.
 }
-
-// IdentityResponse is the response to the CallIdentity RPC.
-type IdentityResponse struct {
-	ID       string `json:"id"`
-	Instance string `json:"instance"` // Random per process, to tell apart nodes with the same ID.
-}
-
-// CallIdentity is the name of the RPC that returns a node's identity.
-const CallIdentity = "who"
 
 // NotifyConflict implements memberlist.ConflictDelegate. It is called, repeatedly, when a known ID
 // appears at a different address. memberlist keeps the old address until it declares that node
@@ -80,7 +71,7 @@ func (d *delegate) checkAddressLocked(m Member) {
 // either one node has two addresses, or two live nodes share an ID. Raft cannot tolerate the
 // latter, because the two nodes would share one vote.
 func (g *Gossip) resolveConflict(m Member, before string) {
-	var old IdentityResponse
+	var old protocol.CloneAnswer
 	var wg sync.WaitGroup
 	wg.Go(func() { old = g.identify(before) })
 	now := g.identify(m.Address)
@@ -113,15 +104,15 @@ func (g *Gossip) resolveConflict(m Member, before string) {
 }
 
 // identify returns the identity of the node at address, or the zero value if it does not respond.
-func (g *Gossip) identify(address string) IdentityResponse {
+func (g *Gossip) identify(address string) protocol.CloneAnswer {
 	if address == "" {
-		return IdentityResponse{}
+		return protocol.CloneAnswer{}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), g.config.Door.MaxDialTime())
 	defer cancel()
-	w, err := transport.CallJSONAt[IdentityResponse](ctx, g.config.Calls, "", address, CallIdentity, nil)
+	w, err := protocol.IdentityCall.DoAt(ctx, g.config.Calls, address, protocol.CloneQuestion{})
 	if err != nil {
-		return IdentityResponse{}
+		return protocol.CloneAnswer{}
 	}
 	return w
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
@@ -127,8 +128,8 @@ func startRecordingMember(t *testing.T, problems *JoinProblems, id string, host 
 	door, err := transport.Open(transport.Config{Address: listen, ID: id, Network: host, Credentials: credentials, Refused: func(net.Addr, error) {}})
 	require.NoError(t, err)
 	calls := transport.NewRPC(door, transport.Identity{Node: id, Cluster: func() string { return "" }}, nil)
-	transport.HandleJSON(calls, CallIdentity, func(context.Context, struct{}) (IdentityResponse, error) {
-		return IdentityResponse{ID: id, Instance: id}, nil
+	protocol.IdentityCall.Handle(calls, func(context.Context, protocol.CloneQuestion) (protocol.CloneAnswer, error) {
+		return protocol.CloneAnswer{ID: id, Instance: id}, nil
 	})
 	calls.Serve()
 	a, err := advertise(f.machine(), "", wildcard, peers)

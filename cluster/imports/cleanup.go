@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -55,7 +55,6 @@ func (m *Importer) busyLocked(id string) bool {
 }
 
 const (
-	callAbort    = "import-abort"
 	abortTimeout = 3 * time.Second
 )
 
@@ -68,7 +67,7 @@ func (m *Importer) abort(id string) {
 	var wg sync.WaitGroup
 	for _, member := range m.cluster.Roster.Servers() {
 		if member != m.cluster.ID() && m.cluster.Roster.Alive(member) {
-			wg.Go(func() { _, _ = transport.CallJSON[struct{}](ctx, m.cluster.RPC, member, callAbort, id) })
+			wg.Go(func() { _, _ = protocol.ImportAbortCall.Do(ctx, m.cluster.RPC, member, id) })
 		}
 	}
 	wg.Wait()

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/durable"
@@ -24,8 +25,6 @@ const (
 	// fetchStallTimeout is how long a download from one node is retried without progress. The
 	// member then tries the next node or, during distribution, fails the import.
 	fetchStallTimeout = 3 * time.Second
-
-	callFetch = "import"
 )
 
 // distribute makes the other members fetch the files of x. It succeeds once all live members, and
@@ -43,7 +42,7 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 		if id == m.cluster.ID() {
 			return struct{}{}, nil
 		}
-		return transport.LongPoll[struct{}](ctx, m.cluster.RPC, m.cluster.Roster.Alive, id, callFetch, fetchRequest{x, m.cluster.ID()})
+		return protocol.ImportFetchCall.Do(ctx, m.cluster.RPC, m.cluster.Roster.Alive, id, protocol.ImportFetchRequest{Import: x, From: m.cluster.ID()})
 	})
 	have := 0
 	var failed, full []error
@@ -72,13 +71,8 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	return nil
 }
 
-type fetchRequest struct {
-	Import entry.Import `json:"import"`
-	From   string       `json:"from"`
-}
-
 // handleFetch handles a peer's request to fetch the files of an import.
-func (m *Importer) handleFetch(ctx context.Context, r fetchRequest) (none struct{}, err error) {
+func (m *Importer) handleFetch(ctx context.Context, r protocol.ImportFetchRequest) (none struct{}, err error) {
 	if err := r.Import.Check(); err != nil {
 		return none, err
 	}

@@ -42,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -164,10 +165,10 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	f.SetImportFiles(m)
 	n.Maintenance.ServeFiles(filesKind, m.files())
 	n.Requests.CheckEntries(m.checkEntry)
-	transport.HandleLongPoll(n.RPC, callFetch, m.handleFetch)
-	transport.HandleJSON(n.RPC, callTurn, m.handleTurn)
-	transport.HandleJSON(n.RPC, callAbort, m.handleAbort)
-	transport.HandleJSON(n.RPC, callSuperseded, m.handleSuperseded)
+	protocol.ImportFetchCall.Handle(n.RPC, m.handleFetch)
+	protocol.ImportTurnCall.Handle(n.RPC, m.handleTurn)
+	protocol.ImportAbortCall.Handle(n.RPC, m.handleAbort)
+	protocol.ImportSupersededCall.Handle(n.RPC, m.handleSuperseded)
 	n.Life.Go(m.cleanupLoop)
 	return m, err
 }

@@ -9,12 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 const (
-	callSuperseded    = "import-superseded"
 	supersededTimeout = 5 * time.Second
 )
 
@@ -29,7 +28,7 @@ func (m *Importer) repairIfSuperseded(ctx context.Context, index uint64) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, supersededTimeout)
 		defer cancel()
-		yes, err := transport.CallJSON[bool](ctx, m.cluster.RPC, id, callSuperseded, index)
+		yes, err := protocol.ImportSupersededCall.Do(ctx, m.cluster.RPC, id, index)
 		return err == nil && yes
 	})
 	if !superseded {

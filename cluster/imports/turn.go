@@ -11,14 +11,13 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 const (
-	callTurn = "import-turn"
-	// turnCallTimeout limits one callTurn.
+	// turnCallTimeout limits one protocol.ImportTurnCall.
 	turnCallTimeout = 3 * time.Second
 	// turnBackoff is the mean pause between two attempts to acquire the turn.
 	turnBackoff = 250 * time.Millisecond
@@ -64,7 +63,7 @@ func (m *Importer) otherClaim(ctx context.Context) string {
 		if id == m.cluster.ID() || !m.cluster.Roster.Alive(id) {
 			return false, nil
 		}
-		return transport.CallJSON[bool](ctx, m.cluster.RPC, id, callTurn, struct{}{})
+		return protocol.ImportTurnCall.Do(ctx, m.cluster.RPC, id, struct{}{})
 	})
 	if i := slices.Index(claims, true); i >= 0 {
 		return ids[i]

@@ -11,14 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/storage/diskbudget"
 )
-
-const callSnapshotAfter = "snapshot-after"
 
 // catchUpTarget gives snapshotstore.Fetcher access to the node for which it fetches a snapshot.
 type catchUpTarget struct {
@@ -48,7 +46,7 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 
 // RequestSnapshot returns nil once another node has a snapshot at index or later.
 func (t *catchUpTarget) RequestSnapshot(ctx context.Context, node string, index uint64) error {
-	_, err := transport.LongPoll[struct{}](ctx, t.network.Calls(), t.network.Alive, node, callSnapshotAfter, index)
+	_, err := protocol.SnapshotAfterCall.Do(ctx, t.network.Calls(), t.network.Alive, node, index)
 	return err
 }
 

@@ -9,14 +9,9 @@ import (
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
-)
-
-const (
-	callHoldsDeletes = "holds-deletes"
-	callAwaitErasure = "await-erasure"
 )
 
 // Erase completes the tombstone cleanup at the log index cleanup, for which AwaitAll has returned
@@ -54,7 +49,7 @@ func (m *Manager) Erase(ctx context.Context, cleanup uint64, away []string) (unf
 		index = result.Index
 	}
 	return append(unfinished, m.callMembers(func(id string) error {
-		_, err := transport.LongPoll[struct{}](ctx, m.network.Calls(), m.network.Alive, id, callAwaitErasure, index)
+		_, err := protocol.AwaitErasureCall.Do(ctx, m.network.Calls(), m.network.Alive, id, index)
 		return err
 	})...)
 }
@@ -64,7 +59,7 @@ var errDeletesHeld = errors.New("it needs the selectors of the deletes for the u
 
 // checkReleased returns an error unless a member confirms that it does not hold the deletes.
 func (m *Manager) checkReleased(ctx context.Context, id string) error {
-	held, err := transport.LongPoll[bool](ctx, m.network.Calls(), m.network.Alive, id, callHoldsDeletes, struct{}{})
+	held, err := protocol.HoldsDeletesCall.Do(ctx, m.network.Calls(), m.network.Alive, id, struct{}{})
 	if held {
 		return errDeletesHeld
 	}
@@ -87,7 +82,7 @@ func (m *Manager) handleHoldsDeletes(context.Context, struct{}) (bool, error) {
 	return m.fsm.DeletesHeld(), nil
 }
 
-// handleAwaitErasure serves callAwaitErasure.
+// handleAwaitErasure serves protocol.AwaitErasureCall.
 func (m *Manager) handleAwaitErasure(ctx context.Context, index uint64) (struct{}, error) {
 	return struct{}{}, m.eraser.await(ctx, index)
 }

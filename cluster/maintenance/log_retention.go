@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 )
@@ -86,7 +86,7 @@ func (l *Log) neededByMembers(first, limit uint64) uint64 {
 		if from >= limit {
 			continue
 		}
-		neverReported := r.Times == (peers.Times{})
+		neverReported := r.Times == (protocol.Times{})
 		if neverReported && time.Since(l.opened) <= memberLogAge || l.lacksOnlyRecent(r.LastIndex, first) {
 			needed = min(needed, from)
 		}

@@ -120,10 +120,10 @@ func New(c Config) *Manager {
 		OptionalLog:   c.Log.optionalBytes, TrimLog: c.Log.trimOptional,
 	})
 
-	transport.HandleLongPoll(calls, callHoldsDeletes, m.handleHoldsDeletes)
-	transport.HandleLongPoll(calls, callAwaitErasure, m.handleAwaitErasure)
-	transport.HandleLongPoll(calls, callSnapshotAfter, target.handleSnapshotAfter)
-	calls.HandlePeers(transport.FilePath, m.files)
+	protocol.HoldsDeletesCall.Handle(calls, m.handleHoldsDeletes)
+	protocol.AwaitErasureCall.Handle(calls, m.handleAwaitErasure)
+	protocol.SnapshotAfterCall.Handle(calls, target.handleSnapshotAfter)
+	calls.HandlePeers(protocol.FilesPath, m.files)
 	m.publishAttributes(c)
 	return m
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
@@ -50,7 +51,7 @@ func pollAtStartup(dir, self string, addresses map[string]string, dialer raftnod
 	for id := range addresses {
 		node := peers.Status{ID: id}
 		if id != self {
-			node.Report, err = table.PollOne(context.Background(), peers.PollRequest{All: true}, id)
+			node.Report, err = table.PollOne(context.Background(), protocol.PollRequest{All: true}, id)
 			if err != nil {
 				node.Role = peers.RoleUnreachable
 			}

@@ -14,9 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
-// RestartPeerPath is the path at which other nodes reach a RestartGate, with the parameter run.
-const RestartPeerPath = "/restart"
-
 // RestartProcess says how the process of a node is restarted.
 type RestartProcess struct {
 	// Begin starts a graceful shutdown, after which the node must start again. It must not block.
@@ -92,7 +89,7 @@ func (g *RestartGate) Request(ctx context.Context, run string) error {
 	return nil
 }
 
-// ServeHTTP serves RestartPeerPath. A refusal has status 409, and the reason as its body.
+// ServeHTTP serves protocol.RestartPath. A refusal has status 409, and the reason as its body.
 func (g *RestartGate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := g.Request(r.Context(), r.FormValue("run")); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)

@@ -26,7 +26,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -35,8 +34,6 @@ const (
 	bootstrapInterval  = 200 * time.Millisecond
 	reservationTTL     = 10 * time.Second
 	waitingLogInterval = 10 * time.Second
-
-	callReserve = "reserve"
 )
 
 // bootstrapper forms a new cluster, or waits until this node is added to an existing one.
@@ -148,7 +145,7 @@ func (b *bootstrapper) initialMembers(ctx context.Context) []gossip.Member {
 
 // bootstrap reserves the nodes of group and writes the first Raft configuration.
 func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) error {
-	r := reservation{For: b.id, Expect: b.expect}
+	r := protocol.Reservation{For: b.id, Expect: b.expect}
 	conf := raft.Configuration{}
 	for _, m := range group {
 		r.Group = append(r.Group, m.ID)
@@ -172,9 +169,9 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 	return nil
 }
 
-func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
+func (b *bootstrapper) reserveAll(ctx context.Context, r protocol.Reservation) error {
 	for _, id := range r.Group {
-		_, err := transport.CallJSON[struct{}](ctx, b.network.Calls(), id, callReserve, r)
+		_, err := protocol.ReserveCall.Do(ctx, b.network.Calls(), id, r)
 		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
 			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set or correct --cluster.advertise-address on that node: %w",
 				id, b.network.Address(id), err)
@@ -186,17 +183,8 @@ func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 	return nil
 }
 
-// reservation asks a node to join a new cluster and no other.
-type reservation struct {
-	For    string   `json:"for"` // The node that bootstraps the cluster.
-	Expect int      `json:"expect"`
-	Group  []string `json:"group"`
-	// Form is set in the second phase, when all nodes of Group have granted the reservation.
-	Form bool `json:"form,omitempty"`
-}
-
 // handleReserve grants a reservation or returns the reason for rejecting it.
-func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none struct{}, err error) {
+func (b *bootstrapper) handleReserve(_ context.Context, r protocol.Reservation) (none struct{}, err error) {
 	if err := b.lost(); err != nil {
 		return none, err // A new, empty cluster would hide the loss.
 	}

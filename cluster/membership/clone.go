@@ -32,6 +32,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // Place describes where a node runs.
@@ -55,15 +57,9 @@ type CloneRecord struct {
 	Refused bool `json:"refused,omitempty"`
 }
 
-// CloneCandidate describes a copy of a node that has not caught up since its start.
-type CloneCandidate struct {
-	Index uint64 `json:"index"` // The last index in its log.
-	Moved bool   `json:"moved,omitempty"`
-}
-
-// YieldsTo reports whether c must leave its place to another live copy, which is nil if that has
+// yieldsTo reports whether c must leave its place to another live copy, which is nil if that has
 // caught up.
-func (c CloneCandidate) YieldsTo(other *CloneCandidate) bool {
+func yieldsTo(c protocol.CloneCandidate, other *protocol.CloneCandidate) bool {
 	if other == nil {
 		return true
 	}
@@ -73,31 +69,8 @@ func (c CloneCandidate) YieldsTo(other *CloneCandidate) bool {
 	return c.Moved && !other.Moved
 }
 
-// CloneQuestion is the request of the identity RPC. Gossip sends it empty.
-type CloneQuestion struct {
-	ID string `json:"id,omitempty"`
-	// Candidate is set by a node that has not opened its port yet.
-	Candidate *CloneCandidate `json:"candidate,omitempty"`
-}
-
-// CloneAnswer is the response of the identity RPC.
-type CloneAnswer struct {
-	ID       string        `json:"id"`
-	Instance string        `json:"instance"`        // Random per process.
-	Empty    bool          `json:"empty,omitempty"` // The node belongs to no cluster yet.
-	Uptime   time.Duration `json:"uptime,omitempty"`
-	// Candidate is set until the responder has caught up.
-	Candidate *CloneCandidate `json:"candidate,omitempty"`
-	// KnownAt is the last known address of the node in the question, and KnownIndex the last index
-	// that it is known to have applied.
-	KnownAt    string `json:"known_at,omitempty"`
-	KnownIndex uint64 `json:"known_index,omitempty"`
-	// Yields reports that the responder is another copy of the node in the question, and exits.
-	Yields bool `json:"yields,omitempty"`
-}
-
-// Holds reports whether the responder runs as the node id, and will keep doing so.
-func (a CloneAnswer) Holds(id string) bool { return a.ID == id && !a.Empty && !a.Yields }
+// holds reports whether the responder runs as the node id, and will keep doing so.
+func holds(a protocol.CloneAnswer, id string) bool { return a.ID == id && !a.Empty && !a.Yields }
 
 // HasOtherPeers reports whether the node was given peers that have nothing in common with its earlier
 // peers and members, as is usual for a second environment.

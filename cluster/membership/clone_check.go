@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
@@ -31,8 +32,8 @@ const (
 // Placement is where this node runs, and where it has run before.
 type Placement struct {
 	here    Place
-	origin  *Origin         // Nil if the node has never moved.
-	atStart *CloneCandidate // Nil if the node started without a cluster, so that it is no copy.
+	origin  *Origin                  // Nil if the node has never moved.
+	atStart *protocol.CloneCandidate // Nil if the node started without a cluster, so that it is no copy.
 }
 
 // CheckClone returns an error if another copy of the data directory runs as this node, or has done so
@@ -59,7 +60,7 @@ func (p *Preflight) CheckClone() (Placement, error) {
 		return Placement{}, err
 	}
 	snapshotIndex, _ := p.Snapshots.Newest()
-	self := CloneCandidate{Index: max(logIndex, snapshotIndex), Moved: here.Address != last.Address}
+	self := protocol.CloneCandidate{Index: max(logIndex, snapshotIndex), Moved: here.Address != last.Address}
 	found.atStart = &self
 	if self.Moved {
 		found.origin = &origin
@@ -83,18 +84,18 @@ func (p *Preflight) CheckClone() (Placement, error) {
 }
 
 // askAboutSelf asks the earlier address of this node, and the members of its cluster.
-func (p *Preflight) askAboutSelf(calls *transport.RPC, self CloneCandidate, origin Origin, here Place) map[string]CloneAnswer {
+func (p *Preflight) askAboutSelf(calls *transport.RPC, self protocol.CloneCandidate, origin Origin, here Place) map[string]protocol.CloneAnswer {
 	addresses, timeout := slices.AppendSeq([]string{origin.Address}, maps.Values(origin.Members)), unmovedIdentifyTimeout
 	if self.Moved {
 		addresses, timeout = append(addresses, withPorts(here.Peers)...), identifyTimeout
 	}
-	return identifyCopies(p.Life.Context(), calls, CloneQuestion{ID: p.ID, Candidate: &self}, addresses, timeout)
+	return identifyCopies(p.Life.Context(), calls, protocol.CloneQuestion{ID: p.ID, Candidate: &self}, addresses, timeout)
 }
 
 // findOtherCopy returns the evidence that this node is a clone of a live one, or "" if there is none.
-func (p *Preflight) findOtherCopy(answers map[string]CloneAnswer, self CloneCandidate, origin Origin, here Place) string {
+func (p *Preflight) findOtherCopy(answers map[string]protocol.CloneAnswer, self protocol.CloneCandidate, origin Origin, here Place) string {
 	for address, a := range answers {
-		if a.Holds(p.ID) {
+		if holds(a, p.ID) {
 			return otherCopyAt(p.ID, address)
 		}
 	}
@@ -102,7 +103,7 @@ func (p *Preflight) findOtherCopy(answers map[string]CloneAnswer, self CloneCand
 	hasOtherPeers := self.Moved && !p.Orchestrated && !slices.Equal(origin.Peers, here.Peers) && origin.HasOtherPeers(here.Peers)
 	reachesCluster := slices.ContainsFunc(withPorts(here.Peers), func(peer string) bool { return answers[peer].ID != "" && !answers[peer].Empty })
 	for id, address := range origin.Members {
-		if hasOtherPeers && !reachesCluster && answers[address].Holds(id) {
+		if hasOtherPeers && !reachesCluster && holds(answers[address], id) {
 			return fmt.Sprintf("node %s has a new address and new peers, while node %s of its cluster was running at %s", p.ID, id, address)
 		}
 	}
@@ -111,7 +112,7 @@ func (p *Preflight) findOtherCopy(answers map[string]CloneAnswer, self CloneCand
 
 // findLaterRun returns the evidence that another copy, which may be down now, has gone on elsewhere
 // from where this directory ends. A node that has moved takes its whole log along.
-func (p *Preflight) findLaterRun(answers map[string]CloneAnswer, self CloneCandidate, here Place) string {
+func (p *Preflight) findLaterRun(answers map[string]protocol.CloneAnswer, self protocol.CloneCandidate, here Place) string {
 	// A recovering node knows that it lacks entries. An orchestrator runs only one copy of a node, but
 	// gives a restored volume a new address.
 	if p.Recovery.Active() || p.Orchestrated {
@@ -131,7 +132,7 @@ func otherCopyAt(id, address string) string {
 
 // identifyCopies is like identifyAll, but also asks the addresses at which the responders know the
 // node in the question.
-func identifyCopies(ctx context.Context, calls *transport.RPC, q CloneQuestion, addresses []string, timeout time.Duration) map[string]CloneAnswer {
+func identifyCopies(ctx context.Context, calls *transport.RPC, q protocol.CloneQuestion, addresses []string, timeout time.Duration) map[string]protocol.CloneAnswer {
 	answers := identifyAll(ctx, calls, q, addresses, timeout)
 	var referrals []string
 	for _, a := range answers {
@@ -144,10 +145,10 @@ func identifyCopies(ctx context.Context, calls *transport.RPC, q CloneQuestion, 
 }
 
 // identifyAll returns the answers by address. Nodes of other clusters do not answer.
-func identifyAll(ctx context.Context, calls *transport.RPC, q CloneQuestion, addresses []string, timeout time.Duration) map[string]CloneAnswer {
+func identifyAll(ctx context.Context, calls *transport.RPC, q protocol.CloneQuestion, addresses []string, timeout time.Duration) map[string]protocol.CloneAnswer {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answers := map[string]CloneAnswer{}
+	answers := map[string]protocol.CloneAnswer{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
@@ -155,7 +156,7 @@ func identifyAll(ctx context.Context, calls *transport.RPC, q CloneQuestion, add
 			continue
 		}
 		wg.Go(func() {
-			a, err := transport.CallJSONAt[CloneAnswer](ctx, calls, "", address, gossip.CallIdentity, q)
+			a, err := protocol.IdentityCall.DoAt(ctx, calls, address, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
@@ -37,8 +38,8 @@ type cloneGuard struct {
 	asked chan struct{} // Signals an identity request, which gossip sends when an ID has two addresses.
 }
 
-func (g *cloneGuard) handleIdentity(_ context.Context, q CloneQuestion) (CloneAnswer, error) {
-	a := CloneAnswer{ID: g.id, Instance: g.instance, Empty: g.identity.ClusterID() == "", Uptime: time.Since(g.started)}
+func (g *cloneGuard) handleIdentity(_ context.Context, q protocol.CloneQuestion) (protocol.CloneAnswer, error) {
+	a := protocol.CloneAnswer{ID: g.id, Instance: g.instance, Empty: g.identity.ClusterID() == "", Uptime: time.Since(g.started)}
 	a.Candidate = g.candidate()
 	switch {
 	case q.ID == "":
@@ -49,7 +50,7 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q CloneQuestion) (CloneAn
 	case q.ID != g.id:
 		r, _ := g.network.Peers().Get(q.ID)
 		a.KnownAt, a.KnownIndex = g.network.Address(q.ID), min(r.AppliedIndex, r.LastIndex)
-	case q.Candidate != nil && a.Candidate != nil && a.Candidate.YieldsTo(q.Candidate):
+	case q.Candidate != nil && a.Candidate != nil && yieldsTo(*a.Candidate, q.Candidate):
 		a.Yields = true
 		g.life.Fatal(MarkClone(g.dir, "node "+g.id+" was started from another copy, which is no older"))
 	}
@@ -82,12 +83,12 @@ func (g *cloneGuard) run(ctx context.Context) {
 }
 
 // candidate returns nil if this node has caught up, or cannot be a copy.
-func (g *cloneGuard) candidate() *CloneCandidate {
+func (g *cloneGuard) candidate() *protocol.CloneCandidate {
 	_, caughtUp := g.freshness.Age()
 	if caughtUp || g.atStart == nil {
 		return nil
 	}
-	return &CloneCandidate{Index: g.raft.Get().LastIndex(), Moved: g.atStart.Moved}
+	return &protocol.CloneCandidate{Index: g.raft.Get().LastIndex(), Moved: g.atStart.Moved}
 }
 
 // save writes the record if it differs from saved, and returns the content of the file.
@@ -115,8 +116,8 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 			addresses = append(addresses, g.network.Address(id))
 		}
 	}
-	for address, a := range identifyCopies(ctx, g.network.Calls(), CloneQuestion{ID: g.id}, addresses, identifyTimeout) {
-		if a.Holds(g.id) && a.Instance != g.instance && g.mustYield(a) {
+	for address, a := range identifyCopies(ctx, g.network.Calls(), protocol.CloneQuestion{ID: g.id}, addresses, identifyTimeout) {
+		if holds(a, g.id) && a.Instance != g.instance && g.mustYield(a) {
 			g.life.Fatal(MarkClone(g.dir, otherCopyAt(g.id, address)))
 			return true
 		}
@@ -126,10 +127,10 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 
 // mustYield decides between this node and another live copy. A node that has caught up yields only to
 // an original that never stopped, because one that did may be a retired machine.
-func (g *cloneGuard) mustYield(other CloneAnswer) bool {
+func (g *cloneGuard) mustYield(other protocol.CloneAnswer) bool {
 	self := g.candidate()
 	if self != nil {
-		return self.YieldsTo(other.Candidate)
+		return yieldsTo(*self, other.Candidate)
 	}
 	otherStarted := time.Now().Add(-other.Uptime)
 	return g.origin != nil && other.Candidate == nil && otherStarted.Before(g.origin.Left)

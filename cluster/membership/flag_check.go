@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
@@ -149,8 +150,8 @@ func (p *Preflight) checkPeersHaveNoCluster() error {
 	ctx, cancel := context.WithTimeout(p.Life.Context(), identifyTimeout)
 	defer cancel()
 	addresses := withPorts(p.Peers)
-	_, errs := peers.AskAll(addresses, func(address string) (CloneAnswer, error) {
-		return transport.CallJSONAt[CloneAnswer](ctx, calls, "", address, gossip.CallIdentity, CloneQuestion{ID: p.ID})
+	_, errs := peers.AskAll(addresses, func(address string) (protocol.CloneAnswer, error) {
+		return protocol.IdentityCall.DoAt(ctx, calls, address, protocol.CloneQuestion{ID: p.ID})
 	})
 	i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, transport.ErrWrongNode) })
 	if i < 0 {

@@ -25,7 +25,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/cluster/replication"
 	"github.com/deucaliondb/deucalion/cluster/settings"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
@@ -131,10 +130,10 @@ func New(c Config) *Manager {
 	protocol.LoopbackAttr.PublishOptional(c.Reporter, func() (string, bool) { return c.Loopback, c.Loopback != "" })
 	protocol.AddressesAttr.PublishOptional(c.Reporter, m.ownAddresses)
 
-	transport.HandleJSON(calls, gossip.CallIdentity, m.clones.handleIdentity)
-	transport.HandleJSON(calls, callReserve, m.bootstrapper.handleReserve)
-	transport.HandleJSON(calls, callRemoved, m.handleRemoved)
-	raftnode.HandleAdminRequest(c.Leader, callRemove, m.removeAsLeader)
+	protocol.IdentityCall.Handle(calls, m.clones.handleIdentity)
+	protocol.ReserveCall.Handle(calls, m.bootstrapper.handleReserve)
+	protocol.RemovedCall.Handle(calls, m.handleRemoved)
+	protocol.RemovePeerCall.Handle(calls, raftnode.IfLeader(c.Leader, m.removeAsLeader))
 	return m
 }
 

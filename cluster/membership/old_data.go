@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -45,7 +46,8 @@ func (p *Preflight) CheckReleases() error {
 	}
 	names := slices.Collect(maps.Keys(addresses))
 	answers, errs := peers.AskAll(names, func(name string) (peers.Report, error) {
-		return transport.CallJSONAt[peers.Report](ctx, calls, "", addresses[name], peers.Call, peers.PollRequest{})
+		response, err := protocol.ReportCall.Single().DoAt(ctx, calls, addresses[name], protocol.ReportRequest{})
+		return peers.Report{NodeReport: response.NodeReport}, err
 	})
 	reports := map[string]peers.Report{}
 	for i, name := range names {

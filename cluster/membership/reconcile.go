@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/failover"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 )
 
@@ -102,7 +103,7 @@ func uniqueAddress(node gossip.Member, servers map[string]raft.Server) raft.Serv
 // removed or have a failed FSM, and must either be new or have belonged to this cluster before. A
 // node that has Raft state but has not published a cluster ID yet is checked again in the next run.
 func (m *Manager) canJoin(ctx context.Context, node gossip.Member) bool {
-	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, node.ID)
+	r, err := m.peers.PollOne(ctx, protocol.PollRequest{}, node.ID)
 	if err != nil && m.logLimiter.Allow("unreachable "+node.ID) {
 		m.logger.Warn("Cannot add a node because it does not respond at its advertised address; check its --cluster.advertise-address",
 			"id", node.ID, "address", node.Address, "err", err)
@@ -142,7 +143,7 @@ func (m *Manager) runPromotionCheck(ctx context.Context, id string) bool {
 // KeepsUp polls node id, and reports whether it could vote and follows the log closely.
 func (m *Manager) KeepsUp(ctx context.Context, id string) bool {
 	committed := m.raft.CommitIndex() // Read first, so that the poll's round trip is not taken for lag.
-	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
+	r, err := m.peers.PollOne(ctx, protocol.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
 	unhealthy := err != nil || !r.CanVote() || r.Disk == disk.Critical.String()
 	return !unhealthy && r.AppliedIndex > 0 && r.AppliedIndex+failover.MaxVoterLag >= committed

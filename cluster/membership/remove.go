@@ -13,33 +13,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-const (
-	callRemove  = "remove-peer"
-	callRemoved = "removed"
-)
-
 // errChangeInProgress is returned because the leader makes one membership change at a time, so that
 // its safety checks still hold when the change is applied. It is retried.
 var errChangeInProgress = errors.New("another membership change is in progress")
-
-// Removal is the result of removing a node from the cluster.
-type Removal struct {
-	// Index is the log index of the configuration change, or 0 if the leader's response was lost.
-	Index uint64 `json:"index"`
-	// Voters lists the remaining voters.
-	Voters []string `json:"voters"`
-	// Running is true if the node was up and acknowledged its removal. Its process keeps running
-	// outside the cluster.
-	Running bool `json:"running"`
-	// Released lists the flags and configuration sections whose value in effect only this node had.
-	// The other voters' own values count from now on.
-	Released []string `json:"released,omitempty"`
-}
 
 // RemovePeer removes node id from the Raft configuration and returns when the change is committed.
 // It can be called on any node, and can shrink the cluster down to a single node. The node to
@@ -49,26 +31,26 @@ type Removal struct {
 // The error wraps ErrRejected if id is the only voter, if the remaining voters would lack a quorum,
 // or if none of them has a setting that is in effect. The other errors are ErrUnknownNode,
 // ErrNoLeader and ErrStopped.
-func (m *Manager) RemovePeer(ctx context.Context, id string) (*Removal, error) {
-	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true})
+func (m *Manager) RemovePeer(ctx context.Context, id string) (*protocol.Removal, error) {
+	return m.remove(ctx, protocol.AdminRequest{Target: id, Permanent: true})
 }
 
 // ForceRemovePeer is like RemovePeer, but also removes the last voter that has a setting. The values
 // of the remaining voters then take effect, even if they delete samples.
-func (m *Manager) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
-	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true, Force: true})
+func (m *Manager) ForceRemovePeer(ctx context.Context, id string) (*protocol.Removal, error) {
+	return m.remove(ctx, protocol.AdminRequest{Target: id, Permanent: true, Force: true})
 }
 
 // SuspendPeer is like RemovePeer, but for a node that an orchestrator stops. The node is added again
 // when it restarts, and its settings do not prevent the removal.
-func (m *Manager) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
-	return m.remove(ctx, raftnode.AdminRequest{Target: id})
+func (m *Manager) SuspendPeer(ctx context.Context, id string) (*protocol.Removal, error) {
+	return m.remove(ctx, protocol.AdminRequest{Target: id})
 }
 
-func (m *Manager) remove(ctx context.Context, req raftnode.AdminRequest) (*Removal, error) {
+func (m *Manager) remove(ctx context.Context, req protocol.AdminRequest) (*protocol.Removal, error) {
 	id := req.Target
 	wasMember := slices.Contains(m.raft.MemberIDs(), id)
-	removal, attempts, err := raftnode.RunOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
+	removal, attempts, err := raftnode.RunOnLeader(ctx, m.leader, protocol.RemovePeerCall, req, m.removeAsLeader)
 	removed, isRemoved := errors.AsType[*removedError](m.life.Removal())
 	switch {
 	case err == nil:
@@ -76,7 +58,7 @@ func (m *Manager) remove(ctx context.Context, req raftnode.AdminRequest) (*Remov
 	case isRemoved && id == m.id: // This node left the cluster before the response arrived.
 		return &removed.notice.Removal, nil
 	case wasMember && attempts > 1 && errors.Is(err, raftnode.ErrUnknownNode): // An earlier attempt succeeded.
-		return &Removal{}, nil
+		return &protocol.Removal{}, nil
 	case errors.Is(err, raftnode.ErrNoLeader):
 		q := m.peers.Quorum(m.raft.Voters(), m.id)
 		if q.Lost() {
@@ -88,7 +70,7 @@ func (m *Manager) remove(ctx context.Context, req raftnode.AdminRequest) (*Remov
 }
 
 // removeAsLeader is the leader's part of RemovePeer.
-func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest) (*Removal, error) {
+func (m *Manager) removeAsLeader(ctx context.Context, req protocol.AdminRequest) (*protocol.Removal, error) {
 	// A leader without a quorum is about to step down.
 	if m.raft.IsTransferring() || m.peers.Quorum(m.raft.Voters(), m.id).Lost() {
 		return nil, raftnode.ErrNotLeader
@@ -127,7 +109,7 @@ func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest)
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &Removal{Index: f.Index(), Voters: m.raft.Voters()}
+	removal := &protocol.Removal{Index: f.Index(), Voters: m.raft.Voters()}
 	if req.Force && len(held) > 0 {
 		if err := m.settings.Release(ctx, held); err != nil {
 			return nil, fmt.Errorf("node %s is removed, but its retention settings may stay in effect: %w", id, err)
@@ -137,7 +119,7 @@ func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest)
 			"id", id, "settings", strings.Join(held, ", "))
 	}
 	if m.peers.Liveness(id).Alive() {
-		removal.Running = m.notifyRemoved(ctx, id, removalNotice{*removal, req.Permanent})
+		removal.Running = m.notifyRemoved(ctx, id, protocol.RemovalNotice{Removal: *removal, Permanent: req.Permanent})
 	}
 	m.logger.Info("Node removed", "id", id, "requested_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
 	return removal, nil
@@ -145,7 +127,7 @@ func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest)
 
 // checkRemoval returns an error if the node is not a member or cannot be removed safely. held lists
 // the settings in effect that only this node has.
-func (m *Manager) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (held []string, _ error) {
+func (m *Manager) checkRemoval(ctx context.Context, req protocol.AdminRequest) (held []string, _ error) {
 	id := req.Target
 	if !slices.Contains(m.raft.MemberIDs(), id) {
 		return nil, fmt.Errorf("%w: %s is not a cluster member", raftnode.ErrUnknownNode, id)
@@ -181,22 +163,16 @@ func (m *Manager) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (
 	return held, nil
 }
 
-// removalNotice tells a node that it was removed.
-type removalNotice struct {
-	Removal
-	Permanent bool `json:"permanent,omitempty"`
-}
-
 // notifyRemoved informs a node of its removal, so that it neither requests votes nor is added
 // again. It reports whether the node responded.
 //
 // One that did not still considers itself a voter, but cannot disrupt the cluster: Raft ignores vote
 // requests from outside its configuration, and pre-vote keeps the node's term from increasing.
-func (m *Manager) notifyRemoved(ctx context.Context, id string, notice removalNotice) bool {
+func (m *Manager) notifyRemoved(ctx context.Context, id string, notice protocol.RemovalNotice) bool {
 	ctx, cancel := context.WithTimeout(ctx, transport.DialTimeout)
 	defer cancel()
 	notice.Running = true
-	if _, err := transport.CallJSON[struct{}](ctx, m.network.Calls(), id, callRemoved, notice); err != nil {
+	if _, err := protocol.RemovedCall.Do(ctx, m.network.Calls(), id, notice); err != nil {
 		m.logger.Info("The removed node does not respond", "id", id, "err", err)
 		return false
 	}
@@ -205,7 +181,7 @@ func (m *Manager) notifyRemoved(ctx context.Context, id string, notice removalNo
 
 // handleRemoved shuts Raft down after this node was removed. The process keeps running, because a
 // supervisor would only restart it.
-func (m *Manager) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
+func (m *Manager) handleRemoved(_ context.Context, r protocol.RemovalNotice) (none struct{}, err error) {
 	removed := &removedError{r}
 	if !m.life.MarkRemoved(removed) {
 		return none, nil
@@ -221,7 +197,7 @@ func (m *Manager) handleRemoved(_ context.Context, r removalNotice) (none struct
 }
 
 // removedError is the reason that a removed node is not ready.
-type removedError struct{ notice removalNotice }
+type removedError struct{ notice protocol.RemovalNotice }
 
 func (e *removedError) Error() string {
 	if !e.notice.Permanent {

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
-	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
@@ -59,7 +59,7 @@ func (m *Manager) putChanges(ctx context.Context, changes kv.Changes) error {
 // reviewRemoved handles a removed node that is running. An empty one is a new node with the same ID,
 // and may join. Any other is told of its removal, which it has missed or has forgotten in a restart.
 func (m *Manager) reviewRemoved(ctx context.Context, node gossip.Member) error {
-	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, node.ID)
+	r, err := m.peers.PollOne(ctx, protocol.PollRequest{}, node.ID)
 	isActive := err == nil && r.Err == ""
 	switch {
 	case !isActive:
@@ -68,7 +68,7 @@ func (m *Manager) reviewRemoved(ctx context.Context, node gossip.Member) error {
 	default:
 		m.logger.Warn("A removed node is running, and is not added again; stop it, or restart it with an empty data directory",
 			"id", node.ID, "address", node.Address)
-		m.notifyRemoved(ctx, node.ID, removalNotice{Removal: Removal{Voters: m.raft.Voters()}, Permanent: true})
+		m.notifyRemoved(ctx, node.ID, protocol.RemovalNotice{Removal: protocol.Removal{Voters: m.raft.Voters()}, Permanent: true})
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
@@ -98,7 +99,7 @@ func (s *scaleDown) removeDropped(ctx context.Context) error {
 			continue
 		}
 		s.logger.Info("Removing a node that was scaled down", "id", id, "unreachable_since", period.first)
-		if _, err := s.membership.removeAsLeader(ctx, raftnode.AdminRequest{Target: id, Requester: s.id}); err != nil {
+		if _, err := s.membership.removeAsLeader(ctx, protocol.AdminRequest{Target: id, Requester: s.id}); err != nil {
 			return fmt.Errorf("remove node %s after a scale-down: %w", id, err)
 		}
 	}

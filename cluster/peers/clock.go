@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // MaxAhead is how far in the future a sample's timestamp may be. Prometheus has the same limit.
@@ -136,7 +138,7 @@ func lowerMedian(ds []time.Duration) time.Duration {
 // record stores a reading of another node's clocks. It discards a reading with a long round trip,
 // for example across a pause of this process, because the time at which it was taken is too
 // uncertain.
-func (c *Clock) record(id string, t Times, rtt time.Duration) {
+func (c *Clock) record(id string, t protocol.Times, rtt time.Duration) {
 	if t.Wall == 0 || rtt > pollTimeout {
 		return
 	}
@@ -148,7 +150,7 @@ func (c *Clock) record(id string, t Times, rtt time.Duration) {
 }
 
 // Times returns the times for this node's report. The trusted time is 0 if there is none.
-func (c *Clock) Times() (t Times) {
+func (c *Clock) Times() (t protocol.Times) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	mono, wall, trusted := c.readLocked()

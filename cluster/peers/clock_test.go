@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // clockSim simulates the clocks of several nodes. The test controls their offsets and when they
@@ -192,12 +194,12 @@ func TestTwoClocksDisagreeFromTheStart(t *testing.T) {
 func TestStaleClockReadings(t *testing.T) {
 	w := newClockSim(t, 3)
 	w.off[1], w.off[2] = time.Hour, time.Hour
-	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
-	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("b", protocol.Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("c", protocol.Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.clocks[0].Compare(nil)
 	w.require(0, 0, false)
-	w.clocks[0].record("b", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
-	w.clocks[0].record("c", Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("b", protocol.Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
+	w.clocks[0].record("c", protocol.Times{Wall: w.real.Add(time.Hour).UnixMilli()}, 0)
 	w.advance(16*time.Second, 1, 2)
 	w.poll(0)
 	w.require(0, 0, false)
@@ -209,7 +211,7 @@ func TestClockCompensatesForRoundTrip(t *testing.T) {
 	w := newClockSim(t, 2)
 	for range 3 {
 		w.real, w.mono[0] = w.real.Add(2*time.Second), w.mono[0]+2*time.Second
-		w.clocks[0].record("b", Times{Wall: w.real.Add(-time.Second / 2).UnixMilli()}, time.Second)
+		w.clocks[0].record("b", protocol.Times{Wall: w.real.Add(-time.Second / 2).UnixMilli()}, time.Second)
 		require.Equal(t, w.real.UnixNano(), int64(w.clocks[0].readings["b"].wall+w.mono[0]))
 	}
 }

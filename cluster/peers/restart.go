@@ -3,7 +3,11 @@
 
 package peers
 
-import "time"
+import (
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/protocol"
+)
 
 // maxRestartTime is how long after the start of its graceful shutdown a node is expected back. It
 // matches the alert DeucalionNodeDown.
@@ -17,7 +21,7 @@ type restart struct {
 }
 
 // observe takes the process in each new report of the node.
-func (r *restart) observe(p Process) {
+func (r *restart) observe(p protocol.Process) {
 	switch {
 	case p.Run == r.run:
 	case p.Stopping:

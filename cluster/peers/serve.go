@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/transport"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -18,7 +18,7 @@ const maxResponseHolds = 30
 // Serve registers the handler for the requests of other nodes. Once running is done, it no longer
 // holds requests open.
 func (t *Table) Serve(running context.Context) {
-	transport.HandleSequence(t.calls, Call, func(ctx context.Context, req watchRequest, send func(any) error) {
+	protocol.ReportCall.Handle(t.calls, func(ctx context.Context, req protocol.ReportRequest, send func(any) error) {
 		start := time.Now()
 		if t.receive(req) {
 			holding, cancel := context.WithCancel(ctx)
@@ -29,19 +29,19 @@ func (t *Table) Serve(running context.Context) {
 				return
 			}
 		}
-		resp := watchResponse{Held: time.Since(start), Relayed: t.relay(req.Relay)}
+		resp := protocol.ReportResponse{Held: time.Since(start), Relayed: t.relay(req.Relay)}
 		// Read the version before the report, so that the requester cannot miss a change.
 		if running.Err() == nil {
 			resp.Version = t.own().version
 		}
-		resp.Report = t.opts.Report(req.PollRequest)
+		resp.NodeReport = t.opts.Report(req.PollRequest).NodeReport
 		_ = send(resp) // The requester notices a failure by itself.
 	})
 }
 
 // sendPublished answers a requester that has the current report, whenever the report changes or the
 // hold time is over. It returns false if ctx was done first.
-func (t *Table) sendPublished(ctx context.Context, req watchRequest, start time.Time, send func(any) error) bool {
+func (t *Table) sendPublished(ctx context.Context, req protocol.ReportRequest, start time.Time, send func(any) error) bool {
 	hold := max(req.Hold, PollInterval/2)
 	for version, isFirst := req.Version, true; ; isFirst = false {
 		p, ok := t.awaitPublication(ctx, version, hold)
@@ -56,9 +56,9 @@ func (t *Table) sendPublished(ctx context.Context, req watchRequest, start time.
 		}
 		held := p.builtAt.Sub(start)
 		more := req.Sequence && hears && len(req.Relay) == 0 && held < maxResponseHolds*hold
-		var resp any = briefResponse{Readings: p.report.readings(), Held: held, More: more}
+		var resp any = protocol.BriefReportResponse{Readings: readingsOf(p.report.NodeReport), Held: held, More: more}
 		if isFirst || p.version != version {
-			resp = watchResponse{Report: p.report, Version: p.version, Held: held, More: more, Relayed: t.relay(req.Relay)}
+			resp = protocol.ReportResponse{NodeReport: p.report.NodeReport, Version: p.version, Held: held, More: more, Relayed: t.relay(req.Relay)}
 		}
 		if err := send(resp); err != nil || !more {
 			return true
@@ -112,7 +112,7 @@ func (t *Table) hears(id string) bool {
 }
 
 // receive records a request as a sign of life, and reports whether its sender has the current report.
-func (t *Table) receive(req watchRequest) bool {
+func (t *Table) receive(req protocol.ReportRequest) bool {
 	if req.From == "" {
 		return false
 	}
@@ -135,7 +135,7 @@ func (t *Table) receive(req watchRequest) bool {
 
 // relay returns the fresh reports of the given nodes. It passes on only firsthand reports, so that
 // two nodes cannot keep a dead one alive between them.
-func (t *Table) relay(ids []string) (reports map[string]relayedReport) {
+func (t *Table) relay(ids []string) (reports map[string]protocol.RelayedReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range ids {
@@ -144,9 +144,9 @@ func (t *Table) relay(ids []string) (reports map[string]relayedReport) {
 			continue
 		}
 		if reports == nil {
-			reports = map[string]relayedReport{}
+			reports = map[string]protocol.RelayedReport{}
 		}
-		reports[id] = relayedReport{m.report, time.Since(m.reportedAt)}
+		reports[id] = protocol.RelayedReport{Report: m.report.NodeReport, Age: time.Since(m.reportedAt)}
 	}
 	return reports
 }
@@ -158,7 +158,7 @@ func (t *Table) Publish() {
 	t.publishMu.Lock()
 	defer t.publishMu.Unlock()
 	builtAt := time.Now()
-	r := t.opts.Report(PollRequest{})
+	r := t.opts.Report(protocol.PollRequest{})
 	r.node, r.observer = t.opts.ID, t.observer
 	t.mu.Lock()
 	defer t.mu.Unlock()

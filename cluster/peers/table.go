@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -34,15 +35,6 @@ const (
 	pollTimeout = time.Second
 )
 
-// PollRequest is the request of a poll.
-type PollRequest struct {
-	// All requests the node's status fields in addition to its attributes.
-	All bool `json:"all,omitempty"`
-}
-
-// Call is the name of the RPC that takes a PollRequest and returns a Report.
-const Call = "report"
-
 // Options describes the local node to a Table.
 type Options struct {
 	ID string
@@ -51,7 +43,7 @@ type Options struct {
 	// Timeout is how long a member may be silent before it no longer counts as alive.
 	Timeout time.Duration
 	// Report builds the local node's current report.
-	Report func(PollRequest) Report
+	Report func(protocol.PollRequest) Report
 	// Dial opens and closes a new connection to a member.
 	Dial func(ctx context.Context, id string) error
 	// Received is called after each report from a watched member. Optional.
@@ -109,7 +101,7 @@ func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 	out := make(map[string]Report)
 	for _, id := range ids {
 		wg.Go(func() {
-			r, err := t.PollOne(ctx, PollRequest{}, id)
+			r, err := t.PollOne(ctx, protocol.PollRequest{}, id)
 			if err != nil {
 				return
 			}
@@ -124,12 +116,12 @@ func (t *Table) Poll(ctx context.Context, ids ...string) map[string]Report {
 
 // PollOne polls one node and caches its report. It waits for a fifth of Options.Timeout, but at
 // least for a second.
-func (t *Table) PollOne(ctx context.Context, q PollRequest, id string) (Report, error) {
+func (t *Table) PollOne(ctx context.Context, q protocol.PollRequest, id string) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(pollTimeout, t.holdTime()))
 	defer cancel()
 	var r Report
-	err := t.exchange(ctx, id, watchRequest{PollRequest: q}, func(resp watchResponse, _ time.Duration) bool {
-		r = resp.Report
+	err := t.exchange(ctx, id, protocol.ReportRequest{PollRequest: q}, func(resp protocol.ReportResponse, _ time.Duration) bool {
+		r = t.reportOf(id, resp.NodeReport)
 		return true
 	})
 	return r, err

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -20,41 +21,6 @@ const minRetryDelay = 2 * time.Millisecond
 
 // forgetAfter is how long the Table keeps the last report of a removed node.
 const forgetAfter = time.Hour
-
-// watchRequest extends a poll.
-type watchRequest struct {
-	PollRequest
-	From string `json:"from,omitempty"`
-	Run  string `json:"run,omitempty"`
-	// The response waits for up to Hold while the version of the report is Version.
-	Version uint64        `json:"report_version,omitempty"`
-	Hold    time.Duration `json:"hold,omitempty"`
-	// Relay lists the nodes whose reports the sender cannot get itself.
-	Relay []string `json:"relay,omitempty"`
-	// Sequence permits further responses after the first.
-	Sequence bool `json:"sequence,omitempty"`
-}
-
-type watchResponse struct {
-	Report
-	Version  uint64                   `json:"report_version,omitempty"` // 0 if the node holds no requests.
-	Held     time.Duration            `json:"held,omitempty"`
-	Relayed  map[string]relayedReport `json:"relayed,omitempty"`
-	More     bool                     `json:"more,omitempty"`     // Whether another response may follow.
-	Readings *readings                `json:"readings,omitempty"` // Only set in a briefResponse.
-}
-
-// briefResponse replaces a watchResponse if nothing else has changed since the previous response.
-type briefResponse struct {
-	Readings readings      `json:"readings"`
-	Held     time.Duration `json:"held,omitempty"`
-	More     bool          `json:"more,omitempty"`
-}
-
-type relayedReport struct {
-	Report Report        `json:"report"`
-	Age    time.Duration `json:"age"`
-}
 
 // holdTime returns the longest time between two reports of a healthy node.
 func (t *Table) holdTime() time.Duration { return t.opts.Timeout / 5 }
@@ -127,7 +93,7 @@ func (t *Table) watch(ctx context.Context, id string, m *member) {
 
 // watchOnce makes one request, and returns its last response. That has More set if the request has
 // ended while it was waiting for another.
-func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uint64) (last watchResponse, err error) {
+func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uint64) (last protocol.ReportResponse, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timeout := t.holdTime() + t.opts.Timeout
@@ -136,8 +102,8 @@ func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uin
 	t.mu.Lock()
 	m.abandon = cancel
 	t.mu.Unlock()
-	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: version, Hold: t.holdTime(), Relay: t.overdueBesides(m), Sequence: true}
-	err = t.exchange(ctx, id, req, func(resp watchResponse, lag time.Duration) bool {
+	req := protocol.ReportRequest{From: t.opts.ID, Run: t.opts.Run, Version: version, Hold: t.holdTime(), Relay: t.overdueBesides(m), Sequence: true}
+	err = t.exchange(ctx, id, req, func(resp protocol.ReportResponse, lag time.Duration) bool {
 		silence.Reset(timeout)
 		if t.opts.Received != nil {
 			t.opts.Received()
@@ -190,16 +156,15 @@ func (t *Table) checkDial(ctx context.Context, id string, m *member) {
 
 // exchange sends one request to node id and records the outcome. It passes each response and its
 // round-trip time to received, which returns false to end the request.
-func (t *Table) exchange(ctx context.Context, id string, req watchRequest, received func(watchResponse, time.Duration) bool) error {
+func (t *Table) exchange(ctx context.Context, id string, req protocol.ReportRequest, received func(protocol.ReportResponse, time.Duration) bool) error {
 	start, awakeStart := time.Now(), t.awake.Now()
 	isLocal := id == t.opts.ID // Only Publish may store the local report, because it counts the changes.
-	var previous watchResponse
-	err := transport.CallSequence(ctx, t.calls, id, Call, req, func(resp watchResponse) bool {
+	var previous protocol.ReportResponse
+	err := protocol.ReportCall.Do(ctx, t.calls, id, req, func(resp protocol.ReportResponse) bool {
 		if resp.Readings != nil {
-			resp.Report, resp.Version = previous.Report, previous.Version
-			resp.setReadings(*resp.Readings)
+			resp.NodeReport, resp.Version = previous.NodeReport, previous.Version
+			setReadings(&resp.NodeReport, *resp.Readings)
 		}
-		resp.node, resp.observer = id, t.observer
 		previous = resp
 		roundTrip := time.Since(start) - resp.Held
 		t.clock.record(id, resp.Times, roundTrip)
@@ -226,12 +191,17 @@ func (t *Table) exchange(ctx context.Context, id string, req watchRequest, recei
 	return err
 }
 
-func (t *Table) storeResponse(id string, resp watchResponse, builtAt time.Time) {
+// reportOf returns a report that node id has sent.
+func (t *Table) reportOf(id string, r protocol.NodeReport) Report {
+	return Report{NodeReport: r, node: id, observer: t.observer}
+}
+
+func (t *Table) storeResponse(id string, resp protocol.ReportResponse, builtAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.memberLocked(id)
 	t.respondedLocked(m)
-	t.storeLocked(m, resp.Report, builtAt)
+	t.storeLocked(m, t.reportOf(id, resp.NodeReport), builtAt)
 	t.storeRelayedLocked(id, resp.Relayed)
 	t.updateLocked(m)
 }
@@ -256,17 +226,17 @@ func (t *Table) storeLocked(m *member, r Report, builtAt time.Time) (changed boo
 	return changed
 }
 
-func (t *Table) storeRelayedLocked(relay string, reports map[string]relayedReport) {
+func (t *Table) storeRelayedLocked(relay string, reports map[string]protocol.RelayedReport) {
 	for id, r := range reports {
 		m, at := t.memberLocked(id), t.awake.Now().Add(-r.Age)
 		if at.Before(m.relayedAt) {
 			continue
 		}
-		r.Report.node, r.Report.observer = id, t.observer
-		if !sameState(m.relayed, r.Report) {
+		report := t.reportOf(id, r.Report)
+		if !sameState(m.relayed, report) {
 			t.changeLocked()
 		}
-		m.relay, m.relayed, m.relayedAt = relay, r.Report, at
-		t.heardLocked(m, r.Report.Process.Run, at)
+		m.relay, m.relayed, m.relayedAt = relay, report, at
+		t.heardLocked(m, report.Process.Run, at)
 	}
 }

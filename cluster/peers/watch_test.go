@@ -31,6 +31,6 @@ func TestSlowWriteIsOnlyAReading(t *testing.T) {
 	var slow, received Report
 	slow.Fitness.Fsync.Last, slow.Fitness.WantsWrite = time.Second, true
 	require.True(t, sameState(received, slow))
-	received.setReadings(slow.readings())
+	setReadings(&received.NodeReport, readingsOf(slow.NodeReport))
 	require.Equal(t, slow, received)
 }

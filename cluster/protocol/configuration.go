@@ -33,12 +33,20 @@ var (
 	// LocalFlagsField holds, by name, the flags that should be equal on all nodes although each node
 	// uses its own value.
 	LocalFlagsField = newStatusField[map[string]string]("local_flags")
+
+	// ReloadCall makes the leader commit the settings now. It returns a log index at which they are in
+	// effect.
+	ReloadCall = newCall[AdminRequest, uint64]("reload")
 )
 
 // The rollout of jobs and rules, on which the nodes agree by the rules of cluster/rollout.
 var (
-	// ConfigAttr identifies a node's rollout.Report.
+	// ConfigAttr identifies the report that ConfigCall returns, which may be too large for an
+	// attribute.
 	ConfigAttr = newAttribute[rollout.Summary]("configuration")
+
+	// ConfigCall returns the hashes of a node's configuration.
+	ConfigCall = newCall[struct{}, rollout.Report]("configuration")
 
 	// ConfigInEffectField identifies the agreed configuration that the node has applied.
 	ConfigInEffectField = newStatusField[string]("configuration_in_effect")
@@ -71,6 +79,15 @@ var (
 var (
 	// PushedConfigField is reported by the nodes that run with --config.source=cluster.
 	PushedConfigField = newStatusField[config.NodeStatus]("pushed_config")
+
+	// ConfigCheckCall asks a node whether it could load the files.
+	ConfigCheckCall = newCall[config.Bundle, PushVerdict]("config-check")
+
+	// ConfigCommitCall makes the leader store a version.
+	ConfigCommitCall = newCall[ConfigCommitRequest, ConfigCommitResponse]("config-commit")
+
+	// ConfigLoadCall returns the result of a node's attempt to load the current version.
+	ConfigLoadCall = newCall[ConfigLoadRequest, config.NodeResult]("config-load")
 )
 
 // The receivers and protections of a node.
@@ -114,11 +131,41 @@ type SettingDifference struct {
 	InheritedFrom []string `json:"inherited_from,omitempty"`
 }
 
-// Requirements is what a node publishes. Its lists hold the IDs of features.
+// Requirements lists the IDs of the features that a node has, lacks and requires.
 type Requirements struct {
 	On       []string `json:"on,omitempty"`
 	Off      []string `json:"off,omitempty"`
 	Required []string `json:"required,omitempty"`
 	// Uninformed is set from a start without data until the node has caught up.
 	Uninformed bool `json:"uninformed,omitempty"`
+}
+
+// PushVerdict is the result of one node's check.
+type PushVerdict struct {
+	// Rejection says what is wrong with the bundle.
+	Rejection string `json:"rejection,omitempty"`
+	// Unchecked says why the node could not check the bundle.
+	Unchecked string   `json:"unchecked,omitempty"`
+	Warnings  []string `json:"warnings,omitempty"`
+}
+
+// ConfigCommitRequest is an operator's push, with the name of the operator.
+type ConfigCommitRequest struct {
+	Request config.Request `json:"request"`
+	User    string         `json:"user"`
+}
+
+// ConfigCommitResponse is the response of ConfigCommitCall.
+type ConfigCommitResponse struct {
+	Version   config.Version `json:"version"`
+	Unchanged bool           `json:"unchanged"`
+	Index     uint64         `json:"index"` // A log index at which Version is stored.
+	// Conflict is the text of a config.ErrConflict, after that error's own text.
+	Conflict string `json:"conflict,omitempty"`
+}
+
+// ConfigLoadRequest is the request of ConfigLoadCall.
+type ConfigLoadRequest struct {
+	Index  uint64 `json:"index"`
+	Settle bool   `json:"settle"`
 }

@@ -4,10 +4,14 @@
 // Package protocol declares what the nodes of a cluster tell and ask each other, each with its name
 // and its type. testdata/protocol.txt shows all of it on one page.
 //
-// There are two kinds of declarations:
+// There are four kinds of declarations:
 //
 //   - A node attribute (...Attr) is sent to every peer whenever it changes.
 //   - A status field (...Field) is computed only when the cluster status is requested.
+//   - A call (...Call) is a request to one node. The serving node registers a handler with Handle,
+//     and the calling node uses Do.
+//   - A path (...Path) is an HTTP endpoint on the cluster port, for streams and for requests with
+//     parameters. Its owner handles the request and the response itself.
 //
 // Each file has one subject: first its declarations, then their types. The types are plain data,
 // and the logic is in the package that the comment of a declaration names. A few types have logic

@@ -3,6 +3,8 @@
 
 package protocol
 
+import "github.com/deucaliondb/deucalion/fsm/entry"
+
 // Long-term storage, which history/shipper maintains.
 var (
 	// BucketAttr is published by every node that has a bucket.
@@ -14,6 +16,22 @@ var (
 
 // MigrationAttr is reported while history/migrate migrates a node's Prometheus data directory.
 var MigrationAttr = newAttribute[MigrationProgress]("adopting")
+
+// Block imports, which cluster/imports distributes.
+var (
+	// ImportTurnCall reports whether a node has claimed the turn to import.
+	ImportTurnCall = newCall[struct{}, bool]("import-turn")
+
+	// ImportFetchCall returns once a node has fetched the files of an import.
+	ImportFetchCall = newLongPoll[ImportFetchRequest, struct{}]("import")
+
+	// ImportAbortCall makes a node discard the files of the import with the given ID.
+	ImportAbortCall = newCall[string, struct{}]("import-abort")
+
+	// ImportSupersededCall reports whether a node would send a snapshot instead of the entry at the
+	// given log index.
+	ImportSupersededCall = newCall[uint64, bool]("import-superseded")
+)
 
 // OwnerRecordCheck is the result of a node's latest search for the owner record.
 type OwnerRecordCheck struct {
@@ -69,4 +87,10 @@ type MigrationProgress struct {
 	Standby bool `json:"standby,omitempty"`
 	// Ticks changes while the migration makes progress, because one block can take hours.
 	Ticks uint64 `json:"ticks,omitempty"`
+}
+
+// ImportFetchRequest names an import, and the node that has its files.
+type ImportFetchRequest struct {
+	Import entry.Import `json:"import"`
+	From   string       `json:"from"`
 }

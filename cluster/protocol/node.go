@@ -24,6 +24,9 @@ var (
 
 	// UpgradeUndoWindowAttr is a node's cluster.Config.UpgradeUndoWindow.
 	UpgradeUndoWindowAttr = newAttribute[time.Duration]("upgrade_undo_window_ns")
+
+	// ConfirmUpgradeCall makes the leader end the undo window, and raise the log format level.
+	ConfirmUpgradeCall = newCall[AdminRequest, UpgradeConfirmation]("confirm-upgrade")
 )
 
 // Restarts, which cluster/maintenance coordinates.
@@ -33,6 +36,9 @@ var (
 
 	// RestartField describes the process of a node for a rolling restart.
 	RestartField = newStatusField[RestartState]("restart")
+
+	// RestartPath asks a node to restart the process that the parameter run identifies.
+	RestartPath = newPath("/restart", "parameter run", "a status code, with the reason for a refusal")
 )
 
 // Election is a leader change as observed by one node.
@@ -54,6 +60,13 @@ type RestartState struct {
 	Announced bool `json:"announced,omitempty"`
 	// Stopping is set once it is certain that the process ends.
 	Stopping bool `json:"stopping,omitempty"`
-	// InPlace is a copy of RestartProcess.InPlace.
+	// InPlace is a copy of maintenance.RestartProcess.InPlace.
 	InPlace bool `json:"in_place,omitempty"`
+}
+
+// UpgradeConfirmation is the response of ConfirmUpgradeCall.
+type UpgradeConfirmation struct {
+	Level  uint32 `json:"level"`  // The cluster's log format level.
+	Raised bool   `json:"raised"` // False if the cluster already had that level.
+	Index  uint64 `json:"index"`  // A log index at which the level is in effect.
 }

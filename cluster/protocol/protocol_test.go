@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
 var update = flag.Bool("update", false, "Rewrite "+pinnedFile+".")
@@ -33,13 +35,19 @@ const (
 
 func TestProtocolIsPinned(t *testing.T) {
 	sorted := slices.SortedFunc(slices.Values(declarations), func(a, b declaration) int {
-		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
+		return cmp.Or(cmp.Compare(strings.ToLower(a.kind), strings.ToLower(b.kind)), cmp.Compare(a.name, b.name))
 	})
 	var got strings.Builder
 	got.WriteString(pinnedHeader)
 	for _, d := range sorted {
-		fmt.Fprintf(&got, "\n%s %s: %s\n", d.kind, d.name, shapeOf(d.response, ""))
+		if d.request == nil {
+			fmt.Fprintf(&got, "\n%s %s: %s\n", d.kind, d.name, describe(d.response, ""))
+		} else {
+			fmt.Fprintf(&got, "\n%s %s\n  request: %s\n  response: %s\n", d.kind, d.name, describe(d.request, "  "), describe(d.response, "  "))
+		}
 	}
+	fmt.Fprintf(&got, "\nthe brief response of report: %s\n", shapeOf(reflect.TypeFor[BriefReportResponse](), ""))
+	fmt.Fprintf(&got, "\nthe envelope of a long poll's response: %s\n", shapeOf(reflect.TypeFor[transport.Pending[json.RawMessage]](), ""))
 	if *update {
 		require.NoError(t, os.WriteFile(pinnedFile, []byte(got.String()), 0o644))
 	}
@@ -48,7 +56,7 @@ func TestProtocolIsPinned(t *testing.T) {
 	require.Equal(t, string(want), got.String(), "nodes of the previous release rely on %s; see its first lines", pinnedFile)
 }
 
-// Attributes and status fields are the keys of one JSON object.
+// Attributes and status fields are the keys of one JSON object, and calls the routes of one server.
 func TestNamesAreUnique(t *testing.T) {
 	type key struct {
 		name   string
@@ -60,6 +68,13 @@ func TestNamesAreUnique(t *testing.T) {
 		require.False(t, seen[k], "%s %s is declared twice", d.kind, d.name)
 		seen[k] = true
 	}
+}
+
+func describe(b body, indent string) string {
+	if typ, ok := b.(reflect.Type); ok {
+		return shapeOf(typ, indent)
+	}
+	return fmt.Sprintf("(%s)", b)
 }
 
 // shapeOf describes the JSON encoding of typ. It contains no Go names, because those may change,
@@ -76,7 +91,11 @@ func shapeOf(typ reflect.Type, indent string) string {
 		return "any"
 	}
 	if encodesItself(typ) {
-		return typ.String()
+		zero, err := json.Marshal(reflect.New(typ).Interface())
+		if err != nil {
+			return err.Error()
+		}
+		return fmt.Sprintf("%s, such as %s", typ, zero)
 	}
 	switch typ.Kind() {
 	case reflect.Pointer:

@@ -18,4 +18,8 @@ var (
 
 	// AlertmanagersAttr lists the URLs of the Alertmanagers to which a node can relay alerts.
 	AlertmanagersAttr = newAttribute[[]string]("alertmanagers")
+
+	// AlertRelayPath sends the leader's alerts with another node's configuration and credentials.
+	AlertRelayPath = newPath("/relay/alerts",
+		"parameters term, url and relabel, and a request to an Alertmanager", "the Alertmanager's status code, or 502 and an error")
 )

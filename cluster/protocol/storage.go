@@ -3,7 +3,10 @@
 
 package protocol
 
-import "github.com/deucaliondb/deucalion/fsm"
+import (
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/storage/expiry"
+)
 
 // The series limit, which cluster/capacity derives from the memory of the nodes.
 var (
@@ -34,6 +37,18 @@ var (
 
 	// PurgedAttr is published by a node that has rewritten its blocks for the latest purge.
 	PurgedAttr = newAttribute[Purged]("purged")
+
+	// RetentionPolicyCall returns the retention policy in a node's own files.
+	RetentionPolicyCall = newCall[struct{}, expiry.Policy]("retention-policy")
+)
+
+// The erasure of deleted samples from snapshots and logs, by cluster/maintenance.
+var (
+	// HoldsDeletesCall reports whether some work on a node still needs the record of the deletes.
+	HoldsDeletesCall = newLongPoll[struct{}, bool]("holds-deletes")
+
+	// AwaitErasureCall returns once a node has completed the erasure at the given log index.
+	AwaitErasureCall = newLongPoll[uint64, struct{}]("await-erasure")
 )
 
 // NodeCapacity is the series capacity of one node.
@@ -83,6 +98,7 @@ type InheritedSize struct {
 	Purged     uint64  `json:"purged"`      // The index of the latest purge if it has finished, or 0.
 }
 
+// Purged describes a node's blocks after it has removed expired samples.
 type Purged struct {
 	Index uint64 `json:"index"`
 	// SizeCutoff is like SizeCutoffAttr, but is known to have been measured after the purge.

@@ -191,18 +191,9 @@ func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 	return v
 }
 
-// Crash describes the crash of a node.
+// Crash is a crash with what only this node knows about it.
 type Crash struct {
-	Node string `json:"node"`
-	protocol.InflightCrash
-	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
-	// lists only the work that the node had announced, and may be incomplete.
-	Guessed bool `json:"guessed,omitempty"`
-	// Witnessed is true if another node saw the crash and kept running, which rules out a power cut.
-	Witnessed bool `json:"witnessed,omitempty"`
-	// Cleared lists the IDs of the work that this crash is no evidence against, because the work has
-	// succeeded since or an operator has lifted its quarantine. It is never modified in place.
-	Cleared []uint64 `json:"cleared,omitempty"`
+	protocol.CrashRecord
 
 	when  time.Time // Time of the crash on the local monotonic clock.
 	exact bool      // This node saw the crash. Otherwise when may be that of the last heartbeat.
@@ -246,4 +237,12 @@ func (e *Crash) work(id uint64) *protocol.InflightWork {
 		}
 	}
 	return nil
+}
+
+// recordsLocked returns the known crashes as they are sent to a peer.
+func (q *Quarantine) recordsLocked() (records []protocol.CrashRecord) {
+	for _, e := range q.crashes {
+		records = append(records, e.CrashRecord)
+	}
+	return records
 }

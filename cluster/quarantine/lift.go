@@ -6,12 +6,9 @@ package quarantine
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -22,9 +19,10 @@ import (
 )
 
 const (
-	liftPath = "/active/lift"
 	// liftTimeout is how long Lift waits for the other nodes.
 	liftTimeout = 5 * time.Second
+
+	rejectedPrefix = "rejected the request: "
 )
 
 // Errors of Lift.
@@ -70,14 +68,6 @@ func (q *Quarantine) quarantined() map[uint64]protocol.QuarantinedWork {
 	return out
 }
 
-// liftRequest asks a peer to lift the quarantine of some work.
-type liftRequest struct {
-	IDs []uint64 `json:"ids"`
-	// Crashes are those that the sender knows of, so that they cannot reach the peer later without
-	// the lift.
-	Crashes []Crash `json:"crashes"`
-}
-
 // Lift durably ends the quarantine of the work with the given ID on all nodes, or of all work if id
 // is empty, and returns that work. The crashes so far no longer count against it. If the error is
 // ErrPartlyLifted, the other nodes lift it as soon as they reach one that has.
@@ -90,10 +80,10 @@ func (q *Quarantine) Lift(ctx context.Context, id string) ([]protocol.Quarantine
 	case len(lifted) == 0:
 		return nil, nil
 	}
-	request := liftRequest{IDs: slices.Collect(maps.Keys(lifted))}
+	request := protocol.LiftRequest{IDs: slices.Collect(maps.Keys(lifted))}
 	localErr := q.applyLift(request)
 	q.mu.Lock()
-	request.Crashes = q.crashesLocked()
+	request.Crashes = q.recordsLocked()
 	q.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, liftTimeout)
@@ -121,10 +111,10 @@ func (q *Quarantine) Lift(ctx context.Context, id string) ([]protocol.Quarantine
 }
 
 // applyLift lifts the quarantine on this node. The error completes a sentence about the node.
-func (q *Quarantine) applyLift(r liftRequest) error {
+func (q *Quarantine) applyLift(r protocol.LiftRequest) error {
 	q.mu.Lock()
 	for _, e := range r.Crashes {
-		q.addLocked(e)
+		q.addLocked(Crash{CrashRecord: e})
 	}
 	// All crashes are cleared, because an inferred one may turn out to include the work.
 	for run, e := range q.crashes {
@@ -143,25 +133,22 @@ func (q *Quarantine) applyLift(r liftRequest) error {
 }
 
 // sendLift lifts the quarantine on a peer. The error completes a sentence about the peer.
-func (q *Quarantine) sendLift(ctx context.Context, node string, r liftRequest) error {
-	err := q.client().Call(ctx, node, liftPath, r, nil)
+func (q *Quarantine) sendLift(ctx context.Context, node string, r protocol.LiftRequest) error {
+	_, err := protocol.LiftCall.Do(ctx, q.opts.RPC, node, r)
 	status, hasResponded := errors.AsType[*transport.StatusError](err)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, transport.ErrUnknownPath):
 		return errors.New("is starting, or runs a version that cannot lift a quarantine")
+	case hasResponded && status.Status == "400 Bad Request":
+		return errors.New(rejectedPrefix + strings.TrimPrefix(status.Text, rejectedPrefix)) // 0.9.0 sends the prefix.
 	case hasResponded:
 		return errors.New(cmp.Or(status.Text, status.Status))
 	}
 	return fmt.Errorf("is unreachable: %w", err)
 }
 
-func (q *Quarantine) serveLift(w http.ResponseWriter, r *http.Request) {
-	var request liftRequest
-	if err := json.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&request); err != nil {
-		http.Error(w, "rejected the request: "+err.Error(), http.StatusBadRequest)
-	} else if err := q.applyLift(request); err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-	}
+func (q *Quarantine) handleLift(_ context.Context, r protocol.LiftRequest) (struct{}, error) {
+	return struct{}{}, q.applyLift(r)
 }

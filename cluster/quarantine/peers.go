@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +18,6 @@ import (
 )
 
 const (
-	workPath = "/active/work"
 
 	// announceTimeout is how long new work waits for a peer to acknowledge its announcement. A
 	// slower peer still gets announcements, but is not waited for until it responds in time again.
@@ -36,8 +34,7 @@ const (
 	// heartbeatInterval is the precision with which the next run can tell when this one crashed.
 	heartbeatInterval = time.Second
 
-	maxMessage = 16 << 20
-	// noMarks is message.Marks if no crash is marked.
+	// noMarks is protocol.Announcement.Marks if no crash is marked.
 	noMarks = 1
 )
 
@@ -56,28 +53,11 @@ type peer struct {
 	doing         []protocol.InflightWork
 	seq           uint64 // Sequence number of the message that reported doing.
 	digest        uint64 // Hash of the crashes that the peer knows of.
-	marks         uint64 // The peer's last message.Marks.
+	marks         uint64 // The peer's last protocol.Announcement.Marks.
 }
 
 // hasCrashed reports whether there is proof that the run p.run has crashed.
 func (p *peer) hasCrashed() bool { return p.crashedAt.After(p.runSince) }
-
-// message announces the new work that a node is running. Requests and responses have the same form.
-type message struct {
-	Node string `json:"node"`
-	Run  string `json:"run"`
-	// Sequence number within a run, because messages can be reordered.
-	Turn  uint64                  `json:"turn"`
-	Doing []protocol.InflightWork `json:"doing,omitempty"`
-	// Sum is the hash of the crashes that the sender knows of. A response includes the crashes in
-	// Ends if the hashes differ.
-	Sum  uint64  `json:"sum,string"`
-	Ends []Crash `json:"ends,omitempty"`
-	// Marks is like Sum, for Crash.Witnessed and Crash.Cleared.
-	Marks uint64 `json:"marks,string,omitempty"`
-	// Busy lists the announced work that the requesting node must wait for.
-	Busy []uint64 `json:"busy,omitempty"`
-}
 
 // Start begins monitoring the peers in the background until Stop is called.
 func (q *Quarantine) Start() {
@@ -230,18 +210,14 @@ func (q *Quarantine) exchange(ctx context.Context, id string, p *peer) {
 }
 
 // send sends this node's announcement to one peer and returns the response.
-func (q *Quarantine) send(ctx context.Context, id string) (response message, err error) {
+func (q *Quarantine) send(ctx context.Context, id string) (response protocol.Announcement, err error) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	err = q.client().Call(ctx, id, workPath, q.message(nil), &response)
+	response, err = protocol.AnnounceCall.Do(ctx, q.opts.RPC, id, q.message(nil))
 	if _, ok := errors.AsType[*transport.StatusError](err); ok {
 		err = errPeerStopping
 	}
 	return response, err
-}
-
-func (q *Quarantine) client() transport.JSONClient {
-	return transport.JSONClient{AskPeer: q.opts.RPC.AskPeer, MaxBytes: maxMessage}
 }
 
 // awaitCrash waits until the deadline for proof that a peer whose connection has just broken has
@@ -265,44 +241,41 @@ func (q *Quarantine) awaitCrash(ctx context.Context, id string, p *peer, deadlin
 	}
 }
 
-// serveWork handles a peer's announcement and responds with this node's own.
-func (q *Quarantine) serveWork(w http.ResponseWriter, r *http.Request) {
+// handleAnnouncement handles a peer's announcement and responds with this node's own.
+func (q *Quarantine) handleAnnouncement(_ context.Context, request protocol.Announcement) (response protocol.Announcement, _ error) {
 	if q.ctx.Err() != nil { // Send nothing after the shutdown notice.
-		http.Error(w, "the node is shutting down", http.StatusServiceUnavailable)
-		return
+		return response, transport.ErrShuttingDown
 	}
-	transport.JSONHandler(maxMessage, func(request message) message {
-		q.handleMessage(&request)
-		response := q.message(&request)
-		response.Busy = q.busy(&request)
-		return response
-	})(w, r)
+	q.handleMessage(&request)
+	response = q.message(&request)
+	response.Busy = q.busy(&request)
+	return response, nil
 }
 
 // message returns this node's current announcement. If it responds to a request, it includes the
 // crashes unless the peer has the same ones.
-func (q *Quarantine) message(request *message) message {
+func (q *Quarantine) message(request *protocol.Announcement) protocol.Announcement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.seq++
-	m := message{Node: q.id, Run: q.opts.File.Run(), Turn: q.seq, Sum: q.digestLocked(), Marks: q.marks}
+	m := protocol.Announcement{Node: q.id, Run: q.opts.File.Run(), Turn: q.seq, Sum: q.digestLocked(), Marks: q.marks}
 	for _, t := range q.trials {
 		m.Doing = append(m.Doing, t.InflightWork)
 	}
 	if request != nil && q.differsLocked(request) {
-		m.Ends = q.crashesLocked()
+		m.Ends = q.recordsLocked()
 	}
 	return m
 }
 
 // differsLocked reports whether the sender of m knows of other crashes or marks than this node.
-func (q *Quarantine) differsLocked(m *message) bool {
+func (q *Quarantine) differsLocked(m *protocol.Announcement) bool {
 	return m.Sum != q.digestLocked() || m.Marks != 0 && m.Marks != q.marks
 }
 
 // busy returns the work in a peer's announcement that this node is already trying. If neither node
 // has started it yet, the node with the lower ID goes first.
-func (q *Quarantine) busy(of *message) (out []uint64) {
+func (q *Quarantine) busy(of *protocol.Announcement) (out []uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range of.Doing {
@@ -318,7 +291,7 @@ func (q *Quarantine) busy(of *message) (out []uint64) {
 }
 
 // handleMessage updates the local state from a peer's request or response.
-func (q *Quarantine) handleMessage(m *message) {
+func (q *Quarantine) handleMessage(m *protocol.Announcement) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if p := q.peerLocked(m.Node); p != nil { // The peer may learn of this node first.
@@ -344,14 +317,14 @@ func (q *Quarantine) handleMessage(m *message) {
 		if p := q.peers[e.Node]; e.Guessed && p != nil && p.run == e.Run && !p.hasCrashed() {
 			continue
 		}
-		q.addLocked(e)
+		q.addLocked(Crash{CrashRecord: e})
 	}
 	q.markReplacedLocked(m)
 }
 
 // markReplacedLocked marks the inferred crashes of earlier runs of m's sender, once this node has
 // all of the sender's reports.
-func (q *Quarantine) markReplacedLocked(m *message) {
+func (q *Quarantine) markReplacedLocked(m *protocol.Announcement) {
 	if m.Sum != q.digestLocked() {
 		return
 	}

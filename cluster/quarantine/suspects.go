@@ -21,7 +21,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -116,7 +115,7 @@ type Quarantine struct {
 	successes map[uint64]success // The latest success of each work item on this node.
 	expiredAt time.Duration      // When old successes were last deleted, relative to started.
 	epoch     uint64             // Incremented by each crash and each report of one.
-	marks     uint64             // See message.Marks.
+	marks     uint64             // See protocol.Announcement.Marks.
 	trials    map[uint64]*trial  // New work in progress on this node.
 	peers     map[string]*peer
 	seq       uint64               // Sequence number of the last message.
@@ -156,8 +155,8 @@ func New(o Options) *Quarantine {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })
 	s.loadCrashes()
-	o.RPC.HandlePeers(workPath, http.HandlerFunc(s.serveWork))
-	o.RPC.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
+	protocol.AnnounceCall.Handle(o.RPC, s.handleAnnouncement)
+	protocol.LiftCall.Handle(o.RPC, s.handleLift)
 	protocol.LastCrashField.PublishUnlessNil(o.Reporter, func() *protocol.InflightCrash { return o.Last })
 	protocol.QuarantinedField.Publish(o.Reporter, s.List)
 	return s

@@ -5,60 +5,42 @@ package raftnode
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
-// adminGrace is how long a node waits for the response to an AdminRequest after the leader has
+// adminGrace is how long a node waits for the response to a protocol.AdminRequest after the leader has
 // changed. The request itself may have caused the change.
 const adminGrace = time.Second
 
-// AdminRequest is an operator's request that only the leader can carry out.
-type AdminRequest struct {
-	Target    string `json:"id"` // The node to act on, if any.
-	Requester string `json:"by"` // The node that received the request from the operator.
+// adminHandler carries out a protocol.AdminRequest on the leader.
+type adminHandler[R any] func(context.Context, protocol.AdminRequest) (R, error)
 
-	// Permanent marks a removal that an operator has asked for, unlike one that lets a pod stop. Older
-	// releases do not tell the two apart, and never set it.
-	Permanent bool `json:"permanent,omitempty"`
-	Force     bool `json:"force,omitempty"` // See membership.Manager.ForceRemovePeer.
-}
-
-// adminHandler carries out an AdminRequest on the leader.
-type adminHandler[R any] func(context.Context, AdminRequest) (R, error)
-
-// RunOnLeader calls handler directly if this node is the leader, and otherwise forwards the request
-// as the named RPC. The same handler must be registered under that name with HandleAdminRequest.
-// Transient errors are retried; see retry.
+// RunOnLeader calls handler directly if this node is the leader, and otherwise makes the call to the
+// leader, which must serve it with IfLeader and the same handler. Transient errors are retried; see
+// Retry.
 func RunOnLeader[R any](
-	ctx context.Context, c *LeaderClient, name string, req AdminRequest, handler adminHandler[R],
+	ctx context.Context, c *LeaderClient, call transport.Call[protocol.AdminRequest, R], req protocol.AdminRequest, handler adminHandler[R],
 ) (result R, attempts int, err error) {
 	req.Requester = c.id
-	return Retry(ctx, c, func(ctx, leaderCtx context.Context) (resp R, err error) {
+	return Retry(ctx, c, func(ctx, leaderCtx context.Context) (R, error) {
 		if c.raft.IsLeader() {
 			return handler(ctx, req)
 		}
-		body, err := json.Marshal(req)
-		if err != nil {
-			return resp, err
-		}
-		b, err := c.Call(ctx, leaderCtx, adminGrace, name, body)
-		if err != nil {
-			return resp, err
-		}
-		err = json.Unmarshal(b, &resp)
-		return resp, err
+		return askLeader(ctx, leaderCtx, c, adminGrace, func(ctx context.Context, leader string) (R, error) {
+			return call.Do(ctx, c.calls, leader, req)
+		})
 	})
 }
 
-// HandleAdminRequest registers handler for the requests that RunOnLeader forwards.
-func HandleAdminRequest[R any](c *LeaderClient, name string, handler adminHandler[R]) {
-	transport.HandleJSON(c.calls, name, func(ctx context.Context, req AdminRequest) (resp R, err error) {
+// IfLeader returns the handler for the requests that RunOnLeader forwards.
+func IfLeader[R any](c *LeaderClient, handler adminHandler[R]) func(context.Context, protocol.AdminRequest) (R, error) {
+	return func(ctx context.Context, req protocol.AdminRequest) (resp R, err error) {
 		if err := c.CheckLeader(); err != nil {
 			return resp, err
 		}
 		return handler(ctx, req)
-	})
+	}
 }

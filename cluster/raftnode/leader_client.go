@@ -72,10 +72,19 @@ func (c *LeaderClient) Elections() []protocol.Election { return c.watch.election
 
 // Call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
 // the response, because the former leader may be frozen for longer than the caller can wait.
-func (c *LeaderClient) Call(ctx, leaderCtx context.Context, grace time.Duration, name string, body []byte) ([]byte, error) {
+func (c *LeaderClient) Call(ctx, leaderCtx context.Context, grace time.Duration, call transport.BinaryCall, body []byte) ([]byte, error) {
+	return askLeader(ctx, leaderCtx, c, grace, func(ctx context.Context, leader string) ([]byte, error) {
+		return call.Do(ctx, c.calls, leader, body)
+	})
+}
+
+// askLeader is like LeaderClient.Call, for any kind of call.
+func askLeader[R any](
+	ctx, leaderCtx context.Context, c *LeaderClient, grace time.Duration, ask func(ctx context.Context, leader string) (R, error),
+) (response R, _ error) {
 	leader, ok := c.raft.Leader()
 	if !ok || leader == c.id { // This node may have been elected since the caller checked.
-		return nil, errors.New("no leader is known")
+		return response, errors.New("no leader is known")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -83,7 +92,7 @@ func (c *LeaderClient) Call(ctx, leaderCtx context.Context, grace time.Duration,
 		timeutil.Sleep(ctx, grace)
 		cancel()
 	})()
-	return c.calls.Call(ctx, leader, name, body)
+	return ask(ctx, leader)
 }
 
 // CheckLeader returns an error unless this node can serve a request that is meant for the leader.

@@ -49,7 +49,7 @@ type Reporter struct {
 	clock    *peers.Clock
 	disk     *disk.Monitor
 	recovery *rejoin.State
-	process  peers.Process
+	process  protocol.Process
 
 	attributes attributeRegistry
 	parts      []func(*peers.Report) // Only modified before Start.
@@ -60,7 +60,7 @@ func NewReporter(c ReporterConfig) *Reporter {
 	s := &Reporter{
 		id: c.ID, httpAddress: c.HTTPAddress, version: c.Version, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, life: c.Life,
 		network: c.Network, peers: c.Network.Peers(), clock: c.Clock, disk: c.Disk, recovery: c.Recovery,
-		process: peers.Process{Run: gossip.RandomID(8), ElectionTimeout: c.Timeouts.Election()},
+		process: protocol.Process{Run: gossip.RandomID(8), ElectionTimeout: c.Timeouts.Election()},
 	}
 	s.peers.Configure(peers.Options{
 		ID: c.ID, Run: s.process.Run, Timeout: c.Timeouts.Election(), Report: s.Report, Dial: c.Network.testDial, Received: c.Received,
@@ -80,7 +80,7 @@ func (s *Reporter) Extend(fill func(*peers.Report)) { s.parts = append(s.parts, 
 func (s *Reporter) Start() { s.peers.Serve(s.life.Context()) }
 
 // Report returns this node's response to a poll.
-func (s *Reporter) Report(req peers.PollRequest) peers.Report {
+func (s *Reporter) Report(req protocol.PollRequest) peers.Report {
 	wall, trusted, clockOff := s.clock.Now()
 	applied, _ := s.fsm.Applied()
 	term, isLeader := s.raft.LeadingTerm()
@@ -145,7 +145,7 @@ func (s *Reporter) PollMembers(ctx context.Context) []peers.Status {
 // PollVotersOf returns the status of the voters that leader knows, or nil if it does not confirm its
 // leadership.
 func (s *Reporter) PollVotersOf(ctx context.Context, leader string) (voters []peers.Status) {
-	report, err := s.peers.PollOne(ctx, peers.PollRequest{}, leader)
+	report, err := s.peers.PollOne(ctx, protocol.PollRequest{}, leader)
 	if err != nil || !report.Leader {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (s *Reporter) PollVotersOf(ctx context.Context, leader string) (voters []pe
 func (s *Reporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
 	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}
 	m, _ := s.network.member(st.ID)
-	r, err := s.peers.PollOne(ctx, peers.PollRequest{All: true}, st.ID)
+	r, err := s.peers.PollOne(ctx, protocol.PollRequest{All: true}, st.ID)
 	if err != nil {
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -19,21 +20,7 @@ import (
 const (
 	// catchUpGrace is how long a node that is catching up may take to apply an awaited entry.
 	catchUpGrace = time.Second
-
-	callAwait = "await"
 )
-
-// awaitRequest asks a node to call AwaitLocal.
-type awaitRequest struct {
-	Index uint64 `json:"index"`
-	Task  string `json:"task,omitempty"`
-}
-
-// awaitResponse is the response to an awaitRequest.
-type awaitResponse struct {
-	// CatchingUp means that the node has not done the work, and must not be waited for.
-	CatchingUp bool `json:"catching_up,omitempty"`
-}
 
 // AwaitAll waits until every live member has applied index and has finished the local work for
 // task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
@@ -59,8 +46,8 @@ func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []
 		return p.network.Alive(id) && (id == p.id || !rejectsEntry)
 	}
 	ids := p.raft.MemberIDs()
-	responses, errs := peers.AskAll(ids, func(id string) (awaitResponse, error) {
-		return transport.LongPoll[awaitResponse](ctx, p.network.Calls(), expected, id, callAwait, awaitRequest{index, task})
+	responses, errs := peers.AskAll(ids, func(id string) (protocol.AwaitResponse, error) {
+		return protocol.AwaitCall.Do(ctx, p.network.Calls(), expected, id, protocol.AwaitRequest{Index: index, Task: task})
 	})
 	for i, id := range ids {
 		switch {
@@ -74,25 +61,25 @@ func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []
 }
 
 // handleAwait serves one poll of AwaitAll.
-func (p *Path) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, error) {
+func (p *Path) handleAwait(ctx context.Context, r protocol.AwaitRequest) (protocol.AwaitResponse, error) {
 	// The staleness is unlimited until the node has caught up after its start.
 	behind := p.progress.Staleness() > p.maxStaleness
 	applied, _ := p.fsm.Applied()
 	if !behind || applied >= r.Index {
-		return awaitResponse{}, p.AwaitLocal(ctx, r.Index, r.Task)
+		return protocol.AwaitResponse{}, p.AwaitLocal(ctx, r.Index, r.Task)
 	}
 	graceCtx, cancel := context.WithTimeout(ctx, catchUpGrace)
 	defer cancel()
 	err := p.AwaitLocal(graceCtx, r.Index, "")
 	if errors.Is(err, context.DeadlineExceeded) {
-		return awaitResponse{CatchingUp: true}, nil
+		return protocol.AwaitResponse{CatchingUp: true}, nil
 	}
 	err = p.AwaitLocal(ctx, r.Index, r.Task)
 	// A snapshot has taken the place of the entry.
 	if errors.Is(err, fsm.ErrUnknownTask) {
-		return awaitResponse{CatchingUp: true}, nil
+		return protocol.AwaitResponse{CatchingUp: true}, nil
 	}
-	return awaitResponse{}, err
+	return protocol.AwaitResponse{}, err
 }
 
 // AwaitLocal waits until this node has applied index and has finished task. See AwaitAll.

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -23,12 +24,6 @@ import (
 // because the leader rejects a request as a whole, and backpressure rejects them before scrapes.
 
 const (
-	// callProposeScrapes takes the time for which the leader may wait for other scrapes, in
-	// nanoseconds, and a frame for each entry. It returns a frame for each result.
-	callProposeScrapes = "propose-scrapes"
-	// callFlushScrapes makes a follower forward its scrapes now, and returns when they are committed.
-	callFlushScrapes = "flush-scrapes"
-
 	waitBytes        = 8
 	frameHeaderBytes = 4
 	maxScrapesBytes  = waitBytes + entry.BatchBytes + frameHeaderBytes + MaxEntryBytes
@@ -78,7 +73,7 @@ func (p *proposer) forwardScrapes(batch []*forwardedScrape) {
 	}
 	ctx, cancel := fsm.WithStallTimeout(context.Background(), p.timeouts.Request(), p.progress.lastSlowTransfer)
 	defer cancel()
-	response, err := p.callLeader(ctx, p.leader.Context(), callProposeScrapes, encodeScrapes(batch))
+	response, err := p.callLeader(ctx, p.leader.Context(), protocol.ProposeScrapesCall, encodeScrapes(batch))
 	results, _ := splitFrames(response)
 	if err == nil && len(results) != len(batch) {
 		err = fmt.Errorf("the leader has returned %d results for %d scrapes", len(results), len(batch))
@@ -134,7 +129,7 @@ func cutWait(body []byte) (due time.Time, rest []byte, err error) {
 	return time.Now().Add(wait), body[waitBytes:], nil
 }
 
-// handleProposeScrapes serves callProposeScrapes. It proposes all of the entries or none.
+// handleProposeScrapes serves protocol.ProposeScrapesCall. It proposes all of the entries or none.
 func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (response []byte, err error) {
 	due, frames, err := cutWait(body)
 	if err != nil {
@@ -198,14 +193,14 @@ func (p *proposer) flushFollowers(ctx context.Context) (uint64, error) {
 	var calls sync.WaitGroup
 	for _, id := range p.raft.OtherMembers() {
 		if p.peers.Responsive(id) {
-			calls.Go(func() { _, _ = p.calls.Call(ctx, id, callFlushScrapes, nil) })
+			calls.Go(func() { _, _ = protocol.FlushScrapesCall.Do(ctx, p.calls, id, nil) })
 		}
 	}
 	calls.Wait()
 	return 0, nil
 }
 
-// handleFlushScrapes serves callFlushScrapes.
+// handleFlushScrapes serves protocol.FlushScrapesCall.
 func (p *proposer) handleFlushScrapes(ctx context.Context, _ []byte) ([]byte, error) {
 	p.outbox.Flush(ctx)
 	return nil, nil

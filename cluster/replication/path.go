@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
@@ -67,12 +67,12 @@ func New(c Config) *Path {
 		proposer: newProposer(c, m), readIndexer: newReadIndexer(c, m),
 	}
 	calls := c.Network.Calls()
-	calls.Handle(callPropose, MaxEntryBytes, p.proposer.handlePropose)
-	calls.Handle(callProposeScrapes, maxScrapesBytes, p.proposer.handleProposeScrapes)
-	calls.Handle(callFlushScrapes, 0, p.proposer.handleFlushScrapes)
-	calls.Handle(callReadIndex, maxReadIndexRequest, p.readIndexer.handleReadIndex)
-	calls.Handle(callTerm, 0, p.readIndexer.handleTerm)
-	transport.HandleLongPoll(calls, callAwait, p.handleAwait)
+	protocol.ProposeCall.Handle(calls, MaxEntryBytes, p.proposer.handlePropose)
+	protocol.ProposeScrapesCall.Handle(calls, maxScrapesBytes, p.proposer.handleProposeScrapes)
+	protocol.FlushScrapesCall.Handle(calls, 0, p.proposer.handleFlushScrapes)
+	protocol.ReadIndexCall.Handle(calls, maxReadIndexRequest, p.readIndexer.handleReadIndex)
+	protocol.TermCall.Handle(calls, 0, p.readIndexer.handleTerm)
+	protocol.AwaitCall.Handle(calls, p.handleAwait)
 	return p
 }
 

@@ -21,7 +21,7 @@ type transferState struct {
 	sent, received, reported uint64
 }
 
-// SlowTransfers returns the value of peers.Candidacy.SlowTransfers for a leader.
+// SlowTransfers returns the value of protocol.Candidacy.SlowTransfers for a leader.
 func (p *Progress) SlowTransfers() uint64 { return p.transfers.observed.Load() }
 
 // lastSlowTransfer implements Path.LastSlowTransfer.

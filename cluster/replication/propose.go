@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/disk"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -22,9 +23,6 @@ import (
 
 // MaxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
 const MaxEntryBytes = entry.MaxBytes
-
-// callPropose is the RPC that forwards an entry to the leader.
-const callPropose = "propose"
 
 // proposer admits entries, forwards them to the leader and, on the leader, hands them to Raft.
 type proposer struct {
@@ -154,7 +152,7 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, mode entry.Mode, data
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
 	if !mode.OnBeat || errors.Is(err, raftnode.ErrBadEntry) {
-		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
+		b, err = p.callLeader(ctx, leaderCtx, protocol.ProposeCall, data)
 	}
 	if err != nil {
 		return res, err
@@ -165,10 +163,10 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, mode entry.Mode, data
 	return res, nil
 }
 
-// callLeader sends entries with the named RPC, and returns the response.
-func (p *proposer) callLeader(ctx, leaderCtx context.Context, name string, body []byte) ([]byte, error) {
+// callLeader sends entries with the given call, and returns the response.
+func (p *proposer) callLeader(ctx, leaderCtx context.Context, call transport.BinaryCall, body []byte) ([]byte, error) {
 	p.progress.forwards.Begin()
-	b, err := p.leader.Call(ctx, leaderCtx, 0, name, body)
+	b, err := p.leader.Call(ctx, leaderCtx, 0, call, body)
 	p.progress.forwards.End(err == nil || raftnode.IsPermanent(err)) // A rejection shows that the leader works.
 	return b, err
 }

@@ -11,15 +11,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/rejoin"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
-)
-
-const (
-	callReadIndex = "read-index"
-	callTerm      = "term"
 )
 
 // readIndexer implements Raft's read index protocol, on the leader and on followers.
@@ -71,7 +67,7 @@ func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
 	defer cancel()
 	term, _ := r.recovery.Term(r.raft.Term()) // A node that has lost its term sends 0, which confirms nothing.
 	request := readIndexRequest{position: r.divergence.position(), term: term, follower: r.id}
-	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, request.encode())
+	b, err := r.leader.Call(ctx, r.leader.Context(), 0, protocol.ReadIndexCall, request.encode())
 	switch {
 	case err != nil:
 		return 0, err
@@ -220,7 +216,7 @@ func (r *readIndexer) confirmTerm(ctx context.Context, term uint64) error {
 }
 
 func (r *readIndexer) checkVoterTerm(ctx context.Context, id string, term uint64) error {
-	t, err := decodeUint64(r.calls.Call(ctx, id, callTerm, nil))
+	t, err := decodeUint64(protocol.TermCall.Do(ctx, r.calls, id, nil))
 	if err == nil && t != term {
 		err = fmt.Errorf("%w: %s is in term %d, not %d", raftnode.ErrNotLeader, id, t, term)
 	}

@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
-	callPolicy        = "retention-policy"
 	policyCallTimeout = 2 * time.Second
 )
 
@@ -25,7 +24,7 @@ type policyFetcher func(ctx context.Context, hash string) (expiry.Policy, error)
 
 // sharePolicy serves this node's policy to the leader, whose own file may be in the minority.
 func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
-	transport.HandleJSON(n.RPC, callPolicy, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
+	protocol.RetentionPolicyCall.Handle(n.RPC, func(context.Context, struct{}) (expiry.Policy, error) { return own(), nil })
 	return func(ctx context.Context, hash string) (_ expiry.Policy, failed error) {
 		if p := own(); p.Hash() == hash {
 			return p, nil
@@ -35,7 +34,7 @@ func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
 				continue
 			}
 			call, cancel := context.WithTimeout(ctx, policyCallTimeout)
-			p, err := transport.CallJSON[expiry.Policy](call, n.RPC, id, callPolicy, struct{}{})
+			p, err := protocol.RetentionPolicyCall.Do(call, n.RPC, id, struct{}{})
 			cancel()
 			if err == nil && p.Hash() == hash {
 				return p, nil

@@ -25,9 +25,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// callConfig returns a node's rollout.Report.
-const callConfig = "configuration"
-
 // Agreement returns the registry through which the features of this node agree on their
 // configuration with the other nodes.
 func (m *Manager) Agreement() *rollout.Registry { return m.config.registry }
@@ -62,7 +59,7 @@ type fetchedReport struct {
 	summary rollout.Summary
 }
 
-// handleReport serves callConfig.
+// handleReport serves protocol.ConfigCall.
 func (a *configRollout) handleReport(context.Context, struct{}) (rollout.Report, error) {
 	report, _ := a.registry.Own()
 	return report, nil
@@ -117,7 +114,7 @@ func (a *configRollout) fetch(ctx context.Context) (changed bool) {
 		wg.Go(func() {
 			callCtx, cancel := context.WithTimeout(ctx, a.timeout)
 			defer cancel()
-			report, err := transport.CallJSON[rollout.Report](callCtx, a.calls, id, callConfig, struct{}{})
+			report, err := protocol.ConfigCall.Do(callCtx, a.calls, id, struct{}{})
 			if err == nil {
 				a.mu.Lock()
 				defer a.mu.Unlock()

@@ -12,30 +12,22 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
-const callConfirmUpgrade = "confirm-upgrade"
-
-// Confirmation is the result of Manager.ConfirmUpgrade.
-type Confirmation struct {
-	Level  uint32 `json:"level"`  // The cluster's log format level.
-	Raised bool   `json:"raised"` // False if the cluster already had that level.
-	Index  uint64 `json:"index"`  // A log index at which the level is in effect.
-}
-
 // ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
 // log format level. The error wraps ErrRejected if a member is down or is not upgraded.
-func (m *Manager) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
+func (m *Manager) ConfirmUpgrade(ctx context.Context) (protocol.UpgradeConfirmation, error) {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
 	// The leader checks again, but one of the previous release would only confirm its own level.
 	if err := m.checkConfirmable(ctx); err != nil {
-		return Confirmation{}, err
+		return protocol.UpgradeConfirmation{}, err
 	}
-	result, _, err := raftnode.RunOnLeader(ctx, m.leader, callConfirmUpgrade, raftnode.AdminRequest{}, m.confirmAsLeader)
+	result, _, err := raftnode.RunOnLeader(ctx, m.leader, protocol.ConfirmUpgradeCall, protocol.AdminRequest{}, m.confirmAsLeader)
 	if err != nil || m.disk.Full() != nil { // A node with a full disk gets no entries.
 		return result, err
 	}
@@ -63,12 +55,12 @@ func (m *Manager) checkConfirmable(ctx context.Context) error {
 
 // confirmAsLeader is the leader's part of ConfirmUpgrade. The settings task raises the level, so that
 // none of its own proposals can overtake that one.
-func (m *Manager) confirmAsLeader(ctx context.Context, _ raftnode.AdminRequest) (Confirmation, error) {
+func (m *Manager) confirmAsLeader(ctx context.Context, _ protocol.AdminRequest) (protocol.UpgradeConfirmation, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.leader.Context(), cancel)()
 	if err := m.checkConfirmable(ctx); err != nil {
-		return Confirmation{}, err
+		return protocol.UpgradeConfirmation{}, err
 	}
 	before := m.fsm.Settings().MinVersion
 	m.replicator.hold.confirmations.Add(1)
@@ -76,9 +68,9 @@ func (m *Manager) confirmAsLeader(ctx context.Context, _ raftnode.AdminRequest) 
 	m.leadership.RunLeaderTask(ctx, settingsTask)
 	level := m.fsm.Settings().MinVersion
 	if level < m.fsm.Level() {
-		return Confirmation{}, raftnode.ErrNotLeader // Makes the caller retry.
+		return protocol.UpgradeConfirmation{}, raftnode.ErrNotLeader // Makes the caller retry.
 	}
-	return Confirmation{Level: level, Raised: level > before, Index: m.raft.CommitIndex()}, nil
+	return protocol.UpgradeConfirmation{Level: level, Raised: level > before, Index: m.raft.CommitIndex()}, nil
 }
 
 // levelHold decides on the leader when the cluster's level rises. See package raftnode.

@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/replication"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -112,7 +111,7 @@ func New(c Config) *Manager {
 	}
 	m.inheritance = &inheritanceRecorder{
 		raft: c.Raft, fsm: c.FSM, peers: table, cache: cache, poller: m.poller, config: m.config,
-		ownReport: func() peers.Report { return c.Reporter.Report(peers.PollRequest{}) },
+		ownReport: func() peers.Report { return c.Reporter.Report(protocol.PollRequest{}) },
 		put:       put, logger: c.Logger, ephemeral: c.EphemeralDir,
 	}
 	// A reload runs this task first, because the others count the votes that it determines.
@@ -120,9 +119,9 @@ func New(c Config) *Manager {
 	c.Requests.CheckEntries(m.window.checkEntry)
 	c.Conditions.AddHealthCheck(health.BucketAccess, m.poller.checkBucketConfigured)
 
-	transport.HandleJSON(calls, callConfig, m.config.handleReport)
-	raftnode.HandleAdminRequest(c.Leader, callReload, m.reloadAsLeader)
-	raftnode.HandleAdminRequest(c.Leader, callConfirmUpgrade, m.confirmAsLeader)
+	protocol.ConfigCall.Handle(calls, m.config.handleReport)
+	protocol.ReloadCall.Handle(calls, raftnode.IfLeader(c.Leader, m.reloadAsLeader))
+	protocol.ConfirmUpgradeCall.Handle(calls, raftnode.IfLeader(c.Leader, m.confirmAsLeader))
 	m.publishAttributes(c)
 	return m
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/replication"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -23,7 +24,6 @@ import (
 
 const (
 	settingsTask = "settings"
-	callReload   = "reload"
 )
 
 // ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
@@ -33,7 +33,7 @@ const (
 func (m *Manager) ApplySettings(ctx context.Context) error {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
-	index, _, err := raftnode.RunOnLeader(ctx, m.leader, callReload, raftnode.AdminRequest{}, m.reloadAsLeader)
+	index, _, err := raftnode.RunOnLeader(ctx, m.leader, protocol.ReloadCall, protocol.AdminRequest{}, m.reloadAsLeader)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (m *Manager) ApplySettings(ctx context.Context) error {
 // reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes
 // are in effect. The work is done on the goroutines of the leader tasks, so that a proposal based
 // on an older configuration cannot overtake one based on a newer configuration.
-func (m *Manager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRequest) (index uint64, err error) {
+func (m *Manager) reloadAsLeader(ctx context.Context, _ protocol.AdminRequest) (index uint64, err error) {
 	leaderCtx := m.leader.Context()
 	if !m.raft.IsLeader() {
 		return 0, raftnode.ErrNotLeader

@@ -47,7 +47,7 @@ type RetentionVote struct {
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
 func (m *Manager) RetentionVotes(ctx context.Context) []RetentionVote {
 	reports := m.peers.Poll(ctx, m.raft.OtherVoters()...)
-	reports[m.id] = m.status.Report(peers.PollRequest{})
+	reports[m.id] = m.status.Report(protocol.PollRequest{})
 	return m.poller.retentionVotes(m.raft.Voters(), reports)
 }
 

@@ -37,22 +37,29 @@ type Pending[A any] struct {
 	Progress progress.Status `json:"progress,omitzero"`
 }
 
-// LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It
-// gives up when the node does not respond and is not alive (ErrDead), when the node has been
-// unreachable for 15 seconds, or when ctx is done. The node may be the local one. The progress of
-// the handler counts as progress of ctx.
-func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
+// LongPoll is like Call, for a result that may take longer than LongPollTimeout.
+type LongPoll[Q, A any] struct{ poll Call[Q, Pending[A]] }
+
+// NewLongPoll returns the LongPoll with the given name.
+func NewLongPoll[Q, A any](name string) LongPoll[Q, A] {
+	return LongPoll[Q, A]{NewCall[Q, Pending[A]](name)}
+}
+
+// Do polls node id until it has a result. It gives up when the node does not respond and is not
+// alive (ErrDead), when the node has been unreachable for 15 seconds, or when ctx is done. The node
+// may be the local one. The progress of the handler counts as progress of ctx.
+func (c LongPoll[Q, A]) Do(ctx context.Context, rpc *RPC, alive func(id string) bool, id string, request Q) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
 	step := progress.Begin(ctx, "", 0, progress.Percent)
 	defer step.End()
 	var remote progress.Status
 	for ctx.Err() == nil {
-		timeout := LongPollTimeout + c.transport.MaxDialTime()
+		timeout := LongPollTimeout + rpc.transport.MaxDialTime()
 		if !alive(id) {
 			timeout = deadNodeTimeout
 		}
 		pctx, cancel := context.WithTimeout(ctx, timeout)
-		pending, err := CallJSON[Pending[A]](pctx, c, id, name, request)
+		pending, err := c.poll.Do(pctx, rpc, id, request)
 		cancel()
 		switch {
 		case err == nil && pending.Err != "":
@@ -92,10 +99,10 @@ func nextStatus(previous, next progress.Status, id string) progress.Status {
 	return next
 }
 
-// HandleLongPoll registers h as the handler of an RPC that is called with LongPoll. If the context
-// of h expires, h is called again for the next poll.
-func HandleLongPoll[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
-	HandleJSON(c, name, func(ctx context.Context, q Q) (pending Pending[A], err error) {
+// Handle registers h as the handler of the call. If the context of h expires, h is called again for
+// the next poll.
+func (c LongPoll[Q, A]) Handle(rpc *RPC, h func(context.Context, Q) (A, error)) {
+	c.poll.Handle(rpc, func(ctx context.Context, q Q) (pending Pending[A], err error) {
 		ctx, cancel := context.WithTimeout(ctx, LongPollTimeout)
 		defer cancel()
 		ctx, tracker := progress.Track(ctx)

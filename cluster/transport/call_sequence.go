@@ -12,17 +12,26 @@ import (
 	"net/http"
 )
 
-// HandleSequence is like HandleJSON for an RPC with a sequence of responses, which h passes to send.
-// A sequence of one is the same on the wire as the response of HandleJSON.
-func HandleSequence[Q any](c *RPC, name string, h func(ctx context.Context, q Q, send func(any) error)) {
-	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
+// Sequence is like Call, but has a sequence of responses.
+type Sequence[Q, A any] struct{ name string }
+
+// NewSequence returns the Sequence with the given name.
+func NewSequence[Q, A any](name string) Sequence[Q, A] { return Sequence[Q, A]{name} }
+
+// Single returns the call for a request that gets one response, which is the same on the wire.
+func (s Sequence[Q, A]) Single() Call[Q, A] { return NewCall[Q, A](s.name) }
+
+// Handle registers h as the handler of the call. It passes each response to send, as an A or as a
+// type with some of the fields of A.
+func (s Sequence[Q, A]) Handle(rpc *RPC, h func(ctx context.Context, q Q, send func(any) error)) {
+	rpc.mux.HandleFunc("POST "+callPrefix+s.name, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
-		body, err := c.readBody(w, r, maxJSON)
+		body, err := rpc.readBody(w, r, maxJSON)
 		if err == nil {
 			err = json.Unmarshal(body, &q)
 		}
 		if err != nil {
-			c.writeError(w, err)
+			rpc.writeError(w, err)
 			return
 		}
 		omitDefaultHeaders(w)
@@ -36,14 +45,14 @@ func HandleSequence[Q any](c *RPC, name string, h func(ctx context.Context, q Q,
 	})
 }
 
-// CallSequence is like CallJSON, and passes each response to receive, until the sequence ends or
-// receive returns false.
-func CallSequence[A any](ctx context.Context, c *RPC, node, name string, request any, receive func(A) bool) error {
+// Do is like Call.Do, and passes each response to receive, until the sequence ends or receive returns
+// false.
+func (s Sequence[Q, A]) Do(ctx context.Context, rpc *RPC, node string, request Q, receive func(A) bool) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
-	responses, err := c.post(ctx, node, "", name, bytes.NewReader(body))
+	responses, err := rpc.post(ctx, node, "", s.name, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ package transport
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -107,51 +106,24 @@ func h2c() *http.Protocols {
 	return p
 }
 
-// Handle registers h as the handler of the named RPC. Request bodies are limited to maxBody bytes.
-func (c *RPC) Handle(name string, maxBody int64, h func(ctx context.Context, body []byte) ([]byte, error)) {
-	c.mux.HandleFunc("POST "+callPrefix+name, func(w http.ResponseWriter, r *http.Request) {
-		body, err := c.readBody(w, r, maxBody)
-		var out []byte
-		if err == nil {
-			out, err = h(r.Context(), body)
-		}
-		if err != nil {
-			c.writeError(w, err)
-			return
-		}
-		omitDefaultHeaders(w)
-		_, _ = w.Write(out)
-	})
-}
-
 // omitDefaultHeaders removes the headers that would cost more than a small body.
 func omitDefaultHeaders(w http.ResponseWriter) {
 	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil
 }
 
-// HandleJSON is like RPC.Handle, with requests and responses encoded as JSON.
-func HandleJSON[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
-	c.Handle(name, maxJSON, func(ctx context.Context, body []byte) ([]byte, error) {
-		var q Q
-		if err := json.Unmarshal(body, &q); err != nil {
-			return nil, err
-		}
-		a, err := h(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(a)
-	})
-}
-
 // PeerHTTP is the part of *RPC that serves and sends HTTP requests.
 type PeerHTTP interface {
 	HandlePeers(pattern string, h http.Handler)
+	PeerAsker
+}
+
+// PeerAsker is the part of *RPC that sends HTTP requests.
+type PeerAsker interface {
 	AskPeer(ctx context.Context, node, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
 // HandlePeers registers h for requests that peers send with AskPeer. The pattern is an http.ServeMux
-// pattern without a method. Unlike Handle, it may be called after Serve.
+// pattern without a method. Unlike Call.Handle, it may be called after Serve.
 func (c *RPC) HandlePeers(pattern string, h http.Handler) {
 	c.mux.Handle(pathPrefix+pattern, http.StripPrefix(pathPrefix, h))
 }

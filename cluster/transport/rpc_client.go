@@ -6,7 +6,6 @@ package transport
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -103,13 +102,6 @@ func (c *RPC) send(t *http.Transport, req *http.Request) (*http.Response, error)
 		strings.TrimPrefix(text, sentinel.Error()+": "))
 }
 
-// Call invokes the named RPC on a node and returns the response body. Errors reported by the peer
-// wrap ErrRemote and, if there is one, the peer's sentinel error. Any other error is a connection
-// error. The only time limit is that of ctx.
-func (c *RPC) Call(ctx context.Context, node, name string, body []byte) ([]byte, error) {
-	return c.callAt(ctx, node, "", name, body)
-}
-
 func (c *RPC) callAt(ctx context.Context, node, address, name string, body []byte) ([]byte, error) {
 	response, err := c.post(ctx, node, address, name, bytes.NewReader(body))
 	if err != nil {
@@ -138,26 +130,6 @@ func (c *RPC) post(ctx context.Context, node, address, name string, body io.Read
 		return nil, err
 	}
 	return nil, fmt.Errorf("node %s: %w: %s: %s", req.Header.Get(headerTo), ErrRemote, resp.Status, strings.TrimSpace(string(text)))
-}
-
-// CallJSON is like RPC.Call, with the request and response encoded as JSON.
-func CallJSON[A any](ctx context.Context, c *RPC, node, name string, request any) (result A, err error) {
-	return CallJSONAt[A](ctx, c, node, "", name, request)
-}
-
-// CallJSONAt is like CallJSON but sends the request to the given address. An empty node matches any
-// node.
-func CallJSONAt[A any](ctx context.Context, c *RPC, node, address, name string, request any) (result A, err error) {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return result, err
-	}
-	b, err := c.callAt(ctx, node, address, name, body)
-	if err != nil {
-		return result, err
-	}
-	err = json.Unmarshal(b, &result)
-	return result, err
 }
 
 // AskPeer sends an HTTP request to a handler that node registered with HandlePeers. The node may be the

@@ -162,7 +162,8 @@ func TestRequestsShareConnection(t *testing.T) {
 			return c
 		}
 		client, server := newRPC(p.a), newRPC(p.b)
-		server.Handle("slow", 0, func(context.Context, []byte) ([]byte, error) {
+		slow := NewBinaryCall("slow")
+		slow.Handle(server, 0, func(context.Context, []byte) ([]byte, error) {
 			time.Sleep(2 * time.Second)
 			return nil, nil
 		})
@@ -172,7 +173,7 @@ func TestRequestsShareConnection(t *testing.T) {
 			var calls sync.WaitGroup
 			for range 2000 {
 				calls.Go(func() {
-					_, err := client.Call(t.Context(), "b", "slow", nil)
+					_, err := slow.Do(t.Context(), client, "b", nil)
 					assert.NoError(t, err)
 				})
 				time.Sleep(time.Millisecond)
@@ -182,7 +183,7 @@ func TestRequestsShareConnection(t *testing.T) {
 
 			n.Forget(aToB)
 			start := time.Now()
-			_, err := client.Call(t.Context(), "b", "slow", nil)
+			_, err := slow.Do(t.Context(), client, "b", nil)
 			require.Error(t, err)
 			require.Less(t, time.Since(start), 2*time.Second)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	promstorage "github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -165,7 +165,7 @@ func (t *restoreTarget) agreedDigests(ctx context.Context, ranges []entry.TimeRa
 
 // nodeDigests returns the digests of the nodes that respond, which must be at least half of them. The
 // others get the same blocks through the log, and verify their checksums.
-func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]consistency.Node, error) {
+func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]protocol.DigestNode, error) {
 	form := url.Values{}
 	for _, x := range ranges {
 		form.Add("start", client.Seconds(x.Mint))
@@ -178,7 +178,7 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 	if len(got.Nodes) == 0 {
 		return nil, errors.New("no node returned a digest")
 	}
-	var checked, absent []consistency.Node
+	var checked, absent []protocol.DigestNode
 	for _, n := range got.Nodes {
 		switch {
 		case n.Result == nil:
@@ -205,12 +205,12 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 
 // requestDigests asks again while a node is busy with another digest, because each node computes one
 // at a time. That wait is a stall, although each request is answered.
-func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *consistency.Report, err error) {
-	isBusy := func(n consistency.Node) bool { return n.Result != nil && n.Result.Busy }
+func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *protocol.DigestReport, err error) {
+	isBusy := func(n protocol.DigestNode) bool { return n.Result != nil && n.Result.Busy }
 	deadline := time.Now().Add(stallLimit)
 	err = progress.RetryLoop(ctx, progress.Doubling(minDigestPause, maxDigestPause), func() error {
 		err := t.node.Do(ctx, func() (err error) {
-			got, err = client.PostForm[consistency.Report](ctx, t.node.api, "api/v1/admin/cluster/digest", form)
+			got, err = client.PostForm[protocol.DigestReport](ctx, t.node.api, "api/v1/admin/cluster/digest", form)
 			return err
 		})
 		if err != nil || !slices.ContainsFunc(got.Nodes, isBusy) || time.Now().After(deadline) {

@@ -30,8 +30,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -71,7 +71,7 @@ type fakeCluster struct {
 
 	intercept    func(http.ResponseWriter, *http.Request) (handled bool)
 	beforeExport func(partition int)
-	editDigest   func(*consistency.Report)
+	editDigest   func(*protocol.DigestReport)
 }
 
 type fakePartition struct {
@@ -232,7 +232,7 @@ func (c *fakeCluster) unpack(body io.Reader) {
 	}
 }
 
-func (c *fakeCluster) digest(r *http.Request) *consistency.Report {
+func (c *fakeCluster) digest(r *http.Request) *protocol.DigestReport {
 	assert.NoError(c.t, r.ParseForm())
 	assert.LessOrEqual(c.t, len(r.Form["start"]), 16, "a node refuses more ranges")
 	result := &fsm.DigestResult{}
@@ -241,7 +241,7 @@ func (c *fakeCluster) digest(r *http.Request) *consistency.Report {
 		assert.NoError(c.t, err)
 		result.Ranges = append(result.Ranges, d)
 	}
-	out := &consistency.Report{Nodes: []consistency.Node{{ID: "n1", Result: result}}}
+	out := &protocol.DigestReport{Nodes: []protocol.DigestNode{{ID: "n1", Result: result}}}
 	if c.editDigest != nil {
 		c.editDigest(out)
 	}

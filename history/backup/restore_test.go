@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -140,37 +140,37 @@ func TestRestoreCompares(t *testing.T) {
 	made := newCluster(t, "a", "eu", "m0", "m1").backUp(b)
 	made.Time = time.UnixMilli(compaction.Partition + 4)
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
-	diverge := func(edit func(*fsm.DigestRange)) func(*consistency.Report) {
-		return func(r *consistency.Report) {
+	diverge := func(edit func(*fsm.DigestRange)) func(*protocol.DigestReport) {
+		return func(r *protocol.DigestReport) {
 			other := *r.Nodes[0].Result
 			other.Ranges = slices.Clone(other.Ranges)
 			edit(&other.Ranges[0])
-			r.Nodes = append(r.Nodes, consistency.Node{ID: "n2", Result: &other})
+			r.Nodes = append(r.Nodes, protocol.DigestNode{ID: "n2", Result: &other})
 		}
 	}
 	busyAnswers := 2
 	for name, c := range map[string]struct {
-		edit  func(*consistency.Report)
+		edit  func(*protocol.DigestReport)
 		fails string
 	}{
 		"equal":          {},
 		"newest missing": {diverge(func(x *fsm.DigestRange) { x.Samples-- }), "node n2 has 9"},
 		"other values":   {diverge(func(x *fsm.DigestRange) { x.Hash = "x" }), "node n2 has 10 (hash x)"},
 		"additional":     {diverge(func(x *fsm.DigestRange) { x.Samples++ }), "node n2 has 11"},
-		"one node is down": {func(r *consistency.Report) {
-			r.Nodes = []consistency.Node{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
+		"one node is down": {func(r *protocol.DigestReport) {
+			r.Nodes = []protocol.DigestNode{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
 		}, ""},
-		"most nodes are down": {func(r *consistency.Report) {
-			r.Nodes = append(r.Nodes, consistency.Node{ID: "n2", Missing: "it is down"}, consistency.Node{ID: "n3", Missing: "it is down"})
+		"most nodes are down": {func(r *protocol.DigestReport) {
+			r.Nodes = append(r.Nodes, protocol.DigestNode{ID: "n2", Missing: "it is down"}, protocol.DigestNode{ID: "n3", Missing: "it is down"})
 		}, "node n2 could not be checked (it is down); make sure that it is running"},
-		"a consistency check is running": {func(r *consistency.Report) {
+		"a consistency check is running": {func(r *protocol.DigestReport) {
 			if busyAnswers > 0 {
 				busyAnswers--
 				r.Nodes[0].Result = &fsm.DigestResult{Busy: true, Err: "another digest is already running"}
 			}
 		}, ""},
-		"node cannot read": {func(r *consistency.Report) { r.Nodes[0].Result.Err = "bad disk" }, "(bad disk); see its log"},
-		"no nodes":         {func(r *consistency.Report) { r.Nodes = nil }, "no node"},
+		"node cannot read": {func(r *protocol.DigestReport) { r.Nodes[0].Result.Err = "bad disk" }, "(bad disk); see its log"},
+		"no nodes":         {func(r *protocol.DigestReport) { r.Nodes = nil }, "no node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			target := newCluster(t, "new", "eu")
@@ -210,7 +210,7 @@ func TestRestoreCompares(t *testing.T) {
 	t.Run("expired samples are not compared", func(t *testing.T) {
 		target := newCluster(t, "new", "eu")
 		target.retention = time.Since(time.UnixMilli(compaction.Partition * 3 / 2)).Truncate(time.Second).String()
-		target.editDigest = func(r *consistency.Report) {
+		target.editDigest = func(r *protocol.DigestReport) {
 			require.Greater(t, r.Nodes[0].Result.Ranges[0].Mint, int64(compaction.Partition*3/2))
 		}
 		var p Plan

@@ -44,7 +44,7 @@ type gapFinder struct {
 	advances map[string]advance // For the nodes with pending samples.
 }
 
-// advance is the latest change of a node's Progress that this node has seen.
+// advance is the latest change of a node's progress that this node has seen.
 type advance struct {
 	progress protocol.MigrationProgress
 	at       time.Time

@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
@@ -103,7 +104,7 @@ func (f *CopyFetcher) follow(ctx context.Context, id string) {
 func (f *CopyFetcher) fetch(ctx context.Context, id string, position *string) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait+f.Patience)
 	defer cancel()
-	resp, err := f.Ask(ctx, id, http.MethodGet, CopiesPath+"?after="+*position, nil, nil)
+	resp, err := f.Ask(ctx, id, http.MethodGet, protocol.IslandCopiesPath+"?after="+*position, nil, nil)
 	if err != nil {
 		return err
 	}

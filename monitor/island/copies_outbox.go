@@ -27,9 +27,6 @@ import (
 )
 
 const (
-	// CopiesPath is the peer endpoint of an Outbox. Its parameter "after" is the last
-	// headerPosition.
-	CopiesPath = "/island/copies"
 	// headerPosition identifies the last scrape of a response, and headerMissed is set if earlier ones
 	// were dropped.
 	headerPosition = "X-Deucalion-Position"
@@ -185,7 +182,7 @@ func (o *Outbox) after(position int64) (frames []frame, missed bool, added <-cha
 	return append(frames, o.frames[max(skip, 0):]...), skip < 0, o.added
 }
 
-// ServeHTTP serves CopiesPath.
+// ServeHTTP serves protocol.IslandCopiesPath.
 func (o *Outbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	position, _ := strconv.ParseInt(r.URL.Query().Get("after"), 10, 64) // The first request has none.
 	frames, missed, added := o.after(position)

@@ -154,9 +154,9 @@ func New(o Options) *Island {
 	i.untilIsland.Store(newProgress())
 	i.lastStall.Store(time.Now().UnixMilli())
 	i.fetcher = i.newFetcher()
-	o.Cluster.RPC.HandlePeers(CopiesPath, &i.outbox)
-	o.Cluster.RPC.HandlePeers(peerPath, i)
-	o.Cluster.RPC.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
+	o.Cluster.RPC.HandlePeers(protocol.IslandCopiesPath, &i.outbox)
+	o.Cluster.RPC.HandlePeers(protocol.IslandPath, i)
+	o.Cluster.RPC.HandlePeers(protocol.IslandReadPath, http.HandlerFunc(i.serveRead))
 	if _, err := os.Stat(i.dir()); err == nil {
 		i.holdDeletes()
 		i.unopened.Store(true)

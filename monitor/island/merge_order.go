@@ -65,7 +65,7 @@ func (i *Island) requestMerges(ctx context.Context, term uint64, r outageRecord,
 // They take turns, so that each can skip the samples of the previous ones. The first write wins, so
 // the successful scrapes of all islands go before any failed scrape.
 func (i *Island) requestWindow(ctx context.Context, term uint64, from int64, islands []peer, mayWait bool) (merged bool, err error) {
-	uri := fmt.Sprintf("%s?term=%d&from=%d", peerPath, term, from)
+	uri := fmt.Sprintf("%s?term=%d&from=%d", protocol.IslandPath, term, from)
 	ask := func(p peer, uri string) bool {
 		failure := i.request(ctx, p.id, http.MethodPost, uri, nil, func(http.Header, io.Reader) error { return nil })
 		if failure != nil {

@@ -20,18 +20,17 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
-	// readPath is the peer endpoint that serves a prompb.Query from the samples of the local store that
-	// the cluster lacks, as a streamed remote read response.
-	readPath = "/island/read"
 	// gapMemoryDivisor limits a gapCache, and one response, to a part of the memory limit.
 	gapMemoryDivisor = 32
-	// readTimeout limits one request to readPath.
+	// readTimeout limits one request to protocol.IslandReadPath.
 	readTimeout = 10 * time.Second
-	// maxClientReads limits a node's concurrent requests to readPath, except for those of rules.
+	// maxClientReads limits a node's concurrent requests to protocol.IslandReadPath, except for those
+	// of rules.
 	maxClientReads = 2
 	// fetchedSeriesBytes is the memory of a series from a peer, besides its labels and samples.
 	fetchedSeriesBytes = 620
@@ -44,7 +43,7 @@ var errNoStore = errors.New("the node has no local store")
 
 var errSlowRead = fmt.Errorf("the samples did not arrive within %s", readTimeout)
 
-// serveRead serves readPath.
+// serveRead serves protocol.IslandReadPath.
 func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 	var query prompb.Query
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxResponseBytes))
@@ -104,7 +103,7 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 		}
 		defer i.clientReads.Done()
 	}
-	uri := fmt.Sprintf("%s?last_delete=%d", readPath, i.opts.FSM.LastDelete())
+	uri := fmt.Sprintf("%s?last_delete=%d", protocol.IslandReadPath, i.opts.FSM.LastDelete())
 	var index uint64
 	err = i.request(ctx, node, http.MethodPost, uri, bytes.NewReader(body), func(header http.Header, r io.Reader) (err error) {
 		index, err = strconv.ParseUint(header.Get(headerIndex), 10, 64)

@@ -25,9 +25,6 @@ import (
 )
 
 const (
-	// peerPath is the peer endpoint from which the leader fetches a node's rule state (GET) and at
-	// which it starts the node's island merge (POST).
-	peerPath = "/island"
 	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
 	// from a node, unless gapMemoryDivisor allows more.
 	maxResponseBytes = 64 << 20
@@ -198,7 +195,7 @@ func (i *Island) fetchRuleState(ctx context.Context, islands []peer) (kv.Snapsho
 	defer cancel()
 	states, errs := peers.AskAll(islands, func(p peer) (state map[string][]byte, _ error) {
 		decode := func(_ http.Header, r io.Reader) error { return json.NewDecoder(r).Decode(&state) }
-		if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
+		if err := i.request(ctx, p.id, http.MethodGet, protocol.IslandPath, nil, decode); err != nil {
 			return state, fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
 		}
 		return state, nil
@@ -240,7 +237,7 @@ func (i *Island) request(ctx context.Context, id, method, uri string, body io.Re
 	return fmt.Errorf("status %s: %s", resp.Status, reason)
 }
 
-// ServeHTTP serves peerPath. GET returns this node's rule state, and POST merges
+// ServeHTTP serves protocol.IslandPath. GET returns this node's rule state, and POST merges
 // its samples.
 func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -49,7 +50,7 @@ var (
 // offer is a block of merged samples that has not reached all endpoints yet. Its fields, other
 // than block, are constant once it is in Shipper.offers.
 type offer struct {
-	offerTerms
+	protocol.OfferTerms
 	dir        string // Holds hard links to the files of the block.
 	meta       tsdb.BlockMeta
 	bytes      int64
@@ -57,28 +58,13 @@ type offer struct {
 	block      lazyBlock
 }
 
-// offerTerms are the facts about an offer that its block lacks.
-type offerTerms struct {
-	Index      uint64    `json:"index"`       // A log index at which the block had been imported.
-	LastDelete uint64    `json:"last_delete"` // The block reflects the deletes up to this log index.
-	Deadline   time.Time `json:"deadline"`
-}
-
 // delivery is the state of an offer for one endpoint.
 type delivery struct {
-	progress atomic.Pointer[offerProgress]
+	progress atomic.Pointer[protocol.OfferProgress]
 	done     chan struct{} // Closed when the offer is over for the endpoint.
 }
 
-// offerProgress is the part of an offer that an endpoint still needs.
-type offerProgress struct {
-	From    int64 `json:"from"` // The oldest timestamp.
-	Samples int64 `json:"samples"`
-	// Begun is set once a leader may have sent some of these samples.
-	Begun bool `json:"begun,omitempty"`
-}
-
-func (o *offer) addDelivery(id string, p offerProgress) {
+func (o *offer) addDelivery(id string, p protocol.OfferProgress) {
 	d := &delivery{done: make(chan struct{})}
 	d.progress.Store(&p)
 	o.deliveries[id] = d
@@ -89,14 +75,14 @@ func (o *offer) addDelivery(id string, p offerProgress) {
 // hard-links the block and returns at once. The samples that an endpoint does not get are counted and
 // logged, and stay in the cluster.
 func (s *Shipper) Offer(blockDir string, lastDelete uint64) {
-	o := &offer{offerTerms: offerTerms{LastDelete: lastDelete, Deadline: time.Now().Add(offerLifetime)}, deliveries: map[string]*delivery{}}
+	o := &offer{OfferTerms: protocol.OfferTerms{LastDelete: lastDelete, Deadline: time.Now().Add(offerLifetime)}, deliveries: map[string]*delivery{}}
 	o.Index, _ = s.opts.FSM.Applied()
 	agreed := rollout.Read(s.opts.FSM)[rollout.WriteRelabeling]
 	var err error
 	o.meta, err = blocks.ReadMeta(blockDir)
 	for id, hash := range agreed {
 		if hash != rollout.Removed {
-			o.addDelivery(id, offerProgress{From: o.meta.MinTime, Samples: int64(o.meta.Stats.NumSamples)})
+			o.addDelivery(id, protocol.OfferProgress{From: o.meta.MinTime, Samples: int64(o.meta.Stats.NumSamples)})
 		}
 	}
 	if len(o.deliveries) == 0 {

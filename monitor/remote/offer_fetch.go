@@ -18,6 +18,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -57,7 +58,7 @@ func (s *Shipper) askNode(ctx context.Context, node, method, path string, query 
 
 // remoteOffer is the offer of some node to one endpoint.
 type remoteOffer struct {
-	offerInfo
+	protocol.Offer
 	node, endpoint string
 }
 
@@ -67,11 +68,11 @@ func (o *remoteOffer) query() url.Values {
 
 // fetchOffers returns the offers of a node that the endpoint with the given ID still needs.
 func (s *Shipper) fetchOffers(ctx context.Context, node, id string) ([]*remoteOffer, error) {
-	body, err := s.askNode(ctx, node, http.MethodGet, offersPath, url.Values{"endpoint": {id}}, nil)
+	body, err := s.askNode(ctx, node, http.MethodGet, protocol.OffersPath, url.Values{"endpoint": {id}}, nil)
 	if err != nil {
 		return nil, err
 	}
-	var infos []offerInfo
+	var infos []protocol.Offer
 	if err := json.Unmarshal(body, &infos); err != nil {
 		return nil, nodeError{node, err}
 	}
@@ -88,7 +89,7 @@ func (s *Shipper) fetchPage(ctx context.Context, o *remoteOffer, mint, maxt int6
 	query.Set("mint", strconv.FormatInt(mint, 10))
 	query.Set("maxt", strconv.FormatInt(maxt, 10))
 	query.Set("skip", strconv.FormatUint(skip, 10))
-	body, err := s.askNode(ctx, o.node, http.MethodGet, samplesPath, query, nil)
+	body, err := s.askNode(ctx, o.node, http.MethodGet, protocol.OfferSamplesPath, query, nil)
 	frames := remote.NewChunkedReader(bytes.NewReader(body), maxMessageBytes, nil)
 	return remote.NewChunkedSeriesSet(frames, http.NoBody, mint, maxt, func(error) {}), err
 }
@@ -142,10 +143,10 @@ func (c *offerCursor) take(ctx context.Context, samples []storage.Sample) ([]sto
 
 // reportProgress records the progress of o on its node, where the next leader finds it.
 func (s *Shipper) reportProgress(ctx context.Context, o *remoteOffer) error {
-	content, err := json.Marshal(o.offerProgress)
+	content, err := json.Marshal(o.OfferProgress)
 	if err != nil {
 		return err
 	}
-	_, err = s.askNode(ctx, o.node, http.MethodPost, progressPath, o.query(), bytes.NewReader(content))
+	_, err = s.askNode(ctx, o.node, http.MethodPost, protocol.OfferProgressPath, o.query(), bytes.NewReader(content))
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -60,8 +61,8 @@ func (b *lazyBlock) close() {
 
 // markerContent is the JSON in a marker.
 type markerContent struct {
-	offerTerms
-	offerProgress
+	protocol.OfferTerms
+	protocol.OfferProgress
 	Endpoint string `json:"endpoint"`
 }
 
@@ -71,7 +72,7 @@ func (o *offer) marker(id string) string {
 }
 
 func (o *offer) writeMarker(id string) error {
-	content, err := json.Marshal(markerContent{o.offerTerms, *o.deliveries[id].progress.Load(), id})
+	content, err := json.Marshal(markerContent{o.OfferTerms, *o.deliveries[id].progress.Load(), id})
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (o *offer) writeMarker(id string) error {
 }
 
 // setProgress records what an endpoint still needs of o.
-func (s *Shipper) setProgress(o *offer, id string, p offerProgress) {
+func (s *Shipper) setProgress(o *offer, id string, p protocol.OfferProgress) {
 	o.deliveries[id].progress.Store(&p)
 	err := o.writeMarker(id)
 	if err != nil && !errors.Is(err, os.ErrNotExist) { // The offer may have just ended.
@@ -147,12 +148,12 @@ func (s *Shipper) loadOffer(dir string) *offer {
 			continue
 		}
 		path := filepath.Join(dir, file.Name())
-		m := markerContent{offerProgress: offerProgress{Samples: int64(o.meta.Stats.NumSamples)}}
+		m := markerContent{OfferProgress: protocol.OfferProgress{Samples: int64(o.meta.Stats.NumSamples)}}
 		content, err := os.ReadFile(path)
 		err = errors.Join(err, metaErr, json.Unmarshal(content, &m))
 		if err == nil {
-			o.offerTerms = m.offerTerms
-			o.addDelivery(m.Endpoint, m.offerProgress)
+			o.OfferTerms = m.OfferTerms
+			o.addDelivery(m.Endpoint, m.OfferProgress)
 			continue
 		}
 		s.metrics.unsent.Add(float64(m.Samples))

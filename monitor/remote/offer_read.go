@@ -28,7 +28,7 @@ var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel,
 type rangeReader struct {
 	fsm        *fsm.FSM
 	mint, maxt int64
-	lastDelete uint64 // See offerTerms.
+	lastDelete uint64 // See protocol.OfferTerms.
 
 	// These fields are set by loadDeletes.
 	deletes  []entry.Delete

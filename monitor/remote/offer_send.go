@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -78,7 +79,7 @@ func (s *Shipper) sendOffer(ctx context.Context, o *offer, id string) (rejected 
 		}
 		rejected += result.rejected
 		rejection = cmp.Or(rejection, result.rejection)
-		s.setProgress(o, id, offerProgress{From: end, Samples: max(rest.Samples-result.read, 0)})
+		s.setProgress(o, id, protocol.OfferProgress{From: end, Samples: max(rest.Samples-result.read, 0)})
 	}
 }
 

@@ -19,38 +19,23 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
 
-// These are the peer endpoints at which a node serves its offers to the leader.
 const (
-	// offersPath lists the offers that an endpoint still needs, as offerInfo.
-	offersPath = "/remote-write/offers"
-	// samplesPath serves a time range of pageSeries series, as a sorted, streamed remote read response.
-	// The leader reads a page at once, because an unread response would block the peer connection.
-	samplesPath = "/remote-write/samples"
-	// progressPath takes an offerProgress.
-	progressPath = "/remote-write/progress"
-
+	// pageSeries is the number of series in a response of protocol.OfferSamplesPath. The leader reads a
+	// page at once, because an unread response would block the peer connection.
 	pageSeries = 1000
 	// maxMessageBytes limits a list of offers, and a page.
 	maxMessageBytes = 256 << 20
 )
 
-// offerInfo describes an offer to the leader.
-type offerInfo struct {
-	offerTerms
-	offerProgress
-	Name    string `json:"name"`     // Identifies the offer on its node.
-	MaxTime int64  `json:"max_time"` // Exclusive.
-	Series  uint64 `json:"series"`
-}
-
 func (s *Shipper) serveOffers(p transport.PeerHTTP) {
-	p.HandlePeers(offersPath, http.HandlerFunc(s.serveOfferList))
-	p.HandlePeers(samplesPath, s.withOffer(s.serveSamples))
-	p.HandlePeers(progressPath, s.withOffer(s.serveProgress))
+	p.HandlePeers(protocol.OffersPath, http.HandlerFunc(s.serveOfferList))
+	p.HandlePeers(protocol.OfferSamplesPath, s.withOffer(s.serveSamples))
+	p.HandlePeers(protocol.OfferProgressPath, s.withOffer(s.serveProgress))
 }
 
 func (s *Shipper) currentOffers() []*offer {
@@ -65,11 +50,11 @@ func (s *Shipper) serveOfferList(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the node is stopping", http.StatusServiceUnavailable)
 		return
 	}
-	var infos []offerInfo
+	var infos []protocol.Offer
 	for _, o := range offers {
 		d, ok := o.deliveries[r.FormValue("endpoint")]
 		if ok && d.progress.Load().From < o.meta.MaxTime {
-			infos = append(infos, offerInfo{o.offerTerms, *d.progress.Load(), filepath.Base(o.dir), o.meta.MaxTime, o.meta.Stats.NumSeries})
+			infos = append(infos, protocol.Offer{OfferTerms: o.OfferTerms, OfferProgress: *d.progress.Load(), Name: filepath.Base(o.dir), MaxTime: o.meta.MaxTime, Series: o.meta.Stats.NumSeries})
 		}
 	}
 	_ = json.NewEncoder(w).Encode(infos) // The leader retries if the response is incomplete.
@@ -153,7 +138,7 @@ type noFlush struct{}
 func (noFlush) Flush() {}
 
 func (s *Shipper) serveProgress(w http.ResponseWriter, r *http.Request, o *offer, id string) error {
-	var p offerProgress
+	var p protocol.OfferProgress
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMessageBytes)).Decode(&p); err != nil {
 		return err
 	}

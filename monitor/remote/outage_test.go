@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -48,7 +49,7 @@ func (a *afterOutage) AskPeer(ctx context.Context, id, method, uri string, _ htt
 		return nil, transport.ErrNoHandler
 	}
 	req := httptest.NewRequestWithContext(ctx, method, uri, body)
-	if req.URL.Path == samplesPath && a.failsPage(a.pages.Add(1)) {
+	if req.URL.Path == protocol.OfferSamplesPath && a.failsPage(a.pages.Add(1)) {
 		return nil, errors.New("connection refused")
 	}
 	w := httptest.NewRecorder()

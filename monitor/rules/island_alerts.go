@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/rules"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 )
 
@@ -42,7 +43,7 @@ type islandAlerts struct {
 }
 
 // add adds the alerts of a report. Of two versions of an alert, it keeps the one that began first.
-func (x *islandAlerts) add(node string, report islandReport) error {
+func (x *islandAlerts) add(node string, report protocol.IslandAlerts) error {
 	now := time.Now()
 	x.mu.Lock()
 	defer x.mu.Unlock()

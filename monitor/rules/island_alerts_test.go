@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
@@ -45,7 +46,7 @@ func TestLeaderDecidesOnAlertOfIsland(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ended, ls, none := time.Now(), labels.FromStrings("alertname", "A"), labels.EmptyLabels()
 				theirs := &rules.Alert{Labels: ls, State: firing, ActiveAt: ended.Add(islandStart), FiredAt: ended.Add(islandStart + hold)}
-				report := islandReport{Ended: ended, Alerts: map[string][]byte{"id": encodeAlerts(func(add func(*rules.Alert)) { add(theirs) }, nil)}}
+				report := protocol.IslandAlerts{Ended: ended, Alerts: map[string][]byte{"id": encodeAlerts(func(add func(*rules.Alert)) { add(theirs) }, nil)}}
 				if !tc.heldBack {
 					report.LastSent = ended
 				}

@@ -5,16 +5,13 @@ package rules
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
@@ -26,31 +23,24 @@ import (
 // of a server of an HA pair that fails.
 
 const (
-	// islandReportPath is the peer endpoint that returns an islandReport.
-	islandReportPath = "/rules/island"
-	// maxIslandReportBytes and islandReportTimeout limit the leader's request for a report.
-	maxIslandReportBytes = 64 << 20
-	islandReportTimeout  = 10 * time.Second
+	// islandReportTimeout limits the leader's request for a report.
+	islandReportTimeout = 10 * time.Second
 )
 
 // islandReport holds the alerts that a node had when it left island mode.
 type islandReport struct {
-	Ended time.Time `json:"ended"`
-	// LastSent is when the node last sent alerts as an island. It has held back all that fired later.
-	LastSent time.Time         `json:"last_sent,omitzero"`
-	Alerts   map[string][]byte `json:"alerts"` // The results of encodeAlerts, by alertsID.
-
+	protocol.IslandAlerts
 	offeredFor map[string]time.Duration // How long after Ended each element of Alerts is offered.
 }
 
 // offered returns the part of the report that is still offered. r may be nil.
-func (r *islandReport) offered() *islandReport {
+func (r *islandReport) offered() *protocol.IslandAlerts {
 	if r == nil {
 		return nil
 	}
 	alerts := maps.Clone(r.Alerts)
 	maps.DeleteFunc(alerts, func(id string, _ []byte) bool { return time.Since(r.Ended) > r.offeredFor[id] })
-	return &islandReport{Ended: r.Ended, LastSent: r.LastSent, Alerts: alerts}
+	return &protocol.IslandAlerts{Ended: r.Ended, LastSent: r.LastSent, Alerts: alerts}
 }
 
 // offerIslandReport offers the alerts of an island's term, which must have stopped.
@@ -100,9 +90,9 @@ func (r *Ruler) publishIslandReports(p Peers) {
 		}
 		return time.Time{}, false
 	})
-	p.RPC.HandlePeers(islandReportPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(r.islandReport.Load().offered()) // The leader retries if the response is incomplete.
-	}))
+	protocol.IslandAlertsCall.Handle(p.RPC, func(context.Context, struct{}) (*protocol.IslandAlerts, error) {
+		return r.islandReport.Load().offered(), nil
+	})
 }
 
 // collectIslandReports fetches each report that a node offers, until ctx is done.
@@ -140,10 +130,12 @@ func (t *term) collectIslandReports(ctx context.Context) {
 func (t *term) fetchIslandReport(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, islandReportTimeout)
 	defer cancel()
-	client := transport.JSONClient{AskPeer: t.ruler.opts.Peers.RPC.AskPeer, MaxBytes: maxIslandReportBytes}
-	var report islandReport // Stays empty if the offer has just ended.
-	if err := client.Call(ctx, node, islandReportPath, nil, &report); err != nil {
+	report, err := protocol.IslandAlertsCall.Do(ctx, t.ruler.opts.Peers.RPC, node, struct{}{})
+	if err != nil {
 		return err
 	}
-	return t.islandAlerts.add(node, report)
+	if report == nil { // The offer has just ended.
+		report = &protocol.IslandAlerts{}
+	}
+	return t.islandAlerts.add(node, *report)
 }

@@ -73,5 +73,5 @@ func (r *Ruler) joinPeers(p Peers) {
 		return health.Result{}
 	})
 	r.publishIslandReports(p)
-	p.RPC.HandlePeers(relayPath, &relayHandler{term: p.Roster.CurrentTerm, endpoints: r.discovery.endpointsOf})
+	p.RPC.HandlePeers(protocol.AlertRelayPath, &relayHandler{term: p.Roster.CurrentTerm, endpoints: r.discovery.endpointsOf})
 }

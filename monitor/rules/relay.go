@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
@@ -214,7 +215,7 @@ func (r *alertRelay) askPeer(ctx context.Context, b batch, id string) (status in
 		relayParamURL:     {target},
 		relayParamRelabel: {strconv.FormatBool(b.sendDirect == nil)},
 	}
-	resp, err := r.peers.RPC.AskPeer(ctx, id, http.MethodPost, relayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
+	resp, err := r.peers.RPC.AskPeer(ctx, id, http.MethodPost, protocol.AlertRelayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
 	if err != nil {
 		return 0, err
 	}

@@ -17,8 +17,6 @@ import (
 // The protocol of the relay. The request body is that of a request to an Alertmanager. The response
 // has the Alertmanager's status code, or statusRelayFailed and an error message.
 const (
-	relayPath = "/relay/alerts"
-
 	relayParamTerm    = "term"    // The Raft term of the leader.
 	relayParamURL     = "url"     // The Alertmanager, which the receiving node must have discovered.
 	relayParamRelabel = "relabel" // "true" if alert_relabel_configs have not been applied yet.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
@@ -48,7 +49,7 @@ type attempt struct {
 	// These fields are set by conclude.
 	concluded bool
 	err       error
-	report    scrapeReport
+	report    protocol.ScrapeReport
 	declined  bool // Whether the failure moves the target.
 }
 
@@ -56,7 +57,7 @@ type attempt struct {
 func (a *attempt) run() {
 	s, l := a.scraper, a.loop
 	if !a.awaitLog() {
-		s.schedule.finish(a, scrapeDropped)
+		s.schedule.finish(a, protocol.ScrapeDropped)
 		return
 	}
 	a.at, a.timeout = a.start.Round(0), l.Timeout
@@ -94,7 +95,7 @@ func (a *attempt) run() {
 	l.running = nil
 	if !a.concluded {
 		a.endTurn()
-		s.schedule.finish(a, scrapeDropped)
+		s.schedule.finish(a, protocol.ScrapeDropped)
 	}
 	if a.declined && l.Interval >= minMoveInterval {
 		// After a timeout, the next scrape may be due already. It belongs to the next owner.
@@ -143,7 +144,7 @@ func (a *attempt) conclude() {
 	if a.extended.Load() {
 		a.timeout *= 2
 	}
-	a.report = scrapeReport{At: a.at, Duration: t.LastScrapeDuration()}
+	a.report = protocol.ScrapeReport{At: a.at, Duration: t.LastScrapeDuration()}
 	if a.err != nil {
 		a.report.Error = fmt.Sprintf("%.1000s", a.err)
 	}
@@ -164,34 +165,34 @@ func (a *attempt) conclude() {
 	}
 }
 
-// verdict returns scrapeStored if the scrape is to be committed. A failure is not if it says nothing
-// about the target, because it would fire and resolve alerts.
-func (a *attempt) verdict(ctx context.Context) outcome {
+// verdict returns protocol.ScrapeStored if the scrape is to be committed. A failure is not if it
+// says nothing about the target, because it would fire and resolve alerts.
+func (a *attempt) verdict(ctx context.Context) protocol.ScrapeOutcome {
 	s := a.scraper
 	switch {
 	case a.turn.restoreHealth != nil:
-		return scrapeDropped
+		return protocol.ScrapeDropped
 	case a.report.Duration > a.timeout && s.standing.get().lastPause.After(a.start):
-		return scrapeInterrupted // Even a success, because the pause has suspended the timeout.
+		return protocol.ScrapeInterrupted // Even a success, because the pause has suspended the timeout.
 	case a.err == nil:
-		return scrapeStored
+		return protocol.ScrapeStored
 	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:
-		return scrapeInterrupted
+		return protocol.ScrapeInterrupted
 	case a.isLate && errors.Is(a.err, errLowMemory):
-		return scrapeDropped
+		return protocol.ScrapeDropped
 	case !mayDependOnNode(a.err):
-		return scrapeStored
+		return protocol.ScrapeStored
 	case a.isTrial:
-		return scrapeDropped
+		return protocol.ScrapeDropped
 	case s.inventory.Load().targets[a.loop.id].target == nil:
 		// Prometheus would no longer have scraped a target that its discovery has dropped.
-		return scrapeDropped
+		return protocol.ScrapeDropped
 	}
 	s.awaitContact(ctx)
 	if s.standing.get().epoch != a.epoch {
-		return scrapeInterrupted
+		return protocol.ScrapeInterrupted
 	}
-	return scrapeStored
+	return protocol.ScrapeStored
 }
 
 // awaitContact waits until a node that has lost its leader or its quorum knows whether it was cut off,

@@ -23,8 +23,6 @@ import (
 )
 
 const (
-	// targetsPath is the peer endpoint that serves the keys of a node's discovered targets.
-	targetsPath = "/scrape/targets"
 
 	// compareInterval batches the changes of the peers, which often discover a target moments apart.
 	compareInterval = 500 * time.Millisecond
@@ -283,10 +281,10 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 	}
 	hash, _ := protocol.TargetsHashAttr.Get(m).LastKnown()
 	state, _ := protocol.ScrapeStateAttr.Get(m).LastKnown()
-	if err := update(&o.discovered, targetsPath, hash, own.targetList); err != nil {
+	if err := update(&o.discovered, protocol.ScrapeTargetsPath, hash, own.targetList); err != nil {
 		return err
 	}
-	if err := update(&o.declined, declinedPath, state.DeclinedHash, targetList{}); err != nil {
+	if err := update(&o.declined, protocol.ScrapeDeclinedPath, state.DeclinedHash, targetList{}); err != nil {
 		return err
 	}
 	hash = cmp.Or(state.SourcesHash, hash) // A node reports no hash before its first assignment.
@@ -294,7 +292,7 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 		o.sources = own.withheld.sources
 	} else if hash != o.sources.hash {
 		c.settled = false
-		pairs, err := c.client.fetchKeys(ctx, m, sourcesPath)
+		pairs, err := c.client.fetchKeys(ctx, m, protocol.ScrapeSourcesPath)
 		if err != nil {
 			return err
 		}

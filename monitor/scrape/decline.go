@@ -13,9 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
-// declinedPath is the peer endpoint that serves the keys of the targets that a node declines.
-const declinedPath = "/scrape/declined"
-
 // turnKey accompanies the key of a declined target if the node still takes its turn once all nodes
 // have declined it.
 func turnKey(key uint64) uint64 { return ^key }

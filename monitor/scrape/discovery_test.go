@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -57,7 +58,7 @@ func TestDiscoveryCompletesWithItsLastMechanism(t *testing.T) {
 		n := c.nodes[0]
 		completeAfter := func(d time.Duration) bool {
 			time.Sleep(d)
-			return n.presence(presenceQuery{"j": nil})["j"].Discovered
+			return n.presence(protocol.PresenceQuery{"j": nil})["j"].Discovered
 		}
 		fast, slow := discoverAfter(0, "a:80", "b:80"), discoverAfter(time.Minute)
 		n.configureDiscovery("", fast, slow)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -63,7 +64,7 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 			Help: "The leader's checks for removed targets in which a request to a node or a commit failed.",
 		}),
 	}
-	node.RPC.HandlePeers(presencePath, serveJSON(s.presence))
+	protocol.ScrapePresenceCall.Handle(node.RPC, infallible(s.presence))
 	node.Leadership.WhileLeading(e.run)
 	s.hasEnder.Store(true)
 }
@@ -144,12 +145,12 @@ func (e *targetEnder) end(ctx context.Context, term uint64, t entry.ScrapeSlot, 
 
 // ask returns what the live nodes know of the targets, even if some of them fail to respond.
 func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (presencePoll, error) {
-	q := presenceQuery{}
+	q := protocol.PresenceQuery{}
 	for _, t := range targets {
 		q[t.Job] = append(q[t.Job], t.Target)
 	}
 	members := e.node.Roster.Members()
-	reports, errs := make([]presenceReport, len(members)), make([]error, len(members))
+	reports, errs := make([]protocol.PresenceReport, len(members)), make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
 		if m.ID == e.node.ID() {
@@ -157,14 +158,17 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 			continue
 		}
 		requests.Go(func() {
-			if err := e.scraper.peers.call(ctx, m, presencePath, q, &reports[i]); err != nil {
-				reports[i], errs[i] = nil, fmt.Errorf("ask node %s for its targets: %w", m.ID, err)
+			report, err := callPeer(ctx, e.scraper.peers, m, protocol.ScrapePresenceCall, q)
+			if err != nil {
+				errs[i] = fmt.Errorf("ask node %s for its targets: %w", m.ID, err)
+				return
 			}
+			reports[i] = report
 		})
 	}
 	requests.Wait()
 	voters := e.node.Roster.Voters()
-	poll := presencePoll{at: time.Now(), asked: len(members), voters: tally.Tally[presenceReport]{Voters: len(voters)}}
+	poll := presencePoll{at: time.Now(), asked: len(members), voters: tally.Tally[protocol.PresenceReport]{Voters: len(voters)}}
 	for i, r := range reports {
 		if r == nil {
 			continue
@@ -180,13 +184,13 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 type presencePoll struct {
 	at     time.Time
 	asked  int // The number of live nodes.
-	all    []presenceReport
-	voters tally.Tally[presenceReport]
+	all    []protocol.PresenceReport
+	voters tally.Tally[protocol.PresenceReport]
 }
 
 // allLack reports whether all voters have responded, and no node has the job.
 func (p presencePoll) allLack(job string) bool {
-	return len(p.voters.Votes) == p.voters.Voters && !slices.ContainsFunc(p.all, func(r presenceReport) bool {
+	return len(p.voters.Votes) == p.voters.Voters && !slices.ContainsFunc(p.all, func(r protocol.PresenceReport) bool {
 		_, has := r[job]
 		return has
 	})
@@ -230,7 +234,7 @@ func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool
 		// Such a node counts like one that is down, except that no peer knows its local targets.
 		confirmed = anyComplete && !anyLocal
 	}
-	return confirmed && p.voters.Holds(func(presenceReport) bool { return true })
+	return confirmed && p.voters.Holds(func(protocol.PresenceReport) bool { return true })
 }
 
 // markerTime returns the time of the first scrape that a removed target has missed. That follows t,

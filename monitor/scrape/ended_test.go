@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -19,39 +20,39 @@ import (
 func TestWhenTheLeaderEndsATarget(t *testing.T) {
 	now := time.UnixMilli(1_000_000_000)
 	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-time.Minute).UnixMilli(), Every: 15_000}
-	report := func(j jobPresence) presenceReport { return presenceReport{"app": j} }
+	report := func(j protocol.JobPresence) protocol.PresenceReport { return protocol.PresenceReport{"app": j} }
 	var (
-		has       = report(jobPresence{Has: map[uint64]bool{1: true}})
-		lacks     = report(jobPresence{Discovered: true, Uptime: 10 * time.Second})
-		lost      = report(jobPresence{Discovered: true, SinceRemoval: 55 * time.Second})
-		lostLater = report(jobPresence{Discovered: true, SinceRemoval: 10 * time.Second})
-		outvoted  = report(jobPresence{Discovered: true, Outvoted: true})
-		starting  = report(jobPresence{Uptime: 50 * time.Second})
-		failing   = report(jobPresence{Uptime: time.Hour})
-		noJob     = presenceReport{}
+		has       = report(protocol.JobPresence{Has: map[uint64]bool{1: true}})
+		lacks     = report(protocol.JobPresence{Discovered: true, Uptime: 10 * time.Second})
+		lost      = report(protocol.JobPresence{Discovered: true, SinceRemoval: 55 * time.Second})
+		lostLater = report(protocol.JobPresence{Discovered: true, SinceRemoval: 10 * time.Second})
+		outvoted  = report(protocol.JobPresence{Discovered: true, Outvoted: true})
+		starting  = report(protocol.JobPresence{Uptime: 50 * time.Second})
+		failing   = report(protocol.JobPresence{Uptime: time.Hour})
+		noJob     = protocol.PresenceReport{}
 	)
 	for name, c := range map[string]struct {
-		reports []presenceReport // Of three voters.
-		after   int64            // The time from the last scrape to the markers, or 0 for none.
+		reports []protocol.PresenceReport // Of three voters.
+		after   int64                     // The time from the last scrape to the markers, or 0 for none.
 	}{
-		"failover":                         {[]presenceReport{has, has}, 0},
-		"one node still has it":            {[]presenceReport{lost, lost, has}, 0},
-		"only a minority responds":         {[]presenceReport{lost}, 0},
-		"removed while a voter is down":    {[]presenceReport{lost, lost}, 15_000},
-		"restarts while a voter is down":   {[]presenceReport{lacks, lacks}, 15_000},
-		"removed during an outage":         {[]presenceReport{lostLater, lacks}, 60_000},
-		"removed while all nodes are down": {[]presenceReport{lacks, lacks, noJob}, 15_000},
-		"cold start":                       {[]presenceReport{lacks, lacks, starting}, 0},
-		"cold start with new settings":     {[]presenceReport{outvoted, outvoted, outvoted}, 0},
-		"job of a node that is down":       {[]presenceReport{noJob, noJob}, 0},
-		"only a straggler had it":          {[]presenceReport{outvoted, lacks}, 15_000},
-		"straggler during a cold start":    {[]presenceReport{outvoted, starting, starting}, 0},
-		"one node's discovery fails":       {[]presenceReport{lost, failing}, 15_000},
-		"another mechanism fails":          {[]presenceReport{failing, failing, failing}, 15_000},
-		"its last discoverer is down":      {[]presenceReport{failing, failing}, 0},
-		"its last discoverer restarts":     {[]presenceReport{failing, failing, starting}, 0},
+		"failover":                         {[]protocol.PresenceReport{has, has}, 0},
+		"one node still has it":            {[]protocol.PresenceReport{lost, lost, has}, 0},
+		"only a minority responds":         {[]protocol.PresenceReport{lost}, 0},
+		"removed while a voter is down":    {[]protocol.PresenceReport{lost, lost}, 15_000},
+		"restarts while a voter is down":   {[]protocol.PresenceReport{lacks, lacks}, 15_000},
+		"removed during an outage":         {[]protocol.PresenceReport{lostLater, lacks}, 60_000},
+		"removed while all nodes are down": {[]protocol.PresenceReport{lacks, lacks, noJob}, 15_000},
+		"cold start":                       {[]protocol.PresenceReport{lacks, lacks, starting}, 0},
+		"cold start with new settings":     {[]protocol.PresenceReport{outvoted, outvoted, outvoted}, 0},
+		"job of a node that is down":       {[]protocol.PresenceReport{noJob, noJob}, 0},
+		"only a straggler had it":          {[]protocol.PresenceReport{outvoted, lacks}, 15_000},
+		"straggler during a cold start":    {[]protocol.PresenceReport{outvoted, starting, starting}, 0},
+		"one node's discovery fails":       {[]protocol.PresenceReport{lost, failing}, 15_000},
+		"another mechanism fails":          {[]protocol.PresenceReport{failing, failing, failing}, 15_000},
+		"its last discoverer is down":      {[]protocol.PresenceReport{failing, failing}, 0},
+		"its last discoverer restarts":     {[]protocol.PresenceReport{failing, failing, starting}, 0},
 	} {
-		p := presencePoll{at: now, asked: 3, all: c.reports, voters: tally.Tally[presenceReport]{Voters: 3, Votes: c.reports}}
+		p := presencePoll{at: now, asked: 3, all: c.reports, voters: tally.Tally[protocol.PresenceReport]{Voters: 3, Votes: c.reports}}
 		require.False(t, p.allLack("app"), name)
 		require.Equal(t, c.after != 0, p.isRemoved(last, defaultMaxStall), name)
 		if c.after != 0 {
@@ -66,29 +67,29 @@ func TestDiscoveryThatFailsAfterARestart(t *testing.T) {
 	now := time.UnixMilli(1_000_000_000)
 	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-2 * time.Minute).UnixMilli(), Every: 15_000}
 	var (
-		lacks      = jobPresence{Discovered: true, Uptime: time.Hour}
-		lacksLocal = jobPresence{Discovered: true, Uptime: time.Hour, Local: true}
-		has        = jobPresence{Discovered: true, Uptime: time.Hour, Has: map[uint64]bool{1: true}}
-		failing    = jobPresence{Uptime: time.Hour}
-		starting   = jobPresence{Uptime: lackingGrace - time.Second}
-		stuck      = jobPresence{Uptime: lackingGrace}
+		lacks      = protocol.JobPresence{Discovered: true, Uptime: time.Hour}
+		lacksLocal = protocol.JobPresence{Discovered: true, Uptime: time.Hour, Local: true}
+		has        = protocol.JobPresence{Discovered: true, Uptime: time.Hour, Has: map[uint64]bool{1: true}}
+		failing    = protocol.JobPresence{Uptime: time.Hour}
+		starting   = protocol.JobPresence{Uptime: lackingGrace - time.Second}
+		stuck      = protocol.JobPresence{Uptime: lackingGrace}
 	)
 	for name, c := range map[string]struct {
-		nodes   []jobPresence
+		nodes   []protocol.JobPresence
 		removed bool
 	}{
-		"the result may still arrive":      {[]jobPresence{lacks, lacks, starting}, false},
-		"it fails on one node":             {[]jobPresence{lacks, lacks, stuck}, true},
-		"another node has the target":      {[]jobPresence{lacks, has, stuck}, false},
-		"the target may be machine-local":  {[]jobPresence{lacksLocal, lacksLocal, stuck}, false},
-		"it fails on all nodes":            {[]jobPresence{stuck, stuck, stuck}, false},
-		"it only ever worked on that node": {[]jobPresence{failing, failing, stuck}, false},
+		"the result may still arrive":      {[]protocol.JobPresence{lacks, lacks, starting}, false},
+		"it fails on one node":             {[]protocol.JobPresence{lacks, lacks, stuck}, true},
+		"another node has the target":      {[]protocol.JobPresence{lacks, has, stuck}, false},
+		"the target may be machine-local":  {[]protocol.JobPresence{lacksLocal, lacksLocal, stuck}, false},
+		"it fails on all nodes":            {[]protocol.JobPresence{stuck, stuck, stuck}, false},
+		"it only ever worked on that node": {[]protocol.JobPresence{failing, failing, stuck}, false},
 	} {
-		var all []presenceReport
+		var all []protocol.PresenceReport
 		for _, job := range c.nodes {
-			all = append(all, presenceReport{"app": job})
+			all = append(all, protocol.PresenceReport{"app": job})
 		}
-		p := presencePoll{at: now, asked: 3, all: all, voters: tally.Tally[presenceReport]{Voters: 3, Votes: all}}
+		p := presencePoll{at: now, asked: 3, all: all, voters: tally.Tally[protocol.PresenceReport]{Voters: 3, Votes: all}}
 		require.Equal(t, c.removed, p.isRemoved(last, defaultMaxStall), name)
 	}
 }
@@ -98,8 +99,8 @@ func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-time.Minute).UnixMilli(), Every: 1000}
 	isRemoved := func(completeAt time.Time) bool {
 		inv := inventory{catalog: catalog{completeAt: map[string][]time.Time{"app": {completeAt}}}}
-		all := []presenceReport{{"app": inv.presence("app", []uint64{1}, time.Hour)}}
-		return presencePoll{now, 1, all, tally.Tally[presenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
+		all := []protocol.PresenceReport{{"app": inv.presence("app", []uint64{1}, time.Hour)}}
+		return presencePoll{now, 1, all, tally.Tally[protocol.PresenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
 	}
 	require.False(t, isRemoved(now.Add(discoveryGrace-time.Second)))
 	require.True(t, isRemoved(now))
@@ -124,11 +125,11 @@ func TestRestartEndsNoLocalTarget(t *testing.T) {
 	restarted := inventoryOf("n3")
 	last := entry.ScrapeSlot{Job: "j", At: now.Add(-time.Minute).UnixMilli(), Every: 15_000}
 	last.Target = slices.Collect(maps.Keys(restarted.presence("j", restarted.hashes(), 0).Has))[0]
-	var all []presenceReport
+	var all []protocol.PresenceReport
 	for _, id := range []string{"n1", "n2"} {
-		all = append(all, presenceReport{"j": inventoryOf(id).presence("j", []uint64{last.Target}, time.Hour)})
+		all = append(all, protocol.PresenceReport{"j": inventoryOf(id).presence("j", []uint64{last.Target}, time.Hour)})
 	}
-	poll := presencePoll{now, 3, all, tally.Tally[presenceReport]{Voters: 3, Votes: all}}
+	poll := presencePoll{now, 3, all, tally.Tally[protocol.PresenceReport]{Voters: 3, Votes: all}}
 	require.False(t, poll.isRemoved(last, defaultMaxStall))
 	poll.asked = 2
 	require.True(t, poll.isRemoved(last, defaultMaxStall), "all live nodes lack the target")
@@ -145,12 +146,12 @@ func (inv *inventory) hashes() (hashes []uint64) {
 func TestPresenceIsRelayed(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		leader, far := c.nodes[0], c.nodes[2]
-		far.HandlePeers(presencePath, serveJSON(far.presence))
+		protocol.ScrapePresenceCall.Handle(far, infallible(far.presence))
 		c.network.Cut(leader.ID(), far.ID())
 		time.Sleep(fakeInterval)
-		var report presenceReport
-		query := presenceQuery{"j": far.inventory.Load().hashes()}
-		require.NoError(c.t, leader.peers.call(c.t.Context(), leader.Members()[2], presencePath, query, &report))
+		query := protocol.PresenceQuery{"j": far.inventory.Load().hashes()}
+		report, err := callPeer(c.t.Context(), leader.peers, leader.Members()[2], protocol.ScrapePresenceCall, query)
+		require.NoError(c.t, err)
 		require.Len(c.t, report["j"].Has, c.targets)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
@@ -36,7 +37,7 @@ func (s *schedule) addScraped(scraped map[targetID]bool, since time.Time) {
 			continue
 		}
 		due := t.loop.due(since)
-		storedHere := t.last.State == scrapeStored && !t.last.Due.Before(due)
+		storedHere := t.last.State == protocol.ScrapeStored && !t.last.Due.Before(due)
 		scraped[t.id] = storedHere || s.records.ScrapedSince(t.loop.slot(due))
 	}
 }

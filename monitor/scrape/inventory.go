@@ -49,7 +49,7 @@ type assignedTarget struct {
 
 func (t assignedTarget) isOnOtherMachine() bool { return t.pinned && !t.reachable }
 
-// present reports whether the target exists on this node. See presenceReport.
+// present reports whether the target exists on this node. See protocol.PresenceReport.
 func (t assignedTarget) present() bool { return t.owned || t.reachable }
 
 // next returns the inventory of c under a.

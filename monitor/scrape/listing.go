@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // The list of all targets is put together from the nodes' shares, which change at different times.
@@ -26,28 +27,8 @@ import (
 // owner needs to learn of the move, and ends before that node's first result makes the entry stale.
 const listOverlap = minMoveInterval
 
-// sharePath is the peer endpoint that takes a shareQuery and returns a shareReport.
-const sharePath = "/scrape/share"
-
 // discoveryWarmUp is how long after its start a node may not have discovered all targets.
 const discoveryWarmUp = 30 * time.Second
-
-// shareQuery asks which targets a node has had during the last Period.
-type shareQuery struct {
-	Period time.Duration `json:"period_ns"`
-	Job    string        `json:"job,omitempty"` // Empty for all jobs.
-}
-
-// shareReport holds results of targetID.key.
-type shareReport struct {
-	Listed     []uint64 `json:"listed,omitempty"`      // The node has had them throughout the period.
-	Moving     []uint64 `json:"moving,omitempty"`      // They have come or gone in the period.
-	Former     []uint64 `json:"former,omitempty"`      // They have gone, but RecentTargets still had them.
-	Removed    []uint64 `json:"removed,omitempty"`     // The node's discovery has recently dropped them.
-	Unknown    []uint64 `json:"unknown,omitempty"`     // The listed ones that have lacked a health in the period.
-	NoMetadata []uint64 `json:"no_metadata,omitempty"` // The listed ones that it had not scraped before.
-	Waiting    int      `json:"waiting,omitempty"`     // The number of targets that wait for their turn.
-}
 
 // key returns the same value on all nodes.
 func (id targetID) key() uint64 { return id.hash ^ jobKey(id.job) }
@@ -70,8 +51,8 @@ func (s *Scraper) RecentTargets() map[string][]*scrape.Target {
 	return recent
 }
 
-// share serves sharePath.
-func (s *schedule) share(q shareQuery) (report shareReport) {
+// share serves protocol.ScrapeShareCall.
+func (s *schedule) share(q protocol.ShareQuery) (report protocol.ShareReport) {
 	start, inv := time.Now().Add(-q.Period), s.inventory.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +88,7 @@ func (s *schedule) share(q shareQuery) (report shareReport) {
 // Share describes the targets of a job, or of all jobs if it is empty, that this node has had since
 // start. A node sends it after its list, which saves ListWarnings a second round trip.
 func (s *Scraper) Share(start time.Time, job string) []byte {
-	text, _ := json.Marshal(s.schedule.share(shareQuery{Period: time.Since(start), Job: job})) // It has only numbers.
+	text, _ := json.Marshal(s.schedule.share(protocol.ShareQuery{Period: time.Since(start), Job: job})) // It has only numbers.
 	return text
 }
 
@@ -140,16 +121,16 @@ func (s *Scraper) ListWarnings(
 	return warnings
 }
 
-func (s *Scraper) askShares(ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, job string) ([]shareReport, error) {
-	reports, errs := peers.AskAll(nodes, func(id string) (report shareReport, err error) {
-		q := shareQuery{Period: time.Since(start), Job: job}
+func (s *Scraper) askShares(ctx context.Context, nodes []string, shares map[string][]byte, start time.Time, job string) ([]protocol.ShareReport, error) {
+	reports, errs := peers.AskAll(nodes, func(id string) (report protocol.ShareReport, err error) {
+		q := protocol.ShareQuery{Period: time.Since(start), Job: job}
 		switch {
 		case id == s.cluster.Roster.ID():
 			report = s.schedule.share(q)
 		case shares[id] != nil:
 			err = json.Unmarshal(shares[id], &report)
 		default:
-			err = s.peers.call(ctx, cluster.Member{ID: id}, sharePath, q, &report)
+			report, err = callPeer(ctx, s.peers, cluster.Member{ID: id}, protocol.ScrapeShareCall, q)
 		}
 		if err != nil {
 			err = fmt.Errorf("node %s: %w", id, err)
@@ -181,7 +162,7 @@ func (s *Scraper) expectedTargets(job string, start time.Time) map[uint64]bool {
 type listFaults struct{ missing, repeated, unknown, noMetadata, waiting int }
 
 // findListFaults ignores the former owners for a list of metadata, which has only the current ones.
-func findListFaults(expected map[uint64]bool, reports []shareReport, metadata bool) (faults listFaults) {
+func findListFaults(expected map[uint64]bool, reports []protocol.ShareReport, metadata bool) (faults listFaults) {
 	listed, moving, former, removed, unknown := map[uint64]int{}, map[uint64]int{}, map[uint64]int{}, map[uint64]int{}, map[uint64]int{}
 	add := func(nodes map[uint64]int, keys []uint64) {
 		for _, key := range keys {

@@ -16,17 +16,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/logging"
 )
 
 const (
-	// relayPath is the peer endpoint that passes a request on to a third node.
-	relayPath = "/scrape/relay"
 	// peerTimeout limits one request to a peer.
 	peerTimeout = 2 * time.Second
-	// maxResponseBytes limits the size of a peer's response.
-	maxResponseBytes = 64 << 20
 )
 
 // peerClient calls the scrapers of other nodes. Safe for concurrent use.
@@ -55,17 +52,16 @@ func (c *peerClient) fetchKeys(ctx context.Context, m cluster.Member, path strin
 	return keys, err
 }
 
-// serveJSON returns the handler for call.
-func serveJSON[Request, Response any](respond func(Request) Response) http.HandlerFunc {
-	return transport.JSONHandler(maxResponseBytes, respond)
+// infallible returns respond as the handler of a call.
+func infallible[Q, A any](respond func(Q) A) func(context.Context, Q) (A, error) {
+	return func(_ context.Context, request Q) (A, error) { return respond(request), nil }
 }
 
-// call posts request to m as JSON, and decodes the result into response.
-func (c *peerClient) call(ctx context.Context, m cluster.Member, path string, request, response any) error {
+// callPeer makes a call to m.
+func callPeer[Q, A any](ctx context.Context, c *peerClient, m cluster.Member, call transport.HTTPCall[Q, A], request Q) (A, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	client, id, uri := c.route(m, path)
-	return client.Call(ctx, id, uri, request, response)
+	return call.Do(ctx, c.route(m), m.ID, request)
 }
 
 // reportFailure counts and logs the error of a request to m, if any.
@@ -79,8 +75,14 @@ func (c *peerClient) reportFailure(ctx context.Context, msg string, m cluster.Me
 	}
 }
 
-// ServeHTTP serves relayPath. It relays only to a node that it reaches directly, so that two nodes
-// cannot pass a request back and forth.
+// relayedPaths lists the paths that protocol.ScrapeRelayPath passes on.
+var relayedPaths = []string{
+	protocol.ScrapeTargetsPath, protocol.ScrapeDeclinedPath, protocol.ScrapeSourcesPath,
+	protocol.ScrapePresenceCall.Path(), protocol.ScrapeTakeoverCall.Path(),
+}
+
+// ServeHTTP serves protocol.ScrapeRelayPath. It relays only to a node that it reaches directly, so
+// that two nodes cannot pass a request back and forth.
 func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id, path := r.FormValue("node"), r.FormValue("path")
 	members := c.Roster.Members()
@@ -88,8 +90,8 @@ func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case i < 0:
 		http.Error(w, "no recent report of the node", http.StatusNotFound)
-	case path == targetsPath, path == declinedPath, path == sourcesPath, path == presencePath, path == takeoverPath:
-		b, err := io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
+	case slices.Contains(relayedPaths, path):
+		b, err := io.ReadAll(io.LimitReader(r.Body, protocol.MaxScrapeMessageBytes))
 		if err == nil {
 			b, err = c.ask(r.Context(), members[i], path, b)
 		}
@@ -103,19 +105,28 @@ func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ask is like call for bodies that are not decoded. body may be empty.
+// ask is like callPeer for bodies that are not decoded. body may be empty.
 func (c *peerClient) ask(ctx context.Context, m cluster.Member, path string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	client, id, uri := c.route(m, path)
-	return client.Ask(ctx, id, uri, body)
+	return transport.Ask(ctx, c.route(m), m.ID, path, body, protocol.MaxScrapeMessageBytes)
 }
 
-// route returns how to reach a path of m: through the node that relays its reports, if any.
-func (c *peerClient) route(m cluster.Member, path string) (client transport.JSONClient, id, uri string) {
-	client = transport.JSONClient{AskPeer: c.RPC.AskPeer, MaxBytes: maxResponseBytes}
+// route returns how to reach m: through the node that relays its reports, if any.
+func (c *peerClient) route(m cluster.Member) transport.PeerAsker {
 	if m.Relay == "" {
-		return client, m.ID, path
+		return c.RPC
 	}
-	return client, m.Relay, relayPath + "?" + url.Values{"node": {m.ID}, "path": {path}}.Encode()
+	return relayedRPC{c.RPC, m.Relay}
+}
+
+// relayedRPC sends each request through the node via.
+type relayedRPC struct {
+	rpc transport.PeerAsker
+	via string
+}
+
+func (r relayedRPC) AskPeer(ctx context.Context, node, method, path string, header http.Header, body io.Reader) (*http.Response, error) {
+	query := url.Values{"node": {node}, "path": {path}}
+	return r.rpc.AskPeer(ctx, r.via, method, protocol.ScrapeRelayPath+"?"+query.Encode(), header, body)
 }

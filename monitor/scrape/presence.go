@@ -3,39 +3,19 @@
 
 package scrape
 
-import "time"
+import (
+	"time"
 
-// presencePath is the peer endpoint that takes a presenceQuery and returns a presenceReport.
-const presencePath = "/scrape/presence"
-
-// presenceQuery lists results of targetHash, by job.
-type presenceQuery map[string][]uint64
-
-// presenceReport is a node's response to a presenceQuery. It omits the jobs that the node lacks.
-type presenceReport map[string]jobPresence
-
-// jobPresence describes the requested targets of a job on one node.
-type jobPresence struct {
-	// Outvoted is whether the node has other settings for the job than the agreed ones.
-	Outvoted bool `json:"outvoted,omitempty"`
-	// Discovered is whether every discovery mechanism of the job has delivered a complete result.
-	Discovered bool            `json:"discovered,omitempty"`
-	Has        map[uint64]bool `json:"has,omitempty"`
-	// Local is whether the job has targets that are different on each machine.
-	Local bool `json:"local,omitempty"`
-	// Uptime is how long the node has been discovering the job's targets.
-	Uptime time.Duration `json:"uptime,omitempty"`
-	// SinceRemoval is how long ago any target of the job last disappeared, or 0 if none has.
-	SinceRemoval time.Duration `json:"since_removal,omitempty"`
-}
+	"github.com/deucaliondb/deucalion/cluster/protocol"
+)
 
 // presence answers q. It returns nil if this node does not know its targets yet.
-func (s *Scraper) presence(q presenceQuery) presenceReport {
+func (s *Scraper) presence(q protocol.PresenceQuery) protocol.PresenceReport {
 	inv := s.inventory.Load()
 	if inv.sets == nil {
 		return nil
 	}
-	out := presenceReport{}
+	out := protocol.PresenceReport{}
 	for job, hashes := range q {
 		if _, hasJob := inv.sets[job]; hasJob {
 			out[job] = inv.presence(job, hashes, time.Since(s.started))
@@ -44,8 +24,8 @@ func (s *Scraper) presence(q presenceQuery) presenceReport {
 	return out
 }
 
-func (inv *inventory) presence(job string, hashes []uint64, uptime time.Duration) jobPresence {
-	r := jobPresence{Outvoted: inv.withheld.outvoted[job], Discovered: true, Has: map[uint64]bool{}, Uptime: uptime}
+func (inv *inventory) presence(job string, hashes []uint64, uptime time.Duration) protocol.JobPresence {
+	r := protocol.JobPresence{Outvoted: inv.withheld.outvoted[job], Discovered: true, Has: map[uint64]bool{}, Uptime: uptime}
 	r.Local = inv.anyPinned[job]
 	for _, at := range inv.completeAt[job] {
 		left := time.Until(at)

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -124,13 +125,13 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 
 // settle commits or discards a, and reports the outcome to the schedule.
 func (q *commitQueue) settle(a *queuedAppender) (err error) {
-	result := scrapeStored
+	result := protocol.ScrapeStored
 	if a.attempt != nil {
 		result = a.attempt.verdict(a.ctx)
 		defer func() { a.attempt.scraper.schedule.finish(a.attempt, result) }()
 	}
 	switch {
-	case result != scrapeStored:
+	case result != protocol.ScrapeStored:
 		return a.AppenderV2.Rollback()
 	case a.ctx.Err() != nil:
 		err = a.AppenderV2.Commit() // This skips the Raft log, but island mode may store the scrape.
@@ -142,7 +143,7 @@ func (q *commitQueue) settle(a *queuedAppender) (err error) {
 		q.tracker.record(err, start, time.Now())
 	}
 	if err != nil {
-		result = scrapeDropped
+		result = protocol.ScrapeDropped
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/prometheus/scrape"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -65,7 +66,7 @@ type scheduledTarget struct {
 	// yielded is true if a peer may have acquired the target since this node last asked.
 	yielded bool
 	missed  *missedScrape
-	last    scrapeStatus // Of this node's latest scrape.
+	last    lastScrape // Of this node's latest scrape.
 
 	waitingSince   time.Time          // Zero unless the latest scrape waits for its turn, or got none.
 	largeTurnSince time.Time          // Zero unless the running scrape is large and has had a turn.
@@ -224,7 +225,7 @@ func (s *schedule) next(t *scheduledTarget) step {
 		return step{loop: l, missed: t.missed}
 	}
 	t.done, t.missed = due, nil
-	t.last = scrapeStatus{Due: due, State: scrapeRunning, onIsland: own.isIsland}
+	t.last = lastScrape{Due: due, State: protocol.ScrapeRunning, onIsland: own.isIsland}
 	return step{loop: l, scrape: &attempt{
 		scraper: s.Scraper, scheduled: t, assigned: t.assigned, loop: l,
 		due: due, start: now, epoch: own.epoch, isLate: isLate,
@@ -232,8 +233,8 @@ func (s *schedule) next(t *scheduledTarget) step {
 }
 
 // finish records the outcome of a scrape, for the next owner of its target.
-func (s *schedule) finish(a *attempt, state outcome) {
-	if a.isLate && state != scrapeStored {
+func (s *schedule) finish(a *attempt, state protocol.ScrapeOutcome) {
+	if a.isLate && state != protocol.ScrapeStored {
 		s.lateScrapeFailed(a.loop, "its samples were not committed")
 	}
 	s.mu.Lock()
@@ -251,7 +252,7 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	}
 	t.last.State, t.last.Report = state, a.report
 	// A late scrape is not repeated, so that it cannot feed an overload.
-	if state == scrapeInterrupted && !a.isLate && t.done.Equal(a.due) {
+	if state == protocol.ScrapeInterrupted && !a.isLate && t.done.Equal(a.due) {
 		t.epoch, t.done = 0, time.Time{}
 		signal(t.wake)
 	}

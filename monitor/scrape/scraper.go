@@ -218,12 +218,12 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 		byKey: map[uint64]*scheduledTarget{}, asking: map[*scheduledTarget]bool{},
 	}
 	s.registerHealth(metrics)
-	s.cluster.RPC.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
-	s.cluster.RPC.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
-	s.cluster.RPC.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
-	s.cluster.RPC.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
-	s.cluster.RPC.HandlePeers(sharePath, serveJSON(s.schedule.share))
-	s.cluster.RPC.HandlePeers(relayPath, s.peers)
+	s.cluster.RPC.HandlePeers(protocol.ScrapeTargetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
+	s.cluster.RPC.HandlePeers(protocol.ScrapeDeclinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
+	s.cluster.RPC.HandlePeers(protocol.ScrapeSourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
+	protocol.ScrapeTakeoverCall.Handle(s.cluster.RPC, infallible(s.schedule.answer))
+	protocol.ScrapeShareCall.Handle(s.cluster.RPC, infallible(s.schedule.share))
+	s.cluster.RPC.HandlePeers(protocol.ScrapeRelayPath, s.peers)
 	protocol.ScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
 	protocol.LocalScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().localOnly })
 	protocol.TargetsHashAttr.PublishOptional(s.cluster.Island, func() (string, bool) {

@@ -12,9 +12,6 @@ import (
 // two owners would write into the same series. The address in use therefore stays until a majority
 // has another one, which starts only after the old one has stopped.
 
-// sourcesPath is the peer endpoint that serves a sourceList.
-const sourcesPath = "/scrape/endpoints"
-
 // sourceList says where a node would get its series from. It is immutable.
 type sourceList struct {
 	// byID maps each source to the sorted keys of its targets, and each jobKey to their endpoints. A

@@ -23,60 +23,25 @@ import (
 // of them still scrapes the target, and runs a late scrape if none has in the current interval.
 
 const (
-	// takeoverPath is the peer endpoint that takes a takeoverQuery and returns a takeoverReport.
-	takeoverPath = "/scrape/takeover"
-
 	takeoverPollInterval = 250 * time.Millisecond
 	// takeoverTimeout is the most that a silent peer can delay a scrape.
 	takeoverTimeout = time.Second
 )
 
-type takeoverQuery struct {
-	Node string   `json:"node"` // The node that asks.
-	Keys []uint64 `json:"keys"` // See scheduledTarget.key.
+// lastScrape describes the latest scrape of a target.
+type lastScrape struct {
+	protocol.ScrapeStatus
+	onIsland bool // Whether this node began the scrape in island mode.
 }
 
-// takeoverReport omits the targets that the node has not had recently.
-type takeoverReport map[uint64]scrapeStatus
-
-// outcome is the state of a scrape. Its values are sent between nodes.
-type outcome string
-
-const (
-	scrapeRunning outcome = "running" // The request or the commit is in flight.
-	scrapeStored  outcome = "stored"
-	scrapeDropped outcome = "dropped" // The request is over, but nothing was stored.
-	// scrapeInterrupted means that the node stopped, or was paused or cut off. The target may still
-	// be working on the request.
-	scrapeInterrupted outcome = "interrupted"
-)
-
-// scrapeStatus describes the latest scrape of a target by one node.
-type scrapeStatus struct {
-	Holds  bool         `json:"holds,omitempty"` // Whether the node intends to make the next one too.
-	Due    time.Time    `json:"due,omitzero"`
-	State  outcome      `json:"state,omitempty"`
-	Report scrapeReport `json:"report,omitzero"`
-
-	onIsland bool // Whether the scrape began in island mode.
-}
-
-// scrapeReport is what /api/v1/targets shows of a scrape. It moves with the target, whose health
-// would otherwise be unknown for an interval after each failure.
-type scrapeReport struct {
-	At       time.Time     `json:"at"`
-	Duration time.Duration `json:"duration_ns"`
-	Error    string        `json:"error,omitempty"`
-}
-
-// answer serves takeoverPath.
-func (s *schedule) answer(q takeoverQuery) takeoverReport {
+// answer serves protocol.ScrapeTakeoverCall.
+func (s *schedule) answer(q protocol.TakeoverQuery) protocol.TakeoverReport {
 	own := s.standing.get()
 	unreliable := own.independent || !own.isMember && s.cannotCommit()
 	// Of two nodes that ask each other at once, one must go first.
 	goesFirst := own.isMember && s.cluster.Roster.ID() < q.Node
 	yields := !own.independent && q.Node < s.cluster.Roster.ID()
-	report := takeoverReport{}
+	report := protocol.TakeoverReport{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range q.Keys {
@@ -91,13 +56,13 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		willMerge := status.onIsland && !own.isolated
 		switch {
 		case willMerge:
-		case status.State == scrapeRunning && unreliable:
-			status.State = scrapeInterrupted
-		case status.State == scrapeStored && status.onIsland:
-			status.State = scrapeDropped
+		case status.State == protocol.ScrapeRunning && unreliable:
+			status.State = protocol.ScrapeInterrupted
+		case status.State == protocol.ScrapeStored && status.onIsland:
+			status.State = protocol.ScrapeDropped
 		}
 		t.yielded = t.yielded || yields && !status.Holds
-		report[key] = status
+		report[key] = status.ScrapeStatus
 	}
 	return report
 }
@@ -128,28 +93,28 @@ func (s *schedule) runTakeovers() {
 	}
 }
 
-// takeoverPoll holds the responses to one takeoverQuery.
+// takeoverPoll holds the responses to one protocol.TakeoverQuery.
 type takeoverPoll struct {
 	standing
-	reports []takeoverReport
+	reports []protocol.TakeoverReport
 	// incomplete is true if a scraping node has not responded.
 	incomplete bool
 }
 
-func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverReport, incomplete bool) {
-	q := takeoverQuery{Node: s.cluster.Roster.ID()}
+func (s *schedule) askPeers(targets []*scheduledTarget) (reports []protocol.TakeoverReport, incomplete bool) {
+	q := protocol.TakeoverQuery{Node: s.cluster.Roster.ID()}
 	for _, t := range targets {
 		q.Keys = append(q.Keys, t.key)
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, takeoverTimeout)
 	defer cancel()
 	peers := slices.DeleteFunc(s.cluster.Roster.Members(), func(m cluster.Member) bool { return m.ID == q.Node })
-	reports, errs := make([]takeoverReport, len(peers)), make([]error, len(peers))
+	reports, errs := make([]protocol.TakeoverReport, len(peers)), make([]error, len(peers))
 	var requests sync.WaitGroup
 	for i, m := range peers {
 		silent := m.Stale && m.Relay == ""
 		if !silent {
-			requests.Go(func() { errs[i] = s.peers.call(ctx, m, takeoverPath, q, &reports[i]) })
+			requests.Go(func() { reports[i], errs[i] = callPeer(ctx, s.peers, m, protocol.ScrapeTakeoverCall, q) })
 		}
 	}
 	requests.Wait()
@@ -165,10 +130,10 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverRepor
 
 // peerScrapes summarizes what the peers have reported about a target.
 type peerScrapes struct {
-	busy       bool         // A peer holds the target, or is scraping it.
-	handedOver bool         // A former owner is alive, and has left no request behind.
-	attempted  bool         // A peer has begun a scrape in the current interval.
-	stored     scrapeStatus // The latest scrape that a peer has stored.
+	busy       bool                  // A peer holds the target, or is scraping it.
+	handedOver bool                  // A former owner is alive, and has left no request behind.
+	attempted  bool                  // A peer has begun a scrape in the current interval.
+	stored     protocol.ScrapeStatus // The latest scrape that a peer has stored.
 }
 
 func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScrapes) {
@@ -176,11 +141,11 @@ func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScr
 	for _, report := range p.reports {
 		status := report[key]
 		recent := status.Due.After(due.Add(-l.Interval * 3 / 2)) // A late scrape can outlast its interval.
-		out.busy = out.busy || status.Holds || recent && status.State == scrapeRunning
+		out.busy = out.busy || status.Holds || recent && status.State == protocol.ScrapeRunning
 		out.handedOver = out.handedOver || recent
 		out.attempted = out.attempted || l.isSameInterval(status.Due, due)
-		interrupted = interrupted || recent && status.State == scrapeInterrupted
-		if status.State == scrapeStored && status.Due.After(out.stored.Due) {
+		interrupted = interrupted || recent && status.State == protocol.ScrapeInterrupted
+		if status.State == protocol.ScrapeStored && status.Due.After(out.stored.Due) {
 			out.stored = status
 		}
 	}
@@ -199,9 +164,9 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 	due := l.due(time.Now())
 	peers := poll.summarize(t.key, l, due)
 	if peers.stored.Due.After(t.last.Due) {
-		t.last = peers.stored
+		t.last = lastScrape{ScrapeStatus: peers.stored}
 	}
-	if t.last.State == scrapeStored {
+	if t.last.State == protocol.ScrapeStored {
 		t.show(t.last.Report, l)
 	}
 	if peers.attempted {
@@ -239,7 +204,7 @@ func (s *schedule) showStoredScrape(t *scheduledTarget, l *loop) {
 	if !found {
 		return
 	}
-	report := scrapeReport{At: time.UnixMilli(at), Duration: s.lastDuration(l, now)}
+	report := protocol.ScrapeReport{At: time.UnixMilli(at), Duration: s.lastDuration(l, now)}
 	if up == 0 {
 		report.Error = storedFailure
 	}
@@ -249,7 +214,7 @@ func (s *schedule) showStoredScrape(t *scheduledTarget, l *loop) {
 }
 
 // show sets the health of a target that this node has not scraped since. schedule.mu must be held.
-func (t *scheduledTarget) show(r scrapeReport, l *loop) {
+func (t *scheduledTarget) show(r protocol.ScrapeReport, l *loop) {
 	if !r.At.After(l.Target.LastScrape()) {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
@@ -73,8 +74,8 @@ func TestCrossingTakeovers(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		target := &scheduledTarget{key: 1, loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Minute}}}
 		s := &schedule{Scraper: c.nodes[1].Scraper, byKey: map[uint64]*scheduledTarget{1: target}}
-		require.True(c.t, s.answer(takeoverQuery{"n3", []uint64{1}})[1].Holds)
-		require.False(c.t, s.answer(takeoverQuery{"n1", []uint64{1}})[1].Holds)
+		require.True(c.t, s.answer(protocol.TakeoverQuery{Node: "n3", Keys: []uint64{1}})[1].Holds)
+		require.False(c.t, s.answer(protocol.TakeoverQuery{Node: "n1", Keys: []uint64{1}})[1].Holds)
 		s.acquire(target, takeoverPoll{standing: s.standing.get()})
 		require.Zero(c.t, target.epoch)
 	})
@@ -86,8 +87,8 @@ func TestInterruptedFirstScrapeIsRepeatedLate(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		target := &scheduledTarget{key: 1, since: time.Now(), loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Hour}}}
 		s := &schedule{Scraper: c.nodes[1].Scraper}
-		running := takeoverReport{1: {Due: target.loop.due(time.Now()), State: scrapeRunning}}
-		s.acquire(target, takeoverPoll{standing: s.standing.get(), reports: []takeoverReport{running}})
+		running := protocol.TakeoverReport{1: {Due: target.loop.due(time.Now()), State: protocol.ScrapeRunning}}
+		s.acquire(target, takeoverPoll{standing: s.standing.get(), reports: []protocol.TakeoverReport{running}})
 		s.acquire(target, takeoverPoll{standing: s.standing.get()})
 		require.True(c.t, s.needsLateScrape(target.loop, target.missed))
 	})

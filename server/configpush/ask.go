@@ -26,13 +26,13 @@ type answer[T any] struct {
 
 // askAll calls all members in parallel, and returns their answers sorted by ID. It repeats a call that
 // did not reach its node until the node counts as dead, which is then reported as transport.ErrDead.
-func askAll[T any](ctx context.Context, c *cluster.Node, name string, request any) []answer[T] {
+func askAll[Q, T any](ctx context.Context, c *cluster.Node, call transport.Call[Q, T], request Q) []answer[T] {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	ids := slices.Sorted(slices.Values(c.Roster.Servers()))
 	return peers.AskEach(ids, func(id string) answer[T] {
 		for ; ; timeutil.Sleep(ctx, pushPollInterval) {
-			value, err := ask[T](ctx, c, id, name, request)
+			value, err := ask(ctx, c, id, call, request)
 			isFinal := err == nil || errors.Is(err, transport.ErrDead)
 			if isFinal || ctx.Err() != nil {
 				return answer[T]{id, value, err}
@@ -43,7 +43,7 @@ func askAll[T any](ctx context.Context, c *cluster.Node, name string, request an
 
 // ask calls one node. It fails with transport.ErrDead once the node counts as dead, because a frozen node
 // never responds.
-func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request any) (value T, err error) {
+func ask[Q, T any](ctx context.Context, c *cluster.Node, id string, call transport.Call[Q, T], request Q) (value T, err error) {
 	if !c.Roster.Alive(id) {
 		return value, transport.ErrDead
 	}
@@ -59,7 +59,7 @@ func ask[T any](ctx context.Context, c *cluster.Node, id, name string, request a
 			}
 		}
 	}()
-	value, err = transport.CallJSON[T](ctx, c.RPC, id, name, request)
+	value, err = call.Do(ctx, c.RPC, id, request)
 	if err != nil && !c.Roster.Alive(id) {
 		err = transport.ErrDead
 	}

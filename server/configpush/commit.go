@@ -12,33 +12,21 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-type commitRequest struct {
-	Request config.Request `json:"request"`
-	User    string         `json:"user"`
-}
-
-type commitResponse struct {
-	Version   config.Version `json:"version"`
-	Unchanged bool           `json:"unchanged"`
-	Index     uint64         `json:"index"` // A log index at which Version is stored.
-	// Conflict is the text of a config.ErrConflict, after that error's own text.
-	Conflict string `json:"conflict,omitempty"`
-}
-
 // commit asks the leader to store a version. Repeating the request is safe because of its ID.
-func (s *Service) commit(ctx context.Context, r commitRequest) (commitResponse, error) {
+func (s *Service) commit(ctx context.Context, r protocol.ConfigCommitRequest) (protocol.ConfigCommitResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*quorumTimeout)
 	defer cancel()
 	for {
-		var response commitResponse
+		var response protocol.ConfigCommitResponse
 		err := cluster.ErrNoLeader
 		leader, known := s.cluster.Roster.Leader()
 		if known {
-			response, err = ask[commitResponse](ctx, s.cluster, leader, callCommit, r)
+			response, err = ask(ctx, s.cluster, leader, protocol.ConfigCommitCall, r)
 		}
 		switch {
 		case response.Conflict != "":
@@ -55,7 +43,7 @@ func (s *Service) commit(ctx context.Context, r commitRequest) (commitResponse, 
 
 // handleCommit compares the request with the history and stores the new version. The key-value store
 // has no conditional write, so the leader handles one request at a time, fenced by its term.
-func (s *Service) handleCommit(ctx context.Context, r commitRequest) (response commitResponse, _ error) {
+func (s *Service) handleCommit(ctx context.Context, r protocol.ConfigCommitRequest) (response protocol.ConfigCommitResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	select {

@@ -9,26 +9,22 @@ import (
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
-
-type loadRequest struct {
-	Index  uint64 `json:"index"`
-	Settle bool   `json:"settle"`
-}
 
 // loadEverywhere waits until the live nodes run the version that is stored at index. A node keeps its
 // previous jobs, rules and settings until a majority has the new ones, hence the second round.
 func (s *Service) loadEverywhere(ctx context.Context, index uint64) []config.NodeResult {
-	results := s.loadRound(ctx, loadRequest{Index: index})
+	results := s.loadRound(ctx, protocol.ConfigLoadRequest{Index: index})
 	if (config.Result{Nodes: results}).Err() != nil {
 		return results
 	}
-	return s.loadRound(ctx, loadRequest{Index: index, Settle: true})
+	return s.loadRound(ctx, protocol.ConfigLoadRequest{Index: index, Settle: true})
 }
 
-func (s *Service) loadRound(ctx context.Context, r loadRequest) (results []config.NodeResult) {
-	for _, a := range askAll[config.NodeResult](ctx, s.cluster, callLoad, r) {
+func (s *Service) loadRound(ctx context.Context, r protocol.ConfigLoadRequest) (results []config.NodeResult) {
+	for _, a := range askAll(ctx, s.cluster, protocol.ConfigLoadCall, r) {
 		result := a.value
 		switch {
 		case errors.Is(a.err, transport.ErrDead):
@@ -42,7 +38,7 @@ func (s *Service) loadRound(ctx context.Context, r loadRequest) (results []confi
 	return results
 }
 
-func (s *Service) handleLoad(ctx context.Context, r loadRequest) (config.NodeResult, error) {
+func (s *Service) handleLoad(ctx context.Context, r protocol.ConfigLoadRequest) (config.NodeResult, error) {
 	if s.local.UsesFiles() {
 		return config.NodeResult{State: config.UsesFiles}, nil
 	}

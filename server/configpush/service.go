@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 )
@@ -28,25 +29,12 @@ const (
 	quorumTimeout = 10 * time.Second
 	// nodeTimeout limits a node's check and its reload.
 	nodeTimeout = time.Minute
-
-	callCheck  = "config-check"
-	callCommit = "config-commit"
-	callLoad   = "config-load"
 )
-
-// Verdict is the result of one node's check.
-type Verdict struct {
-	// Rejection says what is wrong with the bundle.
-	Rejection string `json:"rejection,omitempty"`
-	// Unchecked says why the node could not check the bundle.
-	Unchecked string   `json:"unchecked,omitempty"`
-	Warnings  []string `json:"warnings,omitempty"`
-}
 
 // Local is this node's part in a push.
 type Local interface {
 	// Check reports whether this node could load b.
-	Check(ctx context.Context, b config.Bundle) Verdict
+	Check(ctx context.Context, b config.Bundle) protocol.PushVerdict
 	// UsesFiles reports whether this node ignores pushes.
 	UsesFiles() bool
 	// Load loads the current version in this node's state, unless the node runs it.
@@ -72,9 +60,11 @@ type Service struct {
 // NewService registers the handlers for the other nodes, so it must be called before c starts.
 func NewService(c *cluster.Node, state *fsm.FSM, local Local, logger *slog.Logger) *Service {
 	s := &Service{cluster: c, state: state, local: local, logger: logger, committing: make(chan struct{}, 1)}
-	transport.HandleJSON(c.RPC, callCheck, func(ctx context.Context, b config.Bundle) (Verdict, error) { return local.Check(ctx, b), nil })
-	transport.HandleJSON(c.RPC, callCommit, s.handleCommit)
-	transport.HandleJSON(c.RPC, callLoad, s.handleLoad)
+	protocol.ConfigCheckCall.Handle(c.RPC, func(ctx context.Context, b config.Bundle) (protocol.PushVerdict, error) {
+		return local.Check(ctx, b), nil
+	})
+	protocol.ConfigCommitCall.Handle(c.RPC, s.handleCommit)
+	protocol.ConfigLoadCall.Handle(c.RPC, s.handleLoad)
 	return s
 }
 
@@ -124,7 +114,7 @@ func (s *Service) Push(ctx context.Context, r config.Request, user string) (resu
 	if err != nil {
 		return result, err
 	}
-	stored := commitResponse{Version: step.Version, Unchanged: step.Unchanged}
+	stored := protocol.ConfigCommitResponse{Version: step.Version, Unchanged: step.Unchanged}
 	stored.Index, _ = s.state.Applied()
 	if !step.Changes.Empty() {
 		verdict := s.check(ctx, step.Files)
@@ -135,7 +125,7 @@ func (s *Service) Push(ctx context.Context, r config.Request, user string) (resu
 			return result, errors.New(verdict.Unchecked)
 		}
 		result.Warnings = verdict.Warnings
-		if stored, err = s.commit(ctx, commitRequest{r, user}); err != nil {
+		if stored, err = s.commit(ctx, protocol.ConfigCommitRequest{Request: r, User: user}); err != nil {
 			return result, err
 		}
 	}
@@ -146,10 +136,10 @@ func (s *Service) Push(ctx context.Context, r config.Request, user string) (resu
 
 // check combines the verdicts of the live nodes. A node that cannot check must not block a push, which
 // may be the remedy for its full disk, but at least one node must have checked.
-func (s *Service) check(ctx context.Context, files config.Bundle) Verdict {
+func (s *Service) check(ctx context.Context, files config.Bundle) protocol.PushVerdict {
 	var rejections, warnings, unchecked findings
 	checkedBy := 0
-	for _, a := range askAll[Verdict](ctx, s.cluster, callCheck, files) {
+	for _, a := range askAll(ctx, s.cluster, protocol.ConfigCheckCall, files) {
 		switch {
 		case errors.Is(a.err, transport.ErrDead):
 		case a.err != nil:
@@ -163,9 +153,9 @@ func (s *Service) check(ctx context.Context, files config.Bundle) Verdict {
 		}
 	}
 	if checkedBy == 0 {
-		return Verdict{Unchecked: "no node has checked the files: " + strings.Join(unchecked.describe(0), "; ")}
+		return protocol.PushVerdict{Unchecked: "no node has checked the files: " + strings.Join(unchecked.describe(0), "; ")}
 	}
-	return Verdict{
+	return protocol.PushVerdict{
 		Rejection: strings.Join(rejections.describe(checkedBy), "\n"),
 		Warnings:  slices.Concat(warnings.describe(checkedBy), unchecked.describe(0)),
 	}

@@ -14,17 +14,17 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/configcheck"
-	"github.com/deucaliondb/deucalion/server/configpush"
 )
 
 // Check implements configpush.Local.
-func (p *Pushed) Check(ctx context.Context, b config.Bundle) (v configpush.Verdict) {
+func (p *Pushed) Check(ctx context.Context, b config.Bundle) (v protocol.PushVerdict) {
 	select {
 	case <-p.started:
 	case <-ctx.Done():
-		return configpush.Verdict{Unchecked: "the node is still starting"}
+		return protocol.PushVerdict{Unchecked: "the node is still starting"}
 	}
 	p.checking.Lock()
 	defer p.checking.Unlock()
@@ -43,7 +43,7 @@ func (p *Pushed) Check(ctx context.Context, b config.Bundle) (v configpush.Verdi
 
 // checkStaged checks the bundle in dir as "deucalion check config" does, and then runs a reload up to
 // the point at which it would change something.
-func (r *Reloader) checkStaged(dir string) (v configpush.Verdict) {
+func (r *Reloader) checkStaged(dir string) (v protocol.PushVerdict) {
 	loader := r.loader
 	loader.file = FileConfig{Path: filepath.Join(dir, config.MainFile)}
 	loader.pushed, loader.logger = config.Dir(filepath.Dir(dir)), slog.New(slog.DiscardHandler)

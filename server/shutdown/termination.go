@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/logging"
@@ -49,7 +48,7 @@ type Termination struct {
 	Pods     func(context.Context) ([]corev1.Pod, error)
 	Replicas func(context.Context) (int, error)
 	Members  func(context.Context) []peers.Status
-	Remove   func(ctx context.Context, id string) (*membership.Removal, error)
+	Remove   func(ctx context.Context, id string) (*protocol.Removal, error)
 	Logger   *slog.Logger
 }
 

@@ -21,8 +21,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // describePods turns one word per pod into the responses of Kubernetes and of the nodes.
@@ -125,10 +125,10 @@ func TestTermination(t *testing.T) {
 					}
 					return c.replicas, nil
 				}
-				term.Remove = func(_ context.Context, id string) (*membership.Removal, error) {
+				term.Remove = func(_ context.Context, id string) (*protocol.Removal, error) {
 					require.Equal(t, self, id)
 					left = true
-					return &membership.Removal{}, nil
+					return &protocol.Removal{}, nil
 				}
 				term.Wait()
 				require.Equal(t, c.want, time.Since(start))

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
@@ -204,7 +205,7 @@ func (c command) restore() error {
 }
 
 func (c command) digest() error {
-	r, err := apiclient.PostForm[consistency.Report](c.ctx, c.endpoint, "api/v1/admin/cluster/digest", nil)
+	r, err := apiclient.PostForm[protocol.DigestReport](c.ctx, c.endpoint, "api/v1/admin/cluster/digest", nil)
 	if err != nil {
 		return err
 	}

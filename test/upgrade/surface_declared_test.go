@@ -22,9 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/config"
-	"github.com/deucaliondb/deucalion/cluster/consistency"
 	clusterimports "github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
@@ -40,8 +38,8 @@ func declaredFields(t *testing.T) map[string][]string {
 	out := declaredInSource(t)
 	for name, value := range map[string]any{
 		"/cluster":                   new(api.ClusterStatus),
-		"/admin/cluster/digest":      new(consistency.Report),
-		"/admin/cluster/remove_peer": new(membership.Removal),
+		"/admin/cluster/digest":      new(protocol.DigestReport),
+		"/admin/cluster/remove_peer": new(protocol.Removal),
 		"/admin/tsdb/import":         new(clusterimports.Report),
 		"/admin/tsdb/partitions":     new(historyclient.History),
 		"/admin/config/history":      new(config.Version),

@@ -13,6 +13,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 )
 
@@ -57,7 +58,7 @@ func digestCommand(stdout, stderr io.Writer) cli.Job {
 	}}
 }
 
-func printDigest(w io.Writer, r *consistency.Report) {
+func printDigest(w io.Writer, r *protocol.DigestReport) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	var reasons []string // why nodes returned no hash
 	fmt.Fprintln(t, "NODE\tVERDICT\tSERIES\tSAMPLES\tHASH\tTABLES\tSECONDS")

@@ -14,17 +14,18 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
 // compareInParts compares a time range from its end, one part at a time, and merges the reports. So
 // the nodes hold on to few blocks, and an interruption costs only one part.
-func compareInParts(ctx context.Context, node client.Endpoint, start, end string, stderr io.Writer) (*consistency.Report, error) {
+func compareInParts(ctx context.Context, node client.Endpoint, start, end string, stderr io.Writer) (*protocol.DigestReport, error) {
 	form := url.Values{"start": {start}, "end": {end}, "partial": {"true"}}
-	var total *consistency.Report
+	var total *protocol.DigestReport
 	for {
-		part, err := client.PostForm[consistency.Report](ctx, node, "api/v1/admin/cluster/digest", form)
+		part, err := client.PostForm[protocol.DigestReport](ctx, node, "api/v1/admin/cluster/digest", form)
 		if err != nil && total != nil {
 			return nil, fmt.Errorf("%w; to compare the rest, repeat the command with --end=%s", err, form.Get("end"))
 		}
@@ -42,7 +43,7 @@ func compareInParts(ctx context.Context, node client.Endpoint, start, end string
 	}
 }
 
-func describePart(part *consistency.Report, isNewest bool) string {
+func describePart(part *protocol.DigestReport, isNewest bool) string {
 	x := part.Ranges[0]
 	switch {
 	case isNewest:
@@ -54,7 +55,7 @@ func describePart(part *consistency.Report, isNewest bool) string {
 }
 
 // mergeDigests adds the report of an earlier part to total, which may be nil. The worse result wins.
-func mergeDigests(total, part *consistency.Report) *consistency.Report {
+func mergeDigests(total, part *protocol.DigestReport) *protocol.DigestReport {
 	if total == nil {
 		return part
 	}
@@ -65,10 +66,10 @@ func mergeDigests(total, part *consistency.Report) *consistency.Report {
 	total.Index = part.Index
 	total.Differing = slices.Compact(slices.Sorted(slices.Values(append(total.Differing, part.Differing...))))
 	for _, n := range part.Nodes {
-		i := slices.IndexFunc(total.Nodes, func(known consistency.Node) bool { return known.ID == n.ID })
+		i := slices.IndexFunc(total.Nodes, func(known protocol.DigestNode) bool { return known.ID == n.ID })
 		if i < 0 {
 			i = len(total.Nodes)
-			total.Nodes = append(total.Nodes, consistency.Node{ID: n.ID, Missing: "it has joined during the check"})
+			total.Nodes = append(total.Nodes, protocol.DigestNode{ID: n.ID, Missing: "it has joined during the check"})
 			total.Result = severity[max(slices.Index(severity, total.Result), slices.Index(severity, consistency.Incomplete))]
 		}
 		mergeNodeDigests(&total.Nodes[i], n)
@@ -76,10 +77,10 @@ func mergeDigests(total, part *consistency.Report) *consistency.Report {
 	return total
 }
 
-func mergeNodeDigests(total *consistency.Node, part consistency.Node) {
+func mergeNodeDigests(total *protocol.DigestNode, part protocol.DigestNode) {
 	total.Differs = total.Differs || part.Differs
 	total.Missing = cmp.Or(total.Missing, part.Missing)
-	hasHash := func(n consistency.Node) bool { return n.Result != nil && len(n.Result.Ranges) > 0 }
+	hasHash := func(n protocol.DigestNode) bool { return n.Result != nil && len(n.Result.Ranges) > 0 }
 	switch {
 	case !hasHash(*total):
 	case !hasHash(part):

@@ -14,26 +14,27 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/consistency"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
 func TestDigestComparesOnePartAtATime(t *testing.T) {
-	part := func(mint, maxt int64, result, secondHash string) consistency.Report {
+	part := func(mint, maxt int64, result, secondHash string) protocol.DigestReport {
 		x := entry.TimeRange{Mint: mint, Maxt: maxt}
-		node := func(id, hash string) consistency.Node {
+		node := func(id, hash string) protocol.DigestNode {
 			hashed := fsm.DigestRange{TimeRange: x, Series: 2, Samples: 10, Hash: hash}
-			return consistency.Node{ID: id, Differs: hash != "x", Result: &fsm.DigestResult{Ranges: []fsm.DigestRange{hashed}}}
+			return protocol.DigestNode{ID: id, Differs: hash != "x", Result: &fsm.DigestResult{Ranges: []fsm.DigestRange{hashed}}}
 		}
-		r := consistency.Report{Ranges: []entry.TimeRange{x}, Partial: mint > 0, Result: result}
-		r.Nodes = []consistency.Node{node("n1", "x"), node("n2", secondHash), node("n3", "x")}
+		r := protocol.DigestReport{Ranges: []entry.TimeRange{x}, Partial: mint > 0, Result: result}
+		r.Nodes = []protocol.DigestNode{node("n1", "x"), node("n2", secondHash), node("n3", "x")}
 		if result == consistency.Mismatch {
 			r.Differing = []string{"n2"}
 		}
 		return r
 	}
-	byEnd := map[string]consistency.Report{
+	byEnd := map[string]protocol.DigestReport{
 		"":      part(2000, 3000, consistency.Equal, "x"),
 		"1.999": part(1000, 1999, consistency.Mismatch, "y"),
 		"0.999": part(0, 999, consistency.Equal, "x"),

@@ -10,8 +10,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/admin"
-	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/shipper"
@@ -206,7 +206,7 @@ type digestNodeJSON struct {
 	Error     string  `json:"error"`
 }
 
-func newDigestJSON(r *consistency.Report) digestJSON {
+func newDigestJSON(r *protocol.DigestReport) digestJSON {
 	out := digestJSON{Result: r.Result, Index: r.Index, Nodes: []digestNodeJSON{}}
 	for _, n := range r.Nodes {
 		row := digestNodeJSON{ID: n.ID, Differs: n.Differs, Error: n.Missing}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/health"
-	"github.com/deucaliondb/deucalion/cluster/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
@@ -186,7 +185,7 @@ func removePeerCommand(stdout, _ io.Writer) cli.Job {
 		if *force {
 			form.Set("force", "true")
 		}
-		result, err := client.PostForm[membership.Removal](ctx, node.Endpoint, "api/v1/admin/cluster/remove_peer", form)
+		result, err := client.PostForm[protocol.Removal](ctx, node.Endpoint, "api/v1/admin/cluster/remove_peer", form)
 		if err == nil {
 			printRemoval(stdout, *id, result)
 		}
@@ -194,7 +193,7 @@ func removePeerCommand(stdout, _ io.Writer) cli.Job {
 	}}
 }
 
-func printRemoval(w io.Writer, id string, r *membership.Removal) {
+func printRemoval(w io.Writer, id string, r *protocol.Removal) {
 	fmt.Fprintf(w, "node %s removed at log index %d; voters now: %s\n", id, r.Index, strings.Join(r.Voters, ", "))
 	if len(r.Released) > 0 {
 		fmt.Fprintf(w, "warning: node %s was the last voter with the values in effect of %s. The remaining nodes' own values count from now on. "+

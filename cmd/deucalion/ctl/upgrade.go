@@ -15,7 +15,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/settings"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/history/client"
 )
@@ -26,7 +26,7 @@ func confirmUpgradeCommand(stdout, _ io.Writer) cli.Job {
 		"All nodes must be up and upgraded. The server must run with --web.enable-admin-api.")
 	node := addNodeFlags(app)
 	return cli.Job{App: app, Node: node, Action: "confirming the upgrade", Work: func(ctx context.Context) error {
-		result, err := client.PostForm[settings.Confirmation](ctx, node.Endpoint, "api/v1/admin/cluster/confirm_upgrade", nil)
+		result, err := client.PostForm[protocol.UpgradeConfirmation](ctx, node.Endpoint, "api/v1/admin/cluster/confirm_upgrade", nil)
 		switch {
 		case err != nil:
 		case result.Raised:
