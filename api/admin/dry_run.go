@@ -74,16 +74,16 @@ func (a *API) countDelete(ctx context.Context, d DryRunDelete, text string) (*Dr
 	spares := true
 	switch {
 	case result.Series > 0:
-		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
+		spares, err = d.sparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
 	case result.HiddenMaxTime != nil: // Hidden series cannot be read, so the later ones stand in.
 		d.Maxt = math.MaxInt64
-		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
+		spares, err = d.sparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
 	}
 	// A metric that was named is no accident, even if it is the only one in a short time range.
 	if err == nil && !spares && nameMetrics(d.Selectors) {
 		d.Mint = math.MinInt64
 		d.Maxt = math.MaxInt64
-		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable())
+		spares, err = d.sparesSeries(ctx, a.cfg.FSM.ExactQueryable())
 	}
 	result.MatchesEverything = !spares
 	return result, cmp.Or(read.Err(), err)

@@ -156,9 +156,9 @@ func (r *DryRunResult) add(ctx context.Context, series labels.Labels, it chunken
 
 var errSpared = errors.New("found a series that no selector matches")
 
-// SparesSeries reports whether any source has a series in the time range that no selector matches.
+// sparesSeries reports whether any source has a series in the time range that no selector matches.
 // It stops at the first such series, so the cheapest source should come first.
-func (d DryRunDelete) SparesSeries(ctx context.Context, sources ...storage.Queryable) (bool, error) {
+func (d DryRunDelete) sparesSeries(ctx context.Context, sources ...storage.Queryable) (bool, error) {
 	for _, source := range sources {
 		// A spared series fails at least one matcher of every selector, and thus of the first.
 		for _, m := range d.Selectors[0] {

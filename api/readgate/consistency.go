@@ -104,7 +104,7 @@ func (g *Gate) WithConsistency(canWarn bool, next http.HandlerFunc) http.Handler
 		index, _ := g.cfg.FSM.Applied()
 		w.Header().Set(httpapi.HeaderIndex, strconv.FormatUint(index, 10))
 		if !canWarn {
-			g.SetOutageWarning(w)
+			g.setOutageWarning(w)
 		}
 		if g.IsImposed(r, level) && ignoresWarnings(r, canWarn) {
 			r = r.WithContext(WithFallback(r.Context()))
@@ -113,8 +113,7 @@ func (g *Gate) WithConsistency(canWarn bool, next http.HandlerFunc) http.Handler
 	}
 }
 
-// SetOutageWarning adds the OutageWarning, if there is one, to the header of a response.
-func (g *Gate) SetOutageWarning(w http.ResponseWriter) {
+func (g *Gate) setOutageWarning(w http.ResponseWriter) {
 	warning := g.OutageWarning()
 	if warning != "" {
 		w.Header().Set(httpapi.HeaderWarning, warning)

@@ -11,13 +11,13 @@ import (
 	"github.com/prometheus/prometheus/schema"
 )
 
-// Postpone avoids copying the labels of each selected series if expr is a plain aggregation, whose
+// postpone avoids copying the labels of each selected series if expr is a plain aggregation, whose
 // groups cannot depend on labels that all series share. The view then removes the external labels
 // instead of setting them, which merges the same series, and leaves all others untouched.
 //
-// Postpone must precede the evaluation of expr. It returns the labels that the caller must add to
+// postpone must precede the evaluation of expr. It returns the labels that the caller must add to
 // each series of the result.
-func (v *View) Postpone(expr parser.Expr) []labels.Label {
+func (v *externalView) postpone(expr parser.Expr) []labels.Label {
 	aggregation, ok := expr.(*parser.AggregateExpr)
 	isMetadata := func(l labels.Label) bool { return schema.IsMetadataLabel(l.Name) } // Functions drop these.
 	if !ok || aggregation.Param != nil || !keepsLabels(aggregation.Expr) || slices.ContainsFunc(v.added, isMetadata) {

@@ -47,7 +47,7 @@ func (sharedSeries) Shared() {}
 // their order and make any two of them equal.
 type seriesSet struct {
 	stored     storage.SeriesSet
-	view       *View
+	view       *externalView
 	ctx        context.Context
 	mint, maxt int64
 

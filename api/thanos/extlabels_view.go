@@ -7,7 +7,7 @@ package thanos
 // external labels, which override a series' own labels, and without replica labels.
 //
 // Adding the labels to the result of a query instead would be wrong in general, because the
-// expression may group, match or rewrite them. View.Postpone has the exception.
+// expression may group, match or rewrite them. externalView.postpone has the exception.
 
 import (
 	"context"
@@ -23,25 +23,25 @@ import (
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
-// View is the storage.Queryable of one PromQL query. It changes only Select, which needs hints and
+// externalView is the storage.Queryable of one PromQL query. It changes only Select, which needs hints and
 // a readbudget.Read in its context.
-type View struct {
+type externalView struct {
 	source   storage.Queryable
 	external labels.Labels
 	replica  []string
 	added    []labels.Label // The external labels that are not replica labels.
 	merged   atomic.Bool
 
-	// The changes to each series. They equal added and replica, except after Postpone.
+	// The changes to each series. They equal added and replica, except after postpone.
 	set     []labels.Label
 	removed []string
 }
 
-var _ query.CacheView = (*View)(nil)
+var _ query.CacheView = (*externalView)(nil)
 
-// NewView returns a view of source with the external labels and without the replica labels.
-func NewView(source storage.Queryable, external labels.Labels, replica []string) *View {
-	v := &View{source: source, external: external, replica: replica}
+// newView returns a view of source with the external labels and without the replica labels.
+func newView(source storage.Queryable, external labels.Labels, replica []string) *externalView {
+	v := &externalView{source: source, external: external, replica: replica}
 	external.Range(func(l labels.Label) {
 		if l.Value != "" && !slices.Contains(replica, l.Name) {
 			v.added = append(v.added, l)
@@ -52,7 +52,7 @@ func NewView(source storage.Queryable, external labels.Labels, replica []string)
 }
 
 // relabel returns the labels that the view shows for a stored series.
-func (v *View) relabel(stored labels.Labels, b *labels.Builder) labels.Labels {
+func (v *externalView) relabel(stored labels.Labels, b *labels.Builder) labels.Labels {
 	if len(v.set) == 0 && !slices.ContainsFunc(v.removed, stored.Has) {
 		return stored
 	}
@@ -63,19 +63,19 @@ func (v *View) relabel(stored labels.Labels, b *labels.Builder) labels.Labels {
 	return b.Del(v.removed...).Labels()
 }
 
-// AddsLabels reports whether any external label is not a replica label.
-func (v *View) AddsLabels() bool { return len(v.added) > 0 }
+// addsLabels reports whether any external label is not a replica label.
+func (v *externalView) addsLabels() bool { return len(v.added) > 0 }
 
 // Key is equal for two views of one source only if they show the same series to the same query.
-func (v *View) Key() string { return fmt.Sprintf("%s%q", v.external, v.replica) }
+func (v *externalView) Key() string { return fmt.Sprintf("%s%q", v.external, v.replica) }
 
 // HasMerged reports whether the view has merged any series. Their samples depend on the time range
 // of the query.
-func (v *View) HasMerged() bool { return v.merged.Load() }
+func (v *externalView) HasMerged() bool { return v.merged.Load() }
 
-// Matchers evaluates the matchers on external labels and returns the rest, for the storage. canMatch
+// storedMatchers evaluates the matchers on external labels and returns the rest, for the storage. canMatch
 // is false if no series can match.
-func Matchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Matcher, canMatch bool) {
+func storedMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Matcher, canMatch bool) {
 	for _, m := range ms {
 		switch v := external.Get(m.Name); {
 		case v == "":
@@ -87,9 +87,9 @@ func Matchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Ma
 	return stored, true
 }
 
-// Selector is like Matchers, but keeps the selector valid: one matcher must reject the empty value.
-func (v *View) Selector(ms []*labels.Matcher) (stored []*labels.Matcher, canMatch bool) {
-	stored, canMatch = Matchers(ms, v.external)
+// Selector is like storedMatchers, but keeps the selector valid: one matcher must reject the empty value.
+func (v *externalView) Selector(ms []*labels.Matcher) (stored []*labels.Matcher, canMatch bool) {
+	stored, canMatch = storedMatchers(ms, v.external)
 	if !slices.ContainsFunc(stored, func(m *labels.Matcher) bool { return !m.Matches("") }) {
 		stored = append(stored, labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, ""))
 	}
@@ -97,7 +97,7 @@ func (v *View) Selector(ms []*labels.Matcher) (stored []*labels.Matcher, canMatc
 }
 
 // Querier implements storage.Queryable.
-func (v *View) Querier(mint, maxt int64) (storage.Querier, error) {
+func (v *externalView) Querier(mint, maxt int64) (storage.Querier, error) {
 	q, err := v.source.Querier(mint, maxt)
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (v *View) Querier(mint, maxt int64) (storage.Querier, error) {
 
 type viewQuerier struct {
 	storage.Querier
-	view *View
+	view *externalView
 }
 
 // Select implements storage.Querier. The result is always sorted, like that of the storage.

@@ -62,7 +62,7 @@ func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
 		return status.Error(codes.InvalidArgument, "time is out of range")
 	}
 	at := r.GetTimeSeconds() * 1000
-	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *externalView, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
 	})
 }
@@ -81,7 +81,7 @@ func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) e
 		return status.Errorf(codes.InvalidArgument, "query has more than %d steps: use a larger step", maxQuerySteps)
 	}
 	span := querystats.Range{Start: start * 1000, End: end * 1000, Step: step * 1000}
-	return s.serve(r, span, out, func(ctx context.Context, v *View, o promql.QueryOpts) (promql.Query, error) {
+	return s.serve(r, span, out, func(ctx context.Context, v *externalView, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Usage.Engine(s.cfg.Engine).NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
 	})
 }
@@ -93,7 +93,7 @@ func fitsDuration(seconds int64) bool {
 }
 
 // viewFor validates r and returns the series that it queries.
-func (s queryServer) viewFor(r queryRequest) (*View, error) {
+func (s queryServer) viewFor(r queryRequest) (*externalView, error) {
 	if err := query.CheckExpansion(r.GetQuery()); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -101,7 +101,7 @@ func (s queryServer) viewFor(r queryRequest) (*View, error) {
 	if r.GetEnableDedup() {
 		replicaLabels = r.GetReplicaLabels()
 	}
-	view := NewView(s.cfg.Source, s.cfg.ExternalLabels(), replicaLabels)
+	view := newView(s.cfg.Source, s.cfg.ExternalLabels(), replicaLabels)
 	timeout, lookback := r.GetTimeoutSeconds(), r.GetLookbackDeltaSeconds()
 	switch {
 	case len(r.GetStoreMatchers()) > 0, len(r.GetShardInfo()) > 0:
@@ -112,7 +112,7 @@ func (s queryServer) viewFor(r queryRequest) (*View, error) {
 		return nil, status.Error(codes.InvalidArgument, "timeout or lookback delta is out of range")
 	case len(replicaLabels) > maxReplicaLabels:
 		return nil, status.Errorf(codes.InvalidArgument, "query has more than %d replica labels", maxReplicaLabels)
-	case !view.AddsLabels():
+	case !view.addsLabels():
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has no external label that is not a replica label, "+
 			"so Thanos would keep the result of only one shard: set a unique label in global.external_labels, and omit it from --query.replica-label")
 	}
@@ -122,7 +122,7 @@ func (s queryServer) viewFor(r queryRequest) (*View, error) {
 // serve admits, evaluates and responds to the query that newQuery creates.
 func (s queryServer) serve(
 	r queryRequest, span querystats.Range, out queryStream,
-	newQuery func(context.Context, *View, promql.QueryOpts) (promql.Query, error),
+	newQuery func(context.Context, *externalView, promql.QueryOpts) (promql.Query, error),
 ) error {
 	ctx := out.Context()
 	call := ctx.Value(queryCallKey{}).(queryCall)
@@ -165,7 +165,7 @@ func (s queryServer) serve(
 	if t := expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
 	}
-	postponed := view.Postpone(expr)
+	postponed := view.postpone(expr)
 	result := qry.Exec(query.WithCacheable(ctx))
 	if result.Err != nil {
 		return queryStatus(result.Err, codes.Aborted)

@@ -138,7 +138,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	defer done(&err)
 	external := s.cfg.ExternalLabels()
-	stored, canMatch := Matchers(ms, external)
+	stored, canMatch := storedMatchers(ms, external)
 	if !canMatch {
 		return nil
 	}
@@ -285,7 +285,7 @@ func (s *storeServer) labels(
 		return nil, nil, err
 	}
 	defer done(&err)
-	stored, canMatch := Matchers(ms, s.cfg.ExternalLabels())
+	stored, canMatch := storedMatchers(ms, s.cfg.ExternalLabels())
 	if !canMatch {
 		return nil, nil, nil
 	}

@@ -107,8 +107,8 @@ func (p *Policy) Hash() string { return p.hash }
 // Users returns the sorted names of the users that the policy lists.
 func (p *Policy) Users() []string { return slices.Sorted(maps.Keys(p.users)) }
 
-// HasCertificates reports whether the policy lists any certificate.
-func (p *Policy) HasCertificates() bool { return len(p.certificates)+len(p.proxies) > 0 }
+// hasCertificates reports whether the policy lists any certificate.
+func (p *Policy) hasCertificates() bool { return len(p.certificates)+len(p.proxies) > 0 }
 
 // Roles returns the roles of c, and whether they come from an entry for c's own certificate. Every
 // caller has the anonymous roles, because it could leave out its credentials.

@@ -148,7 +148,7 @@ func UnusableEntries(path string, policy *Policy) (problems []string) {
 		}
 	}
 	mode := c.TLSConfig.ClientAuth
-	if policy.HasCertificates() && mode != "VerifyClientCertIfGiven" && mode != "RequireAndVerifyClientCert" {
+	if policy.hasCertificates() && mode != "VerifyClientCertIfGiven" && mode != "RequireAndVerifyClientCert" {
 		problems = append(problems, "client certificates are not verified; in --web.config.file, set client_ca_file, "+
 			"and set client_auth_type to VerifyClientCertIfGiven or RequireAndVerifyClientCert")
 	}
