@@ -27,8 +27,8 @@
 //
 // # Packages
 //
-// This package has the routes, and connects the handlers in parts.go. These have packages of their
-// own:
+// This package has the routes, and connects the handlers in parts.go. Some handlers are packages of
+// their own:
 //
 //	admin        the admin API
 //	federate     /federate
@@ -37,7 +37,7 @@
 //	targets      the lists of targets, merged from all nodes
 //	thanos       the APIs for Thanos Query
 //
-// The handlers share these:
+// The handlers share these packages:
 //
 //	encoding  the JSON encoder for results, and compression
 //	fanout    requests to all nodes

@@ -55,8 +55,8 @@ func readiness(c Cluster) error {
 	return c.Node.Recovering()
 }
 
-// ready serves /-/ready. Unlike readgate.Gate.CheckServing, it reflects every change in readiness, so that load
-// balancers can choose between nodes.
+// ready serves /-/ready. Unlike readgate.Gate.CheckServing, it reflects every change in readiness,
+// so that load balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	if id := a.cfg.FSM.Settings().ClusterID; id != "" {
 		w.Header().Set(headerCluster, id)

@@ -233,8 +233,8 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 	return nil
 }
 
-// restrictQueries keeps the queries, names and addresses of users from each other. Roles leave them to
-// admin. Without roles, the admin API is the only sign that every client is trusted that far.
+// restrictQueries keeps the queries, names and addresses of users from each other. Roles leave them
+// to admin. Without roles, the admin API is the only sign that every client is trusted that far.
 func (a *API) restrictQueries(next http.HandlerFunc) http.HandlerFunc {
 	if a.cfg.Access.Policy != nil {
 		return next

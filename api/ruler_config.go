@@ -185,7 +185,8 @@ func respondAccepted(w http.ResponseWriter) {
 	httpapi.WriteJSON(w, http.StatusAccepted, httpapi.Envelope{Status: "success"})
 }
 
-// respondPlainError is like httpapi.RespondError, but sends plain text, which the clients show as it is.
+// respondPlainError is like httpapi.RespondError, but sends plain text, which the clients show as
+// it is.
 func respondPlainError(w http.ResponseWriter, err error) {
 	f := httpapi.Classify(err)
 	if f.RetryAfter != "" {

@@ -147,8 +147,8 @@ func dateParam(r *http.Request) (mint, maxt int64, err error) {
 	return day.UnixMilli(), day.AddDate(0, 0, 1).UnixMilli() - 1, nil
 }
 
-// recentRangeParams is like httpapi.RangeParams, but by default the range ends with the newest sample and
-// has the length defaultCardinalityRange.
+// recentRangeParams is like httpapi.RangeParams, but by default the range ends with the newest
+// sample and has the length defaultCardinalityRange.
 func recentRangeParams(r *http.Request, newest int64) (mint, maxt int64, err error) {
 	mint, maxt, err = httpapi.RangeParams(r)
 	if err != nil {

@@ -109,8 +109,8 @@ func New(cfg Config) *API {
 	}
 }
 
-// headerNote is like httpapi.HeaderWarning, for what does not make the call incomplete. Scripts repeat a
-// cleanup until it has no warning.
+// headerNote is like httpapi.HeaderWarning, for what does not make the call incomplete. Scripts
+// repeat a cleanup until it has no warning.
 const headerNote = "X-Deucalion-Note"
 
 // adminResult is the result of an admin call.

@@ -144,7 +144,8 @@ func backfillRange(r *http.Request, now time.Time) (mint, maxt int64, _ error) {
 	return max(start.UnixMilli(), 0), min(end.UnixMilli(), now.UnixMilli()), nil
 }
 
-// parsePastTime is like httpapi.ParseTime, but also accepts an age, and a UTC date with an optional time.
+// parsePastTime is like httpapi.ParseTime, but also accepts an age, and a UTC date with an optional
+// time.
 func parsePastTime(name, s string, now time.Time) (time.Time, error) {
 	if s == "now" {
 		return now, nil

@@ -47,7 +47,8 @@ const maxConcurrentExports = 1
 // partitions=false, and limit the description of long-term storage with start and end.
 func (a *API) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	since := uint64(0)
-	if s := r.FormValue("since"); s != "" {
+	s := r.FormValue("since")
+	if s != "" {
 		var err error
 		if since, err = strconv.ParseUint(s, 10, 64); err != nil {
 			return adminResult{}, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", "since", err))
@@ -77,7 +78,8 @@ func (a *API) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, e
 	if err != nil {
 		return adminResult{}, err
 	}
-	if file := a.cfg.BucketConfigFile; file != "" && h.LongTerm != nil {
+	file := a.cfg.BucketConfigFile
+	if file != "" && h.LongTerm != nil {
 		h.LongTerm.ConfigFile, _ = filepath.Abs(file) // Without the path, a restore asks for the file.
 	}
 	if r.FormValue("rule_groups") == "true" {
@@ -182,7 +184,8 @@ func (a *API) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMeta
 	// crashes nodes.
 	ctx, read := a.cfg.Budget.Begin(r.Context(), "/api/v1/admin/tsdb/export", fmt.Sprintf("start=%d end=%d", m.MinTime, m.MaxTime))
 	defer read.End()
-	if rejection := read.Refusal(); rejection != nil {
+	rejection := read.Refusal()
+	if rejection != nil {
 		return rejection
 	}
 	dir, m, err := a.writeBlock(readbudget.Unmetered(ctx), m, r.FormValue("long_term") == "true")

@@ -31,7 +31,8 @@ func (a *API) listQuarantine(http.ResponseWriter, *http.Request) (adminResult, e
 // parameter is true. It returns that work.
 func (a *API) liftQuarantine(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
-	if all := r.FormValue("all") == "true"; all == (id != "") || len(r.Form["id"]) > 1 {
+	all := r.FormValue("all") == "true"
+	if all == (id != "") || len(r.Form["id"]) > 1 {
 		return adminResult{}, httpapi.BadData(errors.New("provide either one id parameter or all=true"))
 	}
 	a.cfg.Logger.Info("Received request to lift a quarantine", "id", id, "client", r.RemoteAddr)

@@ -18,7 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
-// Retention is the part of api.RetentionOptions that admin calls use. The fields are documented there.
+// Retention is the part of api.RetentionOptions that admin calls use. The fields are documented
+// there.
 type Retention struct {
 	Preview func(context.Context, expiry.Policy) (*expiry.Preview, error)
 	Limits  func() expiry.Limits

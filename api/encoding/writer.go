@@ -31,8 +31,8 @@ func WithPooledGzip(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// WithAnyGzip compresses with gzip even if the client lists other encodings first, as curl does. It is
-// for streams, whose end gzip lets the client verify.
+// WithAnyGzip compresses with gzip even if the client lists other encodings first, as curl does. It
+// is for streams, whose end gzip lets the client verify.
 func WithAnyGzip(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for encoding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {

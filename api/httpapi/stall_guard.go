@@ -75,7 +75,8 @@ func (g *StallGuard) Write(p []byte) (written int, err error) {
 		g.read.BeginWrite()
 		n, err := g.ResponseWriter.Write(part)
 		g.read.EndWrite()
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

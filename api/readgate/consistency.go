@@ -129,12 +129,14 @@ func (g *Gate) admitsStaleness(canWarn bool) bool {
 // takes precedence over the parameter, and both over the default.
 func (g *Gate) ParseConsistency(r *http.Request) (level Level, minIndex uint64, err error) {
 	level = g.cfg.Level
-	if s := RequestedLevel(r); s != "" {
+	s := RequestedLevel(r)
+	if s != "" {
 		if level, err = parseLevel(s); err != nil {
 			return "", 0, err
 		}
 	}
-	if s := r.Header.Get(HeaderMinIndex); s != "" {
+	s = r.Header.Get(HeaderMinIndex)
+	if s != "" {
 		if minIndex, err = strconv.ParseUint(s, 10, 64); err != nil {
 			return "", 0, fmt.Errorf("invalid %s %q: not a log index", HeaderMinIndex, s)
 		}

@@ -39,7 +39,8 @@ type state struct {
 	Health     scrape.TargetHealth `json:"health"`
 }
 
-// targetStates returns the response data with the states of the active targets in the pools that f selects.
+// targetStates returns the response data with the states of the active targets in the pools that f
+// selects.
 func targetStates(source v1.TargetRetriever, f targetFilter) any {
 	states, digest := map[string][]state{}, xxhash.New()
 	write := func(s string) { _, _ = digest.WriteString(s); _, _ = digest.WriteString("\xff") } // Cannot fail.

@@ -55,7 +55,8 @@ type Config struct {
 	Usage   *usage.Tracker
 }
 
-// RegisterReaders adds the Store, Info and Query services to r, whose calls must pass through WithCall.
+// RegisterReaders adds the Store, Info and Query services to r, whose calls must pass through
+// WithCall.
 func RegisterReaders(r grpc.ServiceRegistrar, cfg Config) {
 	store := &storeServer{reader: reader{cfg}, slots: promgate.New(cmp.Or(cfg.Concurrency, math.MaxInt32))}
 	storepb.RegisterStoreServer(r, store)
