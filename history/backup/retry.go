@@ -19,6 +19,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 	"github.com/deucaliondb/deucalion/internal/progress"
 )
 
@@ -182,7 +183,7 @@ func (r *resumingReader) classify(err error) error {
 	_, isLocal := errors.AsType[*fs.PathError](err)
 	isIOError := isLocal && errors.Is(err, syscall.EIO)
 	switch {
-	case r.ctx.Err() != nil, bucket.IsArchived(err):
+	case r.ctx.Err() != nil, provider.IsArchived(err):
 		return err
 	case isIOError && r.canList():
 		return fmt.Errorf("%w: %s is unreadable: %w", bucket.ErrCorrupt, r.name, err)

@@ -15,6 +15,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 )
 
 // hierarchical is an Azure account with a hierarchical namespace. It lists a directory before its
@@ -41,7 +43,7 @@ func (h hierarchical) Delete(ctx context.Context, name string) error {
 
 func TestHierarchicalNamespace(t *testing.T) {
 	ctx, account, dir := t.Context(), hierarchical{objstore.NewInMemBucket()}, blockDir(t, "some")
-	b := objstore.NewPrefixedBucket(Uniform(account), "eu")
+	b := objstore.NewPrefixedBucket(provider.Uniform(account), "eu")
 	m, err := Upload(ctx, b, dir, Meta{}, 7)
 	require.NoError(t, err)
 	id := m.ULID.String()
@@ -84,7 +86,7 @@ func TestReadSkipsArchivedBlock(t *testing.T) {
 	m, err := Upload(t.Context(), mem, blockDir(t, "other"), Meta{}, 8)
 	require.NoError(t, err)
 	read := func(failure string) (*Contents, error) {
-		b := Uniform(failingBlock{mem, m.ULID, errors.New(failure)})
+		b := provider.Uniform(failingBlock{mem, m.ULID, errors.New(failure)})
 		return Read(t.Context(), b, map[ulid.ULID]*Meta{}, slog.New(slog.DiscardHandler))
 	}
 	c, err := read("ERROR CODE: BlobArchived")

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package bucket stores TSDB blocks in object storage, and keeps the replicated catalog of a
-// cluster's blocks (catalog*.go). The clients for each kind of object storage are in provider*.go.
+// cluster's blocks (catalog*.go). Package provider has the clients for each kind of object storage.
 //
 // The layout is that of Thanos (thanos.io/tip/thanos/storage.md). Each block is a directory named
 // by its ULID, and its meta.json has an additional Thanos section. meta.json is uploaded last, so a
@@ -21,6 +21,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"go.yaml.in/yaml/v2"
 
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
@@ -48,11 +49,11 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		if endpoint, _ := c.Config["endpoint"].(string); strings.Contains(endpoint, "://") {
 			return nil, errors.New("the S3 endpoint must be HOST or HOST:PORT without a scheme; for plain HTTP, set insecure: true")
 		}
-		b, err = NewS3(config, component, logger)
+		b, err = provider.NewS3(config, component, logger)
 	case string(objstore.GCS):
-		b, err = NewGCS(config, component, logger)
+		b, err = provider.NewGCS(config, component, logger)
 	case string(objstore.AZURE):
-		b, err = NewAzure(config, component)
+		b, err = provider.NewAzure(config, component)
 	case string(objstore.FILESYSTEM):
 		// The prefix is part of the root directory, so that a broken prefix does not look empty.
 		b, err = openFilesystem(config, c.Prefix, logger)
@@ -61,12 +62,12 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s object storage: %w", c.Type, redact.Error(err))
 	}
-	return objstore.NewPrefixedBucket(Uniform(b), c.Prefix), nil
+	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }
 
 // openFilesystem only warns about a missing directory, because a new cluster may rely on its creation.
 func openFilesystem(config []byte, prefix string, logger *slog.Logger) (objstore.Bucket, error) {
-	b, err := NewFilesystemFromConfig(config, prefix)
+	b, err := provider.NewFilesystemFromConfig(config, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +92,11 @@ func CheckConfig(text []byte, logger *slog.Logger) error {
 	switch c.Type {
 	case string(objstore.GCS):
 		// Only the GCS client looks for credentials before its first request, so it is not opened.
-		return CheckGCS(config)
+		return provider.CheckGCS(config)
 	case string(objstore.S3):
-		err = CheckS3(config)
+		err = provider.CheckS3(config)
 	case string(objstore.AZURE):
-		err = CheckAzure(config)
+		err = provider.CheckAzure(config)
 	}
 	if err != nil {
 		return err
@@ -117,9 +118,9 @@ func OpenPath(path string) (objstore.Bucket, error) {
 	if info, e := os.Stat(path); (e != nil || !info.IsDir()) && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	b, err := NewFilesystem(path, "")
+	b, err := provider.NewFilesystem(path, "")
 	if err != nil {
 		return nil, err
 	}
-	return Uniform(b), nil
+	return provider.Uniform(b), nil
 }

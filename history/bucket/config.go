@@ -18,6 +18,7 @@ import (
 	"github.com/thanos-io/objstore/providers/gcs"
 	"github.com/thanos-io/objstore/providers/s3"
 
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
@@ -38,8 +39,8 @@ var sectionDecoders = map[objstore.ObjProvider]func(text []byte) (any, error){
 
 // filesystemSection allows an empty prefix, which does not affect the location of the objects.
 type filesystemSection struct {
-	FilesystemConfig `yaml:",inline"`
-	Prefix           string `yaml:"prefix"`
+	provider.FilesystemConfig `yaml:",inline"`
+	Prefix                    string `yaml:"prefix"`
 }
 
 // decodeSection decodes the whole file, so that errors have its line numbers.

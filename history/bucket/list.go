@@ -17,6 +17,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 )
 
 // Contents lists the blocks of a bucket by state.
@@ -65,7 +67,7 @@ func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Met
 			if e.meta = known[id]; e.meta == nil {
 				e.meta, err = read(ctx, b, id.String())
 			}
-			if errors.Is(err, ErrBadMeta) || IsArchived(err) {
+			if errors.Is(err, ErrBadMeta) || provider.IsArchived(err) {
 				e.bad, err = err, nil
 			}
 			return err

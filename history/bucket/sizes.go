@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket/provider"
 )
 
 // unknownSize is the size of an object in a listing that has no sizes.
@@ -43,7 +45,7 @@ func listSizes(ctx context.Context, b objstore.BucketReader, dir string) (map[st
 	if dir != "" {
 		dir = strings.TrimSuffix(dir, objstore.DirDelim) + objstore.DirDelim
 	}
-	ctx, listed := CollectSizes(ctx)
+	ctx, listed := provider.CollectSizes(ctx)
 	sizes := map[string]int64{}
 	err := b.Iter(ctx, dir, func(name string) error {
 		size, ok := listed.Lookup(strings.TrimPrefix(name, dir))

@@ -29,8 +29,8 @@ var contextValues = map[string]string{
 	"cluster/raftnode.FailFast":                     "http.Handler, then storage.Querier",
 	"cluster/transport.trackingTransport.RoundTrip": "http.Transport, to its dialer",
 
-	"history/bucket.CollectSizes": "objstore.Bucket",
-	"history/bucket.NewGCS":       "oauth2, which reads the value itself",
+	"history/bucket/provider.CollectSizes": "objstore.Bucket",
+	"history/bucket/provider.NewGCS":       "oauth2, which reads the value itself",
 
 	"internal/cpu.Scheduler.Begin":        "promql.Engine and storage.Querier",
 	"internal/progress.DoRequest":         "http.RoundTripper",

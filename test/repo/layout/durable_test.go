@@ -28,7 +28,7 @@ var disposableWriters = map[string]string{
 	"cluster/raftlog.zeroFreePages":       "overwrites unused pages, and syncs them",
 	"cluster/recovery.openWithNewMeta":    "temporary view of a block",
 	"cluster/recovery.restoreParts":       "temporary view of a snapshot",
-	"history/bucket.handOver":             "changes only the owner, before the upload is synced",
+	"history/bucket/provider.handOver":    "changes only the owner, before the upload is synced",
 	"cmd/deucalion/ctl.save":              "a backfill without its checkpoint only repeats work",
 	"cmd/deucalion/ctl.openSeekable":      "temporary copy of a pipe",
 	"history/migrate.mirror":              "temporary view of Prometheus's files",

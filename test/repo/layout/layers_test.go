@@ -73,6 +73,7 @@ var tiers = []tier{
 		"monitor/island",
 	}},
 	{5, []string{
+		"history/bucket/provider",
 		"history/bucket history/migrate",
 		"history/client history/store",
 		"history/changes history/retentionpreview history/shipper",
