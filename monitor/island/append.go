@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -194,7 +195,7 @@ func (i *Island) expectsIsland() bool {
 
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
-	*Appender
+	*localdb.Appender
 	*trackedSamples
 	ctx      context.Context
 	island   *Island

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 )
 
@@ -126,7 +127,7 @@ func TestUnmergedSeriesCanBeStreamed(t *testing.T) {
 	scrapeTarget(t, g.cluster, 16_000)
 	q := g.querier(g.reader.Source())
 	defer q.Close()
-	set := q.Select(t.Context(), false, nil, AllSeries)
+	set := q.Select(t.Context(), false, nil, localdb.AllSeries)
 	for range 2 {
 		require.True(t, set.Next())
 		require.Implements(t, (*seriesutil.SharedSeries)(nil), set.At())

@@ -14,7 +14,7 @@
 //
 // Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the
-// disk is low (localdb_db.go). These nodes stay ready and connected, so they share the targets and
+// disk is low (package localdb). These nodes stay ready and connected, so they share the targets and
 // copy each other's scrapes (sharing.go, copies*.go).
 //
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader

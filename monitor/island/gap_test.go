@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
@@ -183,7 +184,7 @@ func TestUnreadableGap(t *testing.T) {
 			q := g.querier(source)
 			defer q.Close()
 			g.fail = c.fail
-			set := q.Select(ctx, false, nil, AllSeries)
+			set := q.Select(ctx, false, nil, localdb.AllSeries)
 			require.False(t, set.Next())
 			require.Equal(t, c.fails, set.Err() != nil, set.Err())
 			require.Equal(t, !c.fails, len(set.Warnings()) == 1)
@@ -203,7 +204,7 @@ func TestIslandsThatDiffer(t *testing.T) {
 		q, err := s.db.Querier(0, 1<<50)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, q.Close()) })
-		set := q.Select(t.Context(), false, nil, AllSeries)
+		set := q.Select(t.Context(), false, nil, localdb.AllSeries)
 		require.True(t, set.Next())
 		return newFetchedSeries(set.At())
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -162,7 +163,7 @@ func (s *store) readScrapes(ctx context.Context, slots map[appender.WriterID]ent
 	defer q.Close()
 	out := map[appender.WriterID][]labeledSample{}
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, nil, AllSeries)
+	set := q.Select(ctx, false, nil, localdb.AllSeries)
 	for set.Next() {
 		ls := set.At().Labels()
 		id, isTracked := s.db.Writers.Tracker(ls)

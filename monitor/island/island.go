@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
@@ -241,7 +242,7 @@ func (i *Island) enter(t *trigger) {
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
 	e.entries.Add(1)
-	e.db.SetMergedFrom(NothingMerged)
+	e.db.SetMergedFrom(localdb.NothingMerged)
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)

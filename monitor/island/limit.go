@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 )
 
 // seriesClass determines how much memory a series of the local store may use. An island has the scrape
@@ -65,7 +66,7 @@ func (i *Island) sampleBytes() int64 {
 func (i *Island) releaseMemtable() {
 	policy, replicated := i.opts.FSM.Memory(), i.opts.FSM.Storage()
 	isRecent := time.Since(time.UnixMilli(i.memtableReleased.Load())) < releaseInterval
-	if isRecent || replicated.IndexBytes() == 0 || !IsHalfFull(policy) {
+	if isRecent || replicated.IndexBytes() == 0 || !localdb.IsHalfFull(policy) {
 		return
 	}
 	chunkBytes := policy.Used(memory.Samples) + policy.Used(memory.OutOfOrder) + policy.Used(memory.Histograms)
@@ -107,7 +108,7 @@ func (a *localAppender) admit(ls labels.Labels, class seriesClass) bool {
 	if class != essentialSeries && time.Since(a.episode.entered) < settleTime {
 		allowance -= max(0, cachedSeriesBytes*i.opts.FSM.SeriesCount()-policy.Used(memory.ScrapeCache))
 	}
-	bytes := SeriesBytes(ls)
+	bytes := localdb.SeriesBytes(ls)
 	if policy.Used(memory.Series)+bytes > allowance || i.exceedsMaxSeries(a.store, class) {
 		return false
 	}

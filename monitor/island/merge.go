@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -64,9 +65,9 @@ func (i *Island) mergeSamples(ctx context.Context, req mergeRequest) error {
 		return i.recordMerged(s, entries, 0, true)
 	}
 	latest := min(newest, time.Now().UnixMilli())
-	oldest = max(oldest, latest-Retention.Milliseconds())
+	oldest = max(oldest, latest-localdb.Retention.Milliseconds())
 	end := min(s.db.MergedFrom(), newest+s.db.Writers.Reach()+1)
-	for from := WindowOf(min(end-1, latest)); from >= req.from; from, end = from-Window.Milliseconds(), from {
+	for from := localdb.WindowOf(min(end-1, latest)); from >= req.from; from, end = from-localdb.Window.Milliseconds(), from {
 		err := i.mergeWindow(ctx, s, from, end-1, req)
 		isLast := from <= oldest
 		if err == nil && !req.skipFailed {
@@ -85,7 +86,7 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 		return err
 	}
 	err := s.db.Complete()
-	if err != nil || s.db.MergedFrom() != NothingMerged {
+	if err != nil || s.db.MergedFrom() != localdb.NothingMerged {
 		return err
 	}
 	const failure = "Cannot pass the last writes of island mode to the leader; some series may get no stale markers"
@@ -166,7 +167,7 @@ func writeMissing(ctx context.Context, f *appender.Filter, dir string) (block st
 	meta, err := blocks.Write(ctx, block, meta, func() storage.SeriesSet {
 		pass++
 		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
-		return f.Select(ctx, sorted, AllSeries)
+		return f.Select(ctx, sorted, localdb.AllSeries)
 	})
 	if err != nil || meta.Stats.NumSamples == 0 {
 		return "", err

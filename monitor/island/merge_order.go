@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 )
 
 // successfulSamples requests a merge without the failed scrapes.
@@ -26,11 +27,11 @@ const successfulSamples = "successful"
 func nextWindow(s protocol.IslandStatus, now time.Time) int64 {
 	switch {
 	case !s.MergedFrom.IsZero():
-		return WindowOf(s.MergedFrom.UnixMilli() - 1)
+		return localdb.WindowOf(s.MergedFrom.UnixMilli() - 1)
 	case s.Newest.IsZero(): // Its samples may be on a disk that it has not opened yet.
-		return WindowOf(now.UnixMilli())
+		return localdb.WindowOf(now.UnixMilli())
 	}
-	return WindowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
+	return localdb.WindowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
 }
 
 // requestMerges has the former islands merge the newest window that is left. It returns errNotYet if

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
@@ -96,7 +97,7 @@ func (i *Island) leadCommitting(ctx context.Context, term uint64) {
 
 // reportFailure counts and logs an error of background work, unless it is expected.
 func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
-	if err == nil || errors.Is(err, errNotYet) || errors.Is(err, ErrRetryDelay) || ctx.Err() != nil {
+	if err == nil || errors.Is(err, errNotYet) || errors.Is(err, localdb.ErrRetryDelay) || ctx.Err() != nil {
 		return
 	}
 	i.failures.Inc()

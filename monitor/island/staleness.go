@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -40,7 +41,7 @@ type scrapedSeries struct {
 
 // load finds the series that an earlier process or episode has left visible. It must be called
 // before l is shared.
-func (l *liveSeries) load(ctx context.Context, db *DB) error {
+func (l *liveSeries) load(ctx context.Context, db *localdb.DB) error {
 	q, err := db.Querier(time.Now().Add(-lookback).UnixMilli(), math.MaxInt64)
 	if err != nil {
 		return err
@@ -48,7 +49,7 @@ func (l *liveSeries) load(ctx context.Context, db *DB) error {
 	defer q.Close()
 	l.earlier = map[target][]labels.Labels{}
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, nil, AllSeries)
+	set := q.Select(ctx, false, nil, localdb.AllSeries)
 	for set.Next() {
 		ls, isLive := set.At().Labels(), false
 		it = set.At().Iterator(it)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
@@ -28,7 +29,7 @@ func (i *Island) status() protocol.IslandStatus {
 		if oldest, newest := s.db.Bounds(); oldest <= newest {
 			status.Oldest = time.UnixMilli(max(oldest, 0))
 		}
-		if from := s.db.MergedFrom(); from != NothingMerged {
+		if from := s.db.MergedFrom(); from != localdb.NothingMerged {
 			status.MergedFrom = time.UnixMilli(from)
 		}
 		if status.HasRejoined() {

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 )
 
 // store is the local storage of island mode. Safe for concurrent use. Besides the files of its DB,
@@ -27,7 +28,7 @@ import (
 // store.
 type store struct {
 	dir   string
-	db    *DB
+	db    *localdb.DB
 	cpus  *cpu.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup // Tracks open appenders and queriers.
 
@@ -54,7 +55,7 @@ type store struct {
 
 // openStore opens or creates the local store.
 func (i *Island) openStore() *store {
-	db := OpenDB(DBOptions{
+	db := localdb.Open(localdb.Options{
 		Dir: i.dir(), FSM: i.opts.FSM, StartTimestamps: i.opts.StartTimestamps,
 		Shortage: i.shortage, HasCaughtUp: i.opts.Cluster.HasCaughtUp, IsGrowing: func() bool { return i.active.Load() != nil },
 		Failed: func(msg string, err error) { i.reportFailure(i.ctx, msg, err) }, Dropped: i.dropped, Logger: i.logger,
@@ -147,7 +148,7 @@ func (s *store) drain() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	s.db.isClosing.Store(true)
+	s.db.MarkClosing()
 	s.users.Wait()
 }
 

@@ -4,16 +4,23 @@
 package island
 
 import (
+	"context"
 	"log/slog"
+	"math"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/island/localdb"
+	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -42,4 +49,27 @@ func write(t *testing.T, s *store, name string, times ...int64) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, app.Commit())
+}
+
+func TestSlowClientDoesNotKeepAMergedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := readbudget.New(readbudget.Options{Logger: slog.New(slog.DiscardHandler)})
+		defer budget.Close()
+		i := activeIsland(t, 8<<20)
+		s := i.store.Load()
+		write(t, s, "a", 1)
+		ctx, read := budget.Begin(t.Context(), readbudget.KindExport, "")
+		defer read.End()
+		q, err := i.Source().Querier(0, math.MaxInt64)
+		require.NoError(t, err)
+		q.Select(ctx, true, nil, localdb.AllSeries)
+		read.BeginWrite()
+		context.AfterFunc(ctx, func() { assert.NoError(t, q.Close()) })
+		time.Sleep(time.Hour)
+		require.NoError(t, read.Err())
+
+		go s.drain()
+		time.Sleep(time.Second)
+		require.Error(t, read.Err())
+	})
 }

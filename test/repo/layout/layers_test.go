@@ -68,7 +68,7 @@ var tiers = []tier{
 	{3, []string{"query/eval", "query", "query/usage"}},
 	{4, []string{
 		"monitor/appender monitor/discovery monitor/rules/rulestore",
-		"monitor/remote monitor/rules/backfill monitor/scrape",
+		"monitor/island/localdb monitor/remote monitor/rules/backfill monitor/scrape",
 		"monitor/rules",
 		"monitor/island",
 	}},

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"encoding/binary"
@@ -23,7 +23,7 @@ import (
 type replayer struct {
 	db      *DB
 	table   *table
-	floor   int64 // Older samples are skipped. See localdb_migrate.go.
+	floor   int64 // Older samples are skipped. See migrate.go.
 	decoder record.Decoder
 	series  map[chunks.HeadSeriesRef]loggedSeries
 	lastRef chunks.HeadSeriesRef

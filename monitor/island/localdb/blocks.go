@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"context"
@@ -28,7 +28,7 @@ import (
 type block struct {
 	*blockfile.Block
 	deleted    atomic.Pointer[blocks.Tombstones] // Unlike those of Block, they follow the file.
-	isCorrupt  atomic.Bool                       // Set once a read has failed. See localdb_salvage.go.
+	isCorrupt  atomic.Bool                       // Set once a read has failed. See salvage.go.
 	lastDelete uint64                            // The log index of the last delete that was applied. Protected by DB.upkeep.
 }
 

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"context"
@@ -16,29 +16,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
-
-func TestSlowClientDoesNotKeepAMergedStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		budget := readbudget.New(readbudget.Options{Logger: slog.New(slog.DiscardHandler)})
-		defer budget.Close()
-		i := activeIsland(t, 8<<20)
-		s := i.store.Load()
-		write(t, s, "a", 1)
-		ctx, read := budget.Begin(t.Context(), readbudget.KindExport, "")
-		defer read.End()
-		q, err := i.Source().Querier(0, math.MaxInt64)
-		require.NoError(t, err)
-		q.Select(ctx, true, nil, AllSeries)
-		read.BeginWrite()
-		context.AfterFunc(ctx, func() { assert.NoError(t, q.Close()) })
-		time.Sleep(time.Hour)
-		require.NoError(t, read.Err())
-
-		go s.drain()
-		time.Sleep(time.Second)
-		require.Error(t, read.Err())
-	})
-}
 
 func TestSlowClientDoesNotStopTheUpkeep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"errors"
@@ -69,7 +69,7 @@ func (d *testDB) stop() error {
 
 func (d *testDB) restart() {
 	require.NoError(d.t, d.stop())
-	d.DB = OpenDB(DBOptions{
+	d.DB = Open(Options{
 		Dir: filepath.Join(d.dataDir, "island"), FSM: d.log.FSM, StartTimestamps: true,
 		Shortage: func() bool { return false }, IsGrowing: func() bool { return true }, Failed: func(string, error) {},
 		HasCaughtUp: func() bool { return true },

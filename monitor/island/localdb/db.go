@@ -1,25 +1,24 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
-
-// The code in localdb*.go stores the samples of island mode until the island merge.
+// Package localdb stores the samples of island mode until the island merge.
 //
-// New samples go to a memtable that shares its labels with the replicated state (localdb_table.go),
-// and to a write-ahead log (localdb_wal.go). At the end of a window, or when the memtable is full,
-// it is flushed to one block per window (localdb_flush.go).
+// New samples go to a memtable that shares its labels with the replicated state (table.go),
+// and to a write-ahead log (wal.go). At the end of a window, or when the memtable is full,
+// it is flushed to one block per window (flush.go).
 //
-// Its files in DBOptions.Dir are:
+// Its files in Options.Dir are:
 //
 //	samples/       the blocks and the write-ahead log, in the layout of a tsdb.DB
 //	writers        the target or rule group that has written each series (appender.WriterLog)
-//	last-delete-N  the log index of the last delete that the samples reflect (localdb_deletes.go)
+//	last-delete-N  the log index of the last delete that the samples reflect (deletes.go)
 //
 // While the disk is low or fails, nothing is logged, and the memtable drops its oldest samples instead
-// of being flushed (localdb_trim.go). A crash then loses it. A graceful shutdown flushes it, newest
+// of being flushed (trim.go). A crash then loses it. A graceful shutdown flushes it, newest
 // samples first, as far as that leaves half of --storage.min-free.
 //
-// A corrupt block loses only its unreadable samples (localdb_salvage.go).
+// A corrupt block loses only its unreadable samples (salvage.go).
+package localdb
 
 import (
 	"errors"
@@ -57,8 +56,8 @@ var ErrRetryDelay = errors.New("cannot open the samples on the disk yet")
 // WindowOf returns the start of the window that contains t.
 func WindowOf(t int64) int64 { return time.UnixMilli(t).Truncate(Window).UnixMilli() }
 
-// DBOptions configures a DB. All fields are required.
-type DBOptions struct {
+// Options configures a DB. All fields are required.
+type Options struct {
 	Dir             string
 	FSM             *fsm.FSM    // Has the labels, the deletes, the disk budget and the memory limits.
 	StartTimestamps bool        // See fsm.Options.
@@ -77,7 +76,7 @@ type DBOptions struct {
 type DB struct {
 	Writers appender.WriterLog
 
-	opts        DBOptions
+	opts        Options
 	parts       atomic.Pointer[parts] // Replaced only while upkeep is held.
 	mergedFrom  atomic.Int64
 	isUnread    atomic.Bool                 // Whether the disk has samples that are not among the parts.
@@ -88,7 +87,7 @@ type DB struct {
 
 	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
 	lastDelete      atomic.Uint64
-	lacksLastDelete atomic.Bool // See localdb_migrate.go.
+	lacksLastDelete atomic.Bool // See migrate.go.
 
 	upkeep       sync.Mutex // Serializes the changes of the parts, and protects the next four fields.
 	diskFailedAt time.Time
@@ -115,9 +114,9 @@ type parts struct {
 func (p *parts) active() *table   { return p.tables[len(p.tables)-1] }
 func (p *parts) frozen() []*table { return p.tables[:len(p.tables)-1] }
 
-// OpenDB opens or creates a DB. Files that it cannot read do not stop it, because alerting comes
+// Open opens or creates a DB. Files that it cannot read do not stop it, because alerting comes
 // first.
-func OpenDB(o DBOptions) *DB {
+func Open(o Options) *DB {
 	db := &DB{opts: o}
 	db.mergedFrom.Store(NothingMerged)
 	db.returning.Store(&seriesUsage{})
@@ -208,6 +207,10 @@ func (db *DB) save() error {
 	}
 	return db.saveLastDelete(lastDelete)
 }
+
+// MarkClosing records that Close waits only for the open queriers, so that the read budget aborts
+// those with a long response.
+func (db *DB) MarkClosing() { db.isClosing.Store(true) }
 
 // Close drops the samples that are only in memory. All appenders and queriers must have been closed.
 func (db *DB) Close() error {
