@@ -2,8 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package appender implements Prometheus's storage.AppendableV2 on top of the Raft log. Scrapes and
-// rule evaluations write their samples through it. For island mode, it also records which target or
-// rule group has written each series (writers*.go).
+// rule evaluations write their samples through it.
 package appender
 
 import (

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // Params describes the writer of an appender. It travels in the context, because
@@ -49,6 +50,6 @@ func ParamsOf(ctx context.Context) Params {
 func (p Params) IsPartial() bool { return p.Partial != nil && p.Partial() }
 
 // Group returns the writer of a rule's samples. Its Interval is 0 outside an evaluation.
-func (p Params) Group() Writer {
-	return Writer{Owner: p.Claim.Owner, Interval: p.Interval.Milliseconds(), Offset: p.QueryOffset.Milliseconds()}
+func (p Params) Group() writers.Writer {
+	return writers.Writer{Owner: p.Claim.Owner, Interval: p.Interval.Milliseconds(), Offset: p.QueryOffset.Milliseconds()}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -85,7 +86,7 @@ func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.
 
 // has reports whether a sample is one of the report metrics.
 func (r report) has(ls labels.Labels, t int64) bool {
-	if t != r.at || !appender.IsReportName(ls.Get(model.MetricNameLabel)) {
+	if t != r.at || !writers.IsReportName(ls.Get(model.MetricNameLabel)) {
 		return false
 	}
 	return labels.Equal(labels.NewBuilder(ls).Set(model.MetricNameLabel, "up").Labels(), r.up)
@@ -209,10 +210,10 @@ type localAppender struct {
 	received Encoded       // Nil unless the scrape is a copy.
 
 	fromRule      bool
-	group         appender.Writer // Zero for scrapes.
-	limitReported bool            // Whether Append has returned errStoreFull to a rule.
-	hasDenied     bool            // Whether Append has dropped a sample, which the scrape loop cannot know.
-	isOverfull    bool            // See DB.IsOverfull.
+	group         writers.Writer // Zero for scrapes.
+	limitReported bool           // Whether Append has returned errStoreFull to a rule.
+	hasDenied     bool           // Whether Append has dropped a sample, which the scrape loop cannot know.
+	isOverfull    bool           // See DB.IsOverfull.
 
 	// The part of Island.pendingSeries and Island.pendingBytes that this appender has added.
 	pendingSeries, pendingBytes int64
@@ -220,7 +221,7 @@ type localAppender struct {
 
 // trackedSamples holds the samples that an appender has accepted. Later appenders reuse it.
 type trackedSamples struct {
-	written []appender.WriterSample
+	written []writers.Sample
 	series  []labels.Labels // The labels of each element of written.
 }
 

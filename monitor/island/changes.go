@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // changeWatch notices when the samples that the cluster lacks may have changed, so that readers can
@@ -27,10 +27,10 @@ type changeWatch struct {
 	changed    time.Time
 }
 
-// filterInputs stands for everything that a appender.Filter reads. Readers watch deletes themselves.
+// filterInputs stands for everything that a writers.Filter reads. Readers watch deletes themselves.
 type filterInputs struct {
 	appenders   int64
-	scrapes     int64  // See appender.WriterLog.ClusterProgress.
+	scrapes     int64  // See writers.Log.ClusterProgress.
 	lateScrapes uint64 // They may replace scrapes of the island.
 	lastImport  uint64 // Another island may have merged the same intervals.
 	outages     string
@@ -45,7 +45,7 @@ func (c *changeWatch) appended(scrapedAt int64) {
 }
 
 // lastChange returns when it has last noticed a change.
-func (c *changeWatch) lastChange(state *fsm.FSM, log *appender.WriterLog, outages []outage) time.Time {
+func (c *changeWatch) lastChange(state *fsm.FSM, log *writers.Log, outages []outage) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()

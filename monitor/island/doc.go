@@ -20,8 +20,8 @@
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
 // merges their rule states and resumes the rules (recovery.go). All readers fetch the gap from the
 // former islands (gap.go). Each of these commits its last writes (handover.go), and then imports the
-// samples that the cluster lacks, one window at a time (the "island merge", merge.go). An
-// appender.Filter selects those samples. If the rest of the cluster kept its quorum while the node
+// samples that the cluster lacks, one window at a time (the "island merge", merge.go). A
+// writers.Filter selects those samples. If the rest of the cluster kept its quorum while the node
 // was cut off, there is no gap, and only successful scrapes are merged. A heartbeat in the
 // replicated state distinguishes the two cases (outages.go). In both, remote write waits for the
 // merge (offer.go, return.go).

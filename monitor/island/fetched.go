@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
@@ -37,7 +37,7 @@ func newFetchedSeries(from storage.Series) *fetchedSeries {
 		s.first, s.last = min(s.first, it.AtT()), it.AtT()
 	}
 	if it.Err() != nil { // No range may skip the series, so that its readers get the error.
-		s.last = math.MaxInt64 - appender.MaxJitter
+		s.last = math.MaxInt64 - writers.MaxJitter
 	}
 	return s
 }
@@ -84,7 +84,7 @@ func sameSamples(a, b *fetchedSeries) bool {
 // extendedBy returns s with the samples that another island has before and after it. The islands have
 // not compared their samples, so those in between would be duplicates.
 func (s *fetchedSeries) extendedBy(other *fetchedSeries) *fetchedSeries {
-	covered := tombstones.Interval{Mint: s.first - appender.MaxJitter, Maxt: s.last + appender.MaxJitter}
+	covered := tombstones.Interval{Mint: s.first - writers.MaxJitter, Maxt: s.last + writers.MaxJitter}
 	both := *s
 	if other.first < covered.Mint {
 		both.first = other.first

@@ -18,7 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
 
@@ -194,7 +194,7 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 // isAlert reports whether s is a series of ALERTS. It ends where the cluster stores the alert's other
 // state, which protocol.IslandStatus.Changed does not show.
 func isAlert(s *fetchedSeries) bool {
-	_, found := appender.OtherAlertState(s.Labels())
+	_, found := writers.OtherAlertState(s.Labels())
 	return found
 }
 

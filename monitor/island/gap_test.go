@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
@@ -127,7 +128,7 @@ func TestSecondOutageReadsEachIntervalOnce(t *testing.T) {
 	}
 	scrapeTarget(t, g.cluster, 16_004, "x")
 	scrapeTarget(t, g.cluster, 46_004, "x")
-	g.former.active.Load().overlap = appender.Range{From: 16_000, To: 61_000}
+	g.former.active.Load().overlap = writers.Range{From: 16_000, To: 61_000}
 	got, err := selectAll(t, g.querier(g.former.Source()), 0)
 	require.NoError(t, err)
 	want := []int64{16_004, 31_000, 46_004, 76_000}

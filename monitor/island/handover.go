@@ -20,7 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -42,7 +42,7 @@ func (s *store) ownedLocked(state *fsm.FSM, owner string) map[uint64]labeledSamp
 // track notes a sample that the appender has accepted.
 func (a *localAppender) track(x labeledSample, o storage.AppendV2Options) {
 	a.report.observe(a.ctx, x.labels, x.T, x.V, o)
-	a.written = append(a.written, appender.WriterSample{Hash: labels.StableHash(x.labels), T: x.T, IsStale: x.IsStale()})
+	a.written = append(a.written, writers.Sample{Hash: labels.StableHash(x.labels), T: x.T, IsStale: x.IsStale()})
 	a.series = append(a.series, x.labels)
 	if a.copy != nil {
 		a.copy.Add(x.labels, x.Sample, labels.Equal(x.labels, a.report.up))
@@ -63,7 +63,7 @@ func (a *localAppender) track(x labeledSample, o storage.AppendV2Options) {
 // lastScrape is a successful scrape whose samples are in the store.
 type lastScrape struct {
 	slot   entry.ScrapeSlot
-	writer appender.WriterID
+	writer writers.ID
 }
 
 // recordWriter records the target or the rule group of the tracked samples.
@@ -78,7 +78,7 @@ func (a *localAppender) recordWriter() {
 	slot.At = a.report.at
 	last := lastScrape{slot: slot}
 	if a.report.isScrape() {
-		w := appender.Writer{Up: a.report.up, Job: slot.Job, Hash: slot.Target, Interval: slot.Every, Phase: slot.At - slot.Late}
+		w := writers.Writer{Up: a.report.up, Job: slot.Job, Hash: slot.Target, Interval: slot.Every, Phase: slot.At - slot.Late}
 		w.TracksTimestamps = slot.TrackTimestamps
 		a.episode.arrivals.Record(slot.At, a.written)
 		last.writer = s.db.Writers.Record(w, slot.At, a.written)
@@ -104,7 +104,7 @@ func (i *Island) handOverScrapes(ctx context.Context, term uint64, s *store) err
 	all := maps.Clone(s.lastScrapes)
 	s.mu.Unlock()
 	_, deletesKnown := i.opts.FSM.DeletesAfter(s.db.LastDelete())
-	slots := map[appender.WriterID]entry.ScrapeSlot{}
+	slots := map[writers.ID]entry.ScrapeSlot{}
 	for _, last := range all {
 		if deletesKnown && i.lacksScrape(last.slot) {
 			slots[last.writer] = last.slot
@@ -145,7 +145,7 @@ func (i *Island) commitScrape(ctx context.Context, term uint64, slot entry.Scrap
 }
 
 // readScrapes returns the samples of one scrape of each of the given writers.
-func (s *store) readScrapes(ctx context.Context, slots map[appender.WriterID]entry.ScrapeSlot) (map[appender.WriterID][]labeledSample, error) {
+func (s *store) readScrapes(ctx context.Context, slots map[writers.ID]entry.ScrapeSlot) (map[writers.ID][]labeledSample, error) {
 	if len(slots) == 0 {
 		return nil, nil
 	}
@@ -161,7 +161,7 @@ func (s *store) readScrapes(ctx context.Context, slots map[appender.WriterID]ent
 		return nil, err
 	}
 	defer q.Close()
-	out := map[appender.WriterID][]labeledSample{}
+	out := map[writers.ID][]labeledSample{}
 	var it chunkenc.Iterator
 	set := q.Select(ctx, false, nil, localdb.AllSeries)
 	for set.Next() {
@@ -204,7 +204,7 @@ func (i *Island) handOverRuleSeries(ctx context.Context, term uint64, s *store, 
 		b.SetWriteOptions(entry.WriteOptions{Term: term, Owner: owner})
 		for _, x := range series {
 			evaluatedAt := x.T + s.db.Writers.Offset(x.labels)
-			if evaluatedAt < outage.From || evaluatedAt >= outage.To || skipPending && appender.IsPendingAlert(x.labels) {
+			if evaluatedAt < outage.From || evaluatedAt >= outage.To || skipPending && writers.IsPendingAlert(x.labels) {
 				continue
 			}
 			if i.hasOtherAlertState(x) {
@@ -224,7 +224,7 @@ func (i *Island) handOverRuleSeries(ctx context.Context, term uint64, s *store, 
 // hasOtherAlertState reports whether x belongs to an alert that the cluster has had in its other state
 // since. A stale marker does not count, because it also ends the state from before the outage.
 func (i *Island) hasOtherAlertState(x labeledSample) bool {
-	rival, isAlert := appender.OtherAlertState(x.labels)
+	rival, isAlert := writers.OtherAlertState(x.labels)
 	if !isAlert {
 		return false
 	}

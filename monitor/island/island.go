@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
@@ -112,10 +113,10 @@ type episode struct {
 	entered time.Time
 	current bool // Whether scrapes were committed until then.
 	// overlap is the range of earlier samples in the store that the cluster may have scraped too.
-	overlap  appender.Range
+	overlap  writers.Range
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
 	live     liveSeries
-	arrivals appender.Arrivals
+	arrivals writers.Arrivals
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -248,7 +249,7 @@ func (i *Island) enter(t *trigger) {
 		i.logger.Error("Cannot decode the outage record", "err", err)
 	}
 	oldest, newest := e.db.Bounds()
-	e.overlap = appender.Range{From: oldest, To: min(newest+1, r.Alive.Add(outageMargin).UnixMilli())}
+	e.overlap = writers.Range{From: oldest, To: min(newest+1, r.Alive.Add(outageMargin).UnixMilli())}
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/progress"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -97,7 +97,7 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 }
 
 // newFilter returns a filter for the samples of s in a closed range.
-func (i *Island) newFilter(s *store, o appender.FilterOptions) (*appender.Filter, error) {
+func (i *Island) newFilter(s *store, o writers.FilterOptions) (*writers.Filter, error) {
 	r, err := i.currentRecord()
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (i *Island) newFilter(s *store, o appender.FilterOptions) (*appender.Filter
 	}
 	o.Now, o.Newest = time.Now().UnixMilli(), time.Now().Add(peers.MaxAhead).UnixMilli()
 	o.ClusterTargets = i.opts.FSM.ScrapedTargets
-	return appender.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
+	return writers.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
 }
 
 // mergeWindow imports the missing samples in a closed range.
@@ -125,7 +125,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 		tracker.Tick()
 		_ = pacer.Step(ctx) // The filter checks ctx itself.
 	}
-	filter, err := i.newFilter(s, appender.FilterOptions{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
+	filter, err := i.newFilter(s, writers.FilterOptions{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 }
 
 // writeMissing writes the samples of f to a new block in dir. It returns "" if there are none.
-func writeMissing(ctx context.Context, f *appender.Filter, dir string) (block string, _ error) {
+func writeMissing(ctx context.Context, f *writers.Filter, dir string) (block string, _ error) {
 	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: f.Mint, MaxTime: f.Maxt + 1}
 	block = filepath.Join(dir, meta.ULID.String())
 	pass := 0

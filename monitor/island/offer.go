@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // Remote write sends the merged samples of an outage before the live ones. This file tells it when the
@@ -48,7 +48,7 @@ type mergeProgress struct {
 	tracker progress.Tracker
 
 	// Only the running merge uses these fields.
-	window   appender.Range
+	window   writers.Range
 	attempts int
 }
 
@@ -58,7 +58,7 @@ func (p *mergeProgress) steps() int64 { return int64(p.tracker.Status().Ticks) }
 // begin starts an attempt to merge a window. It returns the tracker for its work, or nil if that does
 // not count.
 func (p *mergeProgress) begin(mint, maxt int64) *progress.Tracker {
-	window := appender.Range{From: mint, To: maxt}
+	window := writers.Range{From: mint, To: maxt}
 	if window != p.window {
 		p.window, p.attempts = window, 0
 	}
@@ -75,11 +75,11 @@ type recordCache struct {
 	mu      sync.Mutex // Protects the fields below.
 	encoded []byte
 	alive   time.Time
-	outages []appender.Range
+	outages []writers.Range
 }
 
 // recordedOutages returns the last heartbeat and the outages before it.
-func (i *Island) recordedOutages() (alive time.Time, outages []appender.Range) {
+func (i *Island) recordedOutages() (alive time.Time, outages []writers.Range) {
 	c := &i.recordCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +88,7 @@ func (i *Island) recordedOutages() (alive time.Time, outages []appender.Range) {
 		r, _ := i.readRecord() // The heartbeats report a record that cannot be decoded.
 		c.encoded, c.alive, c.outages = encoded, r.Alive, nil
 		for _, o := range r.Outages {
-			c.outages = append(c.outages, appender.Range{From: o.From.UnixMilli(), To: o.To.UnixMilli()})
+			c.outages = append(c.outages, writers.Range{From: o.From.UnixMilli(), To: o.To.UnixMilli()})
 		}
 	}
 	return c.alive, slices.Clip(c.outages)
@@ -97,25 +97,25 @@ func (i *Island) recordedOutages() (alive time.Time, outages []appender.Range) {
 // Outages returns the periods in which the cluster committed no samples, from one heartbeat to the next
 // and oldest first. The last one may not be recorded yet, and may then prove to be a mere failover. A
 // disk shortage is included once it is over. The caller must not modify the result.
-func (i *Island) Outages() []appender.Range {
+func (i *Island) Outages() []writers.Range {
 	alive, outages := i.recordedOutages()
 	_, minOutage := i.opts.heartbeatTiming()
 	hasGap := time.Since(alive) >= minOutage || i.lastShortage.Load() > alive.UnixMilli()
 	if hasGap && !alive.IsZero() && !i.shortage() {
-		outages = append(outages, appender.Range{From: alive.UnixMilli(), To: time.Now().UnixMilli()})
+		outages = append(outages, writers.Range{From: alive.UnixMilli(), To: time.Now().UnixMilli()})
 	}
 	return outages
 }
 
 // AwaitMerges waits until the former islands have merged their samples of a result of Outages, or have
 // stopped making progress. It returns false if the outage was a mere failover, or if ctx is done.
-func (i *Island) AwaitMerges(ctx context.Context, outage appender.Range) (wasOutage bool) {
+func (i *Island) AwaitMerges(ctx context.Context, outage writers.Range) (wasOutage bool) {
 	start := time.Now()
 	lastProgress, steps := start, map[string]int64{}
 	for ; ctx.Err() == nil; timeutil.Sleep(ctx, awaitInterval) {
 		alive, recorded := i.recordedOutages()
 		awaitsHeartbeat := alive.UnixMilli() == outage.From
-		if !awaitsHeartbeat && !slices.ContainsFunc(recorded, func(o appender.Range) bool { return o.From == outage.From }) {
+		if !awaitsHeartbeat && !slices.ContainsFunc(recorded, func(o writers.Range) bool { return o.From == outage.From }) {
 			return false
 		}
 		members := i.opts.Cluster.Roster.Members()

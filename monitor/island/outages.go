@@ -13,7 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 const (
@@ -63,8 +63,8 @@ type outage struct {
 }
 
 // timestamps returns the range of the timestamps that belong to the outage.
-func (o outage) timestamps() appender.Range {
-	return appender.Range{From: o.From.Add(-outageMargin).UnixMilli(), To: o.To.Add(outageMargin).UnixMilli()}
+func (o outage) timestamps() writers.Range {
+	return writers.Range{From: o.From.Add(-outageMargin).UnixMilli(), To: o.To.Add(outageMargin).UnixMilli()}
 }
 
 // recent reports whether the outage ended less than recoveryTimeout ago.

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
@@ -95,7 +95,7 @@ func (i *Island) localQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 	if e.overlap.From > maxt || max(mint, e.overlap.From) >= e.overlap.To {
 		return e.db.Querier(mint, maxt)
 	}
-	filter, err := i.newFilter(e.store, appender.FilterOptions{Mint: mint, Maxt: maxt, Final: true})
+	filter, err := i.newFilter(e.store, writers.FilterOptions{Mint: mint, Maxt: maxt, Final: true})
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 const (
@@ -64,7 +64,7 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	filter, err := i.newFilter(s, appender.FilterOptions{Mint: query.StartTimestampMs, Maxt: query.EndTimestampMs, Final: true})
+	filter, err := i.newFilter(s, writers.FilterOptions{Mint: query.StartTimestampMs, Maxt: query.EndTimestampMs, Final: true})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

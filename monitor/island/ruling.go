@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
@@ -25,7 +25,7 @@ const (
 	maxSampleAge = time.Minute + outageMargin
 	// maxQueueWait limits how long the rules of a new island wait for its queued scrapes.
 	maxQueueWait = 5 * time.Second
-	// lateEvaluationTime is how long a new island keeps its appender.Arrivals. They may use the memory
+	// lateEvaluationTime is how long a new island keeps its writers.Arrivals. They may use the memory
 	// limit divided by arrivalsDivisor.
 	lateEvaluationTime, arrivalsDivisor = time.Minute, 64
 )
@@ -53,10 +53,10 @@ func (e *episode) awaitQueuedScrapes(ctx context.Context) {
 // the store. A scrape may only be repeating the samples up to that time.
 func (e *episode) recordArrivals(ctx context.Context, newest int64) {
 	rulesStart := time.Now().Add(maxQueueWait).UnixMilli()
-	e.arrivals.Reset(appender.Range{From: newest + 1, To: rulesStart}, memory.Limit()/arrivalsDivisor)
+	e.arrivals.Reset(writers.Range{From: newest + 1, To: rulesStart}, memory.Limit()/arrivalsDivisor)
 	e.running.Go(func() {
 		timeutil.Sleep(ctx, lateEvaluationTime)
-		e.arrivals.Reset(appender.Range{}, 0)
+		e.arrivals.Reset(writers.Range{}, 0)
 	})
 }
 

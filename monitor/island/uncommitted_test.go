@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -119,7 +120,7 @@ func TestLastScrapeIsHandedOverUntilTheClusterHasOne(t *testing.T) {
 	s := i.store.Load()
 	last := s.lastScrapes[target{"job", 1}]
 	require.True(t, i.lacksScrape(last.slot))
-	samples, err := s.readScrapes(t.Context(), map[appender.WriterID]entry.ScrapeSlot{last.writer: last.slot})
+	samples, err := s.readScrapes(t.Context(), map[writers.ID]entry.ScrapeSlot{last.writer: last.slot})
 	require.NoError(t, err)
 	require.Len(t, samples[last.writer], 2)
 	scrapeTarget(t, i.opts.Appendable, 31_004, "y")
@@ -139,7 +140,7 @@ func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
 	require.NoError(t, app.Commit())
 	s := i.store.Load()
 	last := s.lastScrapes[target{"job", 1}]
-	samples, err := s.readScrapes(t.Context(), map[appender.WriterID]entry.ScrapeSlot{last.writer: last.slot})
+	samples, err := s.readScrapes(t.Context(), map[writers.ID]entry.ScrapeSlot{last.writer: last.slot})
 	require.NoError(t, err)
 	require.Len(t, samples[last.writer], 2)
 }

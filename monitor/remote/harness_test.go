@@ -25,7 +25,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
@@ -223,8 +223,8 @@ func loneCluster(log *testnode.Solo) Cluster {
 // noIslands is a cluster that has never had an outage.
 type noIslands struct{}
 
-func (noIslands) Outages() []appender.Range                           { return nil }
-func (noIslands) AwaitMerges(context.Context, appender.Range) bool    { return false }
+func (noIslands) Outages() []writers.Range                            { return nil }
+func (noIslands) AwaitMerges(context.Context, writers.Range) bool     { return false }
 func (noIslands) AwaitReturn(context.Context, string, time.Time) bool { return false }
 
 func newSolo(t *testing.T, c *config.Config, options ...func(*ShipperOptions)) *solo {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // An endpoint without an out-of-order window takes the samples of an outage only before the later
@@ -25,16 +25,16 @@ const offerPatience = time.Minute
 
 // Islands is the part of *island.Island that a Shipper uses. The methods are documented there.
 type Islands interface {
-	Outages() []appender.Range
-	AwaitMerges(ctx context.Context, outage appender.Range) (wasOutage bool)
+	Outages() []writers.Range
+	AwaitMerges(ctx context.Context, outage writers.Range) (wasOutage bool)
 	AwaitReturn(ctx context.Context, node string, markedAt time.Time) (responds bool)
 }
 
 // knownOutages is what a feed knows about the outages of the cluster.
 type knownOutages struct {
-	ahead  []appender.Range // Those that the feed has yet to pass.
-	index  uint64           // ahead is complete for the log up to this index.
-	passed map[int64]bool   // By start.
+	ahead  []writers.Range // Those that the feed has yet to pass.
+	index  uint64          // ahead is complete for the log up to this index.
+	passed map[int64]bool  // By start.
 	// resumedAt is when the entry at the feed's first position was appended, in Unix milliseconds. The
 	// outages that had ended by then are behind the feed.
 	resumedAt int64
@@ -50,14 +50,14 @@ func (f *feed) resetOutages() {
 func (f *feed) refreshOutages() {
 	k := &f.outages
 	k.index, _ = f.shipper.opts.FSM.Applied()
-	k.ahead = slices.DeleteFunc(slices.Clone(f.shipper.opts.Islands.Outages()), func(o appender.Range) bool {
+	k.ahead = slices.DeleteFunc(slices.Clone(f.shipper.opts.Islands.Outages()), func(o writers.Range) bool {
 		return k.passed[o.From] || o.To < k.resumedAt
 	})
 }
 
 // outageBefore returns the latest outage that the feed has yet to pass, and that precedes an entry. It
 // marks all such outages as passed.
-func (f *feed) outageBefore(index uint64) (latest appender.Range, found bool) {
+func (f *feed) outageBefore(index uint64) (latest writers.Range, found bool) {
 	k := &f.outages
 	if index > k.index {
 		f.refreshOutages()
@@ -66,7 +66,7 @@ func (f *feed) outageBefore(index uint64) (latest appender.Range, found bool) {
 		return latest, false
 	}
 	appendedAt, _ := f.log.AppendedAt(index)
-	k.ahead = slices.DeleteFunc(k.ahead, func(o appender.Range) bool {
+	k.ahead = slices.DeleteFunc(k.ahead, func(o writers.Range) bool {
 		// An outage is recorded from one heartbeat to the next, so entries overlap both of its ends.
 		precedes := appendedAt.UnixMilli() > o.From+(o.To-o.From)/2
 		if precedes {

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -198,7 +198,7 @@ func (s *outageSender) withLogSamples(ctx context.Context, ls labels.Labels, mer
 		return nil, err
 	}
 	defer querier.Close()
-	stored, err := appender.ReadSeries(ctx, querier, ls, first, last)
+	stored, err := writers.ReadSeries(ctx, querier, ls, first, last)
 	s.firstInLog[hash] = last + 1
 	s.resendUntil = max(s.resendUntil, s.logEnd) // The feed will repeat those samples.
 	return append(slices.DeleteFunc(merged, func(x storage.Sample) bool { return x.T >= first }), stored...), err

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -30,7 +30,7 @@ import (
 type afterOutage struct {
 	*http.ServeMux
 	Roster
-	outage appender.Range
+	outage writers.Range
 	pages  atomic.Int64
 	// failsPage reports whether the request for samples with the given number fails.
 	failsPage func(n int64) bool
@@ -39,8 +39,8 @@ type afterOutage struct {
 func (*afterOutage) ID() string                                          { return "self" }
 func (*afterOutage) Voters() []string                                    { return []string{"self"} }
 func (*afterOutage) Reports() map[string]peers.Report                    { return nil }
-func (a *afterOutage) Outages() []appender.Range                         { return []appender.Range{a.outage} }
-func (*afterOutage) AwaitMerges(context.Context, appender.Range) bool    { return true }
+func (a *afterOutage) Outages() []writers.Range                          { return []writers.Range{a.outage} }
+func (*afterOutage) AwaitMerges(context.Context, writers.Range) bool     { return true }
 func (*afterOutage) AwaitReturn(context.Context, string, time.Time) bool { return true }
 func (a *afterOutage) HandlePeers(path string, h http.Handler)           { a.Handle(path, h) }
 

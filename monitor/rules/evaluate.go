@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
@@ -256,7 +256,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		markUnsent(g)
 	}
 	if t.precedesIsland(slot) {
-		ctx = appender.WithLateSlot(ctx, slot)
+		ctx = writers.WithLateSlot(ctx, slot)
 	}
 	seen := t.evidenceFor(g, slot)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)

@@ -10,7 +10,7 @@
 // Its files in Options.Dir are:
 //
 //	samples/       the blocks and the write-ahead log, in the layout of a tsdb.DB
-//	writers        the target or rule group that has written each series (appender.WriterLog)
+//	writers        the target or rule group that has written each series (writers.Log)
 //	last-delete-N  the log index of the last delete that the samples reflect (deletes.go)
 //
 // While the disk is low or fails, nothing is logged, and the memtable drops its oldest samples instead
@@ -36,7 +36,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 const (
@@ -74,7 +74,7 @@ type Options struct {
 //
 // Locks are acquired in the order upkeep, saving, writing, opening.
 type DB struct {
-	Writers appender.WriterLog
+	Writers writers.Log
 
 	opts        Options
 	parts       atomic.Pointer[parts] // Replaced only while upkeep is held.

@@ -22,7 +22,7 @@ import (
 //
 // A store of 0.6.0 or earlier has only the directory samples:
 //
-//   - It has no file writers, so appender.Filter treats its series like those whose record a crash
+//   - It has no file writers, so writers.Filter treats its series like those whose record a crash
 //     has lost.
 //   - It has no file last-delete-N, so loadLastDelete sets DB.lacksLastDelete.
 //   - The file episodes.json of 0.6.0 is not needed, and is deleted with the store.

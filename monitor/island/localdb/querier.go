@@ -83,7 +83,7 @@ func (f closerFunc) Close() error {
 }
 
 func (p *parts) querier(mint, maxt int64) (storage.Querier, error) {
-	// Exact also keeps a query from reading only the newest sample, which an appender.Filter may
+	// Exact also keeps a query from reading only the newest sample, which a writers.Filter may
 	// hide.
 	q := &dbQuerier{Querier: querier.Querier{MinTime: mint, MaxTime: maxt, Exact: true, Note: func(err error) error { return err }}}
 	for _, b := range p.blocks {

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/util/compression"
 
 	"github.com/deucaliondb/deucalion/internal/durable"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -110,7 +110,7 @@ func (r *logRecords) encode(startTimestamps bool) (out [][]byte) {
 }
 
 // write appends a commit, after the frames of the writers that are not durable yet.
-func (l *logRange) write(w *appender.WriterLog, r *logRecords, startTimestamps bool) error {
+func (l *logRange) write(w *writers.Log, r *logRecords, startTimestamps bool) error {
 	records := r.encode(startTimestamps)
 	offset, frames := w.Unsaved(l.loggedWriters)
 	if len(frames) > 0 {

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blockfile"
 )
@@ -122,7 +122,7 @@ func TestStoreOfTSDBOpens(t *testing.T) {
 func TestPowerFailureKeepsTheWritersOfAllSeries(t *testing.T) {
 	d := newTestDB(t, 2*testMinFree)
 	a := labels.FromStrings("__name__", "a")
-	d.Writers.Record(appender.Writer{Job: "job", Hash: 1, Interval: 10}, 1, []appender.WriterSample{{Hash: labels.StableHash(a), T: 1}})
+	d.Writers.Record(writers.Writer{Job: "job", Hash: 1, Interval: 10}, 1, []writers.Sample{{Hash: labels.StableHash(a), T: 1}})
 	d.scrape(1)
 	d.scrape(2)
 	segment := wlog.SegmentName(d.logDir(), 0)

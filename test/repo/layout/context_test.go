@@ -38,11 +38,11 @@ var contextValues = map[string]string{
 	"internal/prompatch.IdleLoop.Control": "Prometheus's scrape loop",
 	"internal/prompatch.WithCheckpoint":   "promql.Engine",
 
-	"monitor/appender.WithLateSlot":    "promql.Engine and storage.Querier",
-	"monitor/appender.WithParams":      "storage.AppendableV2",
-	"monitor/remote.feed.sendMetadata": "remote.QueueManager",
-	"monitor/remote.queueClient.Store": "remote.WriteClient",
-	"monitor/rules.term.evaluateSlot":  "rules.Group",
+	"monitor/appender.WithParams":           "storage.AppendableV2",
+	"monitor/appender/writers.WithLateSlot": "promql.Engine and storage.Querier",
+	"monitor/remote.feed.sendMetadata":      "remote.QueueManager",
+	"monitor/remote.queueClient.Store":      "remote.WriteClient",
+	"monitor/rules.term.evaluateSlot":       "rules.Group",
 
 	"query.WithCacheable":   "Prometheus's v1.API and promql.Query",
 	"query.query.run":       "promql.Engine, to its QueryTracker",

@@ -40,7 +40,7 @@ var disposableWriters = map[string]string{
 	"storage/blocks.createPosition":          "a hint in the directory of a live block",
 	"cluster/quarantine.create":              "describes a crash of the process, not of the machine",
 	"internal/fileutil.load":                 "a command without its journal only repeats work",
-	"monitor/appender.writeAt":               "Log.Save syncs what it appends, and readers ignore a torn end",
+	"monitor/appender/writers.writeAt":       "Log.Save syncs what it appends, and readers ignore a torn end",
 	"monitor/island/localdb.writeLastDelete": "an empty file whose directory the store syncs with its samples",
 	"server.growBallast":                     "only occupies space",
 	"server.LockDataDir":                     "the process ID only feeds a metric",

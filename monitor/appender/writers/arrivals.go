@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"context"
@@ -43,7 +43,7 @@ func (a *Arrivals) Reset(covered Range, maxBytes int64) {
 }
 
 // Record notes a scrape. It must be called before the samples become visible.
-func (a *Arrivals) Record(at int64, samples []WriterSample) {
+func (a *Arrivals) Record(at int64, samples []Sample) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, x := range samples {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"testing"
@@ -30,7 +30,7 @@ func TestArrivals(t *testing.T) {
 	var a Arrivals
 	a.Reset(Range{From: 2, To: 100}, 2*arrivalBytes) // This excludes the first and the last sample.
 	for _, x := range []struct{ at, exposed int64 }{{40, 1}, {50, 10}, {60, 10}, {70, 20}, {80, 30}} {
-		a.Record(x.at, []WriterSample{{Hash: labels.StableHash(series.Labels()), T: x.exposed}})
+		a.Record(x.at, []Sample{{Hash: labels.StableHash(series.Labels()), T: x.exposed}})
 	}
 	q := a.Querier(&storage.MockQuerier{SelectMockFunction: func(bool, *storage.SelectHints, ...*labels.Matcher) storage.SeriesSet {
 		return onlySeries{series: series}

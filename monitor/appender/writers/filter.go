@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"context"
@@ -52,10 +52,10 @@ type Filter struct {
 	// Selected is the closed range of the samples that have been returned, if there are any.
 	Selected Range
 
-	log            *WriterLog
+	log            *Log
 	writers        []Writer
 	local, cluster storage.Querier
-	targets        map[WriterID]targetDecisions
+	targets        map[ID]targetDecisions
 	sharedUp       func() map[uint64]bool // Caches findSharedUp.
 }
 
@@ -69,9 +69,9 @@ type targetDecisions struct {
 }
 
 // NewFilter returns a Filter for a store and its log. The caller must close it.
-func NewFilter(log *WriterLog, local, cluster storage.Queryable, o FilterOptions) (_ *Filter, err error) {
+func NewFilter(log *Log, local, cluster storage.Queryable, o FilterOptions) (_ *Filter, err error) {
 	o.Mint, o.Maxt = max(o.Mint, -never/2), min(o.Maxt, never/2) // The filter reads beyond both.
-	f := &Filter{FilterOptions: o, log: log, Selected: Range{never, -never}, targets: map[WriterID]targetDecisions{}}
+	f := &Filter{FilterOptions: o, log: log, Selected: Range{never, -never}, targets: map[ID]targetDecisions{}}
 	f.sharedUp = sync.OnceValue(f.findSharedUp)
 	if f.Step == nil {
 		f.Step = func() {}
@@ -93,7 +93,7 @@ func (f *Filter) Close() error { return errors.Join(f.local.Close(), f.cluster.C
 func (w Writer) reach() int64 { return max(2*w.Interval, lookback) }
 
 // Reach returns how much later than the newest sample a Filter may add a stale marker.
-func (l *WriterLog) Reach() int64 {
+func (l *Log) Reach() int64 {
 	reach := int64(lookback)
 	for _, w := range l.all() {
 		reach = max(reach, w.reach())
@@ -102,7 +102,7 @@ func (l *WriterLog) Reach() int64 {
 }
 
 // writer returns the zero value for the IDs below firstWriter.
-func (f *Filter) writer(id WriterID) Writer {
+func (f *Filter) writer(id ID) Writer {
 	if id < firstWriter {
 		return Writer{}
 	}
@@ -118,7 +118,7 @@ func (f *Filter) inOutage(t, lead int64) bool {
 }
 
 // target decides about the scrapes of a target.
-func (f *Filter) target(ctx context.Context, id WriterID) (targetDecisions, error) {
+func (f *Filter) target(ctx context.Context, id ID) (targetDecisions, error) {
 	t, found := f.targets[id]
 	if found {
 		return t, nil
@@ -159,7 +159,7 @@ func (f *Filter) KeepsAll(ctx context.Context) (bool, error) {
 			continue
 		}
 		f.Step()
-		t, err := f.target(ctx, firstWriter+WriterID(n))
+		t, err := f.target(ctx, firstWriter+ID(n))
 		changes := func(d decision) bool { return d.at <= f.Maxt && (d.fate != kept || d.end != d.heir && d.end <= f.Maxt) }
 		if err != nil || slices.ContainsFunc(t.decisions, changes) {
 			return false, err

@@ -1,14 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
-
-// The code in writers*.go records which target or rule group has written each series of an island,
-// and uses that record to select the samples that the cluster lacks.
+// Package writers records which target or rule group has written each series of an island, and uses
+// that record to select the samples that the cluster lacks.
 //
 // Several nodes can scrape a target in the same interval, a few milliseconds or most of an interval
 // apart. Timestamps alone do not show whether two samples are duplicates, but the writer's schedule
 // does.
+package writers
 
 import (
 	"cmp"
@@ -65,13 +64,13 @@ func (w Writer) continues(old Writer) bool {
 	return !w.isTarget() || w.Phase-old.slot(w.Phase) <= 2*old.jitter()
 }
 
-// WriterID identifies a writer in a WriterLog. The values are stored.
-type WriterID uint32
+// ID identifies a writer in a Log. The values are stored.
+type ID uint32
 
 const (
 	// unknown is for the series of a store from 0.6.0 or earlier, and for those whose record a power
 	// failure has lost.
-	unknown WriterID = iota
+	unknown ID = iota
 	// ownTimestamps is for a series whose target exposes timestamps. Each is a real observation.
 	ownTimestamps
 	// shared is for a series that several writers keep writing in turn. It is treated as unknown,
@@ -83,8 +82,8 @@ const (
 // maxChanges limits the earlier writers of one series.
 const maxChanges = 8
 
-// WriterSample is what a WriterLog needs to know of a sample.
-type WriterSample struct {
+// Sample is what a Log needs to know of a sample.
+type Sample struct {
 	Hash    uint64 // The result of labels.StableHash.
 	T       int64
 	IsStale bool
@@ -92,26 +91,26 @@ type WriterSample struct {
 
 // earlierWriter has written a series before the given time.
 type earlierWriter struct {
-	id    WriterID
+	id    ID
 	until int64
 }
 
-// WriterLog holds the writers of a store. The zero value is ready to use. Safe for concurrent use.
-type WriterLog struct {
+// Log holds the writers of a store. The zero value is ready to use. Safe for concurrent use.
+type Log struct {
 	mu      sync.RWMutex // Protects the fields below.
-	writers []Writer     // By WriterID, from firstWriter on.
-	ids     map[key]WriterID
-	current map[uint64]WriterID // By the hash of a series.
+	writers []Writer     // By ID, from firstWriter on.
+	ids     map[key]ID
+	current map[uint64]ID // By the hash of a series.
 	earlier map[uint64][]earlierWriter
 	// trackers has the targets that end series with exposed timestamps, by the hash of the series.
-	trackers map[uint64]WriterID
+	trackers map[uint64]ID
 	unsaved  []byte // The frames that are not synced yet.
 	saved    int64  // The length of the intact and synced frames in the file.
 }
 
-// Record notes that w has written the samples at the given time, and returns its WriterID. It must
+// Record notes that w has written the samples at the given time, and returns its ID. It must
 // be called before the samples become visible.
-func (l *WriterLog) Record(w Writer, at int64, samples []WriterSample) WriterID {
+func (l *Log) Record(w Writer, at int64, samples []Sample) ID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id, found := l.ids[w.key()]
@@ -119,7 +118,7 @@ func (l *WriterLog) Record(w Writer, at int64, samples []WriterSample) WriterID 
 		id = l.addWriterLocked(w)
 		l.unsaved = appendWriterFrame(l.unsaved, w)
 	}
-	changes := map[WriterID][]uint64{}
+	changes := map[ID][]uint64{}
 	var tracked []uint64
 	for _, x := range samples {
 		if w.TracksTimestamps && x.T != at && l.trackers[x.Hash] != id {
@@ -148,19 +147,19 @@ func (l *WriterLog) Record(w Writer, at int64, samples []WriterSample) WriterID 
 	return id
 }
 
-func (l *WriterLog) addWriterLocked(w Writer) WriterID {
+func (l *Log) addWriterLocked(w Writer) ID {
 	if l.ids == nil {
-		l.ids, l.current, l.earlier = map[key]WriterID{}, map[uint64]WriterID{}, map[uint64][]earlierWriter{}
-		l.trackers = map[uint64]WriterID{}
+		l.ids, l.current, l.earlier = map[key]ID{}, map[uint64]ID{}, map[uint64][]earlierWriter{}
+		l.trackers = map[uint64]ID{}
 	}
-	id := firstWriter + WriterID(len(l.writers))
+	id := firstWriter + ID(len(l.writers))
 	l.writers, l.ids[w.key()] = append(l.writers, w), id
 	return id
 }
 
 // setLocked changes the writer of a series. The first writer also stands for older samples, and so
 // does ownTimestamps, whose samples are older than their scrape.
-func (l *WriterLog) setLocked(hash uint64, id WriterID, since int64) {
+func (l *Log) setLocked(hash uint64, id ID, since int64) {
 	old := l.current[hash]
 	l.current[hash] = id
 	switch {
@@ -173,12 +172,12 @@ func (l *WriterLog) setLocked(hash uint64, id WriterID, since int64) {
 
 // history holds the writers of one series.
 type history struct {
-	current WriterID
+	current ID
 	earlier []earlierWriter
-	tracker WriterID // See WriterLog.trackers.
+	tracker ID // See Log.trackers.
 }
 
-func (h history) at(t int64) WriterID {
+func (h history) at(t int64) ID {
 	for _, e := range h.earlier {
 		if t < e.until {
 			return e.id
@@ -187,28 +186,28 @@ func (h history) at(t int64) WriterID {
 	return h.current
 }
 
-func (l *WriterLog) historyOf(hash uint64) history {
+func (l *Log) historyOf(hash uint64) history {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return history{l.current[hash], l.earlier[hash], l.trackers[hash]}
 }
 
 // Current returns the latest writer of a series.
-func (l *WriterLog) Current(series labels.Labels) WriterID {
+func (l *Log) Current(series labels.Labels) ID {
 	return l.historyOf(labels.StableHash(series)).current
 }
 
 // Has reports whether any writer has written a series.
-func (l *WriterLog) Has(series labels.Labels) bool { return l.Current(series) != unknown }
+func (l *Log) Has(series labels.Labels) bool { return l.Current(series) != unknown }
 
 // Tracker returns the target that ends a series with exposed timestamps, if there is one.
-func (l *WriterLog) Tracker(series labels.Labels) (_ WriterID, found bool) {
+func (l *Log) Tracker(series labels.Labels) (_ ID, found bool) {
 	id := l.historyOf(labels.StableHash(series)).tracker
 	return id, id != unknown
 }
 
 // Target returns the target that must end a series with a stale marker, if there is one.
-func (l *WriterLog) Target(series labels.Labels) (_ Writer, found bool) {
+func (l *Log) Target(series labels.Labels) (_ Writer, found bool) {
 	h := l.historyOf(labels.StableHash(series))
 	id := cmp.Or(h.tracker, h.current)
 	if id < firstWriter {
@@ -219,7 +218,7 @@ func (l *WriterLog) Target(series labels.Labels) (_ Writer, found bool) {
 }
 
 // Offset returns the query_offset of the rule group that has last written a series, or 0.
-func (l *WriterLog) Offset(series labels.Labels) int64 {
+func (l *Log) Offset(series labels.Labels) int64 {
 	id := l.Current(series)
 	if id < firstWriter {
 		return 0
@@ -231,7 +230,7 @@ func (l *WriterLog) Offset(series labels.Labels) int64 {
 // as they can change the result of a Filter. For each target, that ends with the first scrape in a
 // later interval than lastLocal, which decides about its stale markers. newest returns the time of
 // the cluster's newest sample of a series.
-func (l *WriterLog) ClusterProgress(lastLocal int64, newest func(labels.Labels) int64) (sum int64) {
+func (l *Log) ClusterProgress(lastLocal int64, newest func(labels.Labels) int64) (sum int64) {
 	for _, w := range l.all() {
 		if w.isTarget() {
 			sum += min(max(newest(w.Up), 0), w.slot(lastLocal)+w.Interval)
@@ -240,15 +239,15 @@ func (l *WriterLog) ClusterProgress(lastLocal int64, newest func(labels.Labels) 
 	return sum
 }
 
-// all returns the writers by WriterID, from firstWriter on. The caller must not modify them.
-func (l *WriterLog) all() []Writer {
+// all returns the writers by ID, from firstWriter on. The caller must not modify them.
+func (l *Log) all() []Writer {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.writers
 }
 
 // Bytes returns the memory of the log.
-func (l *WriterLog) Bytes() int64 {
+func (l *Log) Bytes() int64 {
 	const perWriter, perSeries = 400, 28
 	l.mu.RLock()
 	defer l.mu.RUnlock()

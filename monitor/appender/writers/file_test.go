@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"os/exec"
@@ -15,11 +15,11 @@ import (
 // TestLoadReleasedFile reads the file that an island of 0.7.0 has written. TestOutage in test/upgrade
 // merges the same recording, but would not notice a lost writer, because no other node has scraped.
 func TestLoadReleasedFile(t *testing.T) {
-	const archive, file = "../../test/upgrade/testdata/v0.7/outage.tar.gz", "./n3/island/writers"
+	const archive, file = "../../../test/upgrade/testdata/v0.7/outage.tar.gz", "./n3/island/writers"
 	dir := t.TempDir()
 	out, err := exec.CommandContext(t.Context(), "tar", "-xzf", archive, "-C", dir, file).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	var log WriterLog
+	var log Log
 	require.NoError(t, log.Load(filepath.Join(dir, file)))
 
 	var jobs []string
@@ -28,7 +28,7 @@ func TestLoadReleasedFile(t *testing.T) {
 		require.True(t, w.isTarget())
 		require.EqualValues(t, 1000, w.Interval)
 		require.Positive(t, w.Phase)
-		id := firstWriter + WriterID(i)
+		id := firstWriter + ID(i)
 		require.Equal(t, id, log.Current(w.Up), w.Job)
 		if w.Job == "j" { // Its target exposes timestamps.
 			id = ownTimestamps

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"encoding/binary"
@@ -22,7 +22,7 @@ import (
 // big-endian 32-bit numbers, and then the payload, which is one of these:
 //
 //	'w', and the next Writer as JSON
-//	's', an WriterID (uvarint), the time from which it writes (varint), and 8-byte stable hashes of series
+//	's', an ID (uvarint), the time from which it writes (varint), and 8-byte stable hashes of series
 //	't', and the same for a target with track_timestamps_staleness, and its series with exposed timestamps
 const (
 	frameHeaderBytes = 8
@@ -44,7 +44,7 @@ func appendWriterFrame(b []byte, w Writer) []byte {
 	return appendFrame(b, append([]byte{writerFrame}, text...))
 }
 
-func appendSeriesFrame(b []byte, kind byte, id WriterID, since int64, hashes []uint64) []byte {
+func appendSeriesFrame(b []byte, kind byte, id ID, since int64, hashes []uint64) []byte {
 	payload := binary.AppendVarint(binary.AppendUvarint([]byte{kind}, uint64(id)), since)
 	for _, hash := range hashes {
 		payload = binary.BigEndian.AppendUint64(payload, hash)
@@ -54,7 +54,7 @@ func appendSeriesFrame(b []byte, kind byte, id WriterID, since int64, hashes []u
 
 // Load reads the file of an earlier process, if there is one. It must be called before any other
 // method. After an error, l holds the frames before the damage, and Save replaces the rest.
-func (l *WriterLog) Load(file string) error {
+func (l *Log) Load(file string) error {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -70,7 +70,7 @@ func (l *WriterLog) Load(file string) error {
 }
 
 // replayAll applies the frames up to the first invalid one, and returns their length.
-func (l *WriterLog) replayAll(b []byte) (valid int) {
+func (l *Log) replayAll(b []byte) (valid int) {
 	for valid < len(b) {
 		d := encoding.Decbuf{B: b[valid:]}
 		length, checksum := int64(d.Be32()), d.Be32()
@@ -85,7 +85,7 @@ func (l *WriterLog) replayAll(b []byte) (valid int) {
 }
 
 // replay applies a frame, and reports whether it is valid.
-func (l *WriterLog) replay(payload []byte) bool {
+func (l *Log) replay(payload []byte) bool {
 	if payload[0] == writerFrame {
 		var w Writer
 		if json.Unmarshal(payload[1:], &w) != nil || w.Interval <= 0 {
@@ -103,9 +103,9 @@ func (l *WriterLog) replay(payload []byte) bool {
 	}
 	for d.Len() > 0 {
 		if isTracker {
-			l.trackers[d.Be64()] = WriterID(id)
+			l.trackers[d.Be64()] = ID(id)
 		} else {
-			l.setLocked(d.Be64(), WriterID(id), since)
+			l.setLocked(d.Be64(), ID(id), since)
 		}
 	}
 	return true
@@ -113,7 +113,7 @@ func (l *WriterLog) replay(payload []byte) bool {
 
 // Unsaved returns the frames from a given offset on that Save has not synced yet, and their offset in
 // the file. The caller stores them with its samples, and must not modify them.
-func (l *WriterLog) Unsaved(from int64) (offset int64, frames []byte) {
+func (l *Log) Unsaved(from int64) (offset int64, frames []byte) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	offset = max(from, l.saved)
@@ -121,7 +121,7 @@ func (l *WriterLog) Unsaved(from int64) (offset int64, frames []byte) {
 }
 
 // Restore adds those frames from Unsaved of an earlier process that the file has lost.
-func (l *WriterLog) Restore(offset int64, frames []byte) {
+func (l *Log) Restore(offset int64, frames []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known := l.saved + int64(len(l.unsaved)) - offset
@@ -132,7 +132,7 @@ func (l *WriterLog) Restore(offset int64, frames []byte) {
 }
 
 // Save appends the new records to the file, and syncs it. Its calls must not overlap.
-func (l *WriterLog) Save(file string) error {
+func (l *Log) Save(file string) error {
 	offset, frames := l.Unsaved(0)
 	if len(frames) == 0 {
 		return nil

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package appender
+package writers
 
 import (
 	"fmt"
@@ -44,7 +44,7 @@ func named(name string) labels.Labels {
 
 // node holds samples by name and time.
 type node struct {
-	log     WriterLog
+	log     Log
 	samples map[string]map[int64]float64
 	live    []string // The series of the last scrape.
 }
@@ -71,10 +71,10 @@ func (n *node) write(w Writer, at int64, report map[string]float64, series ...st
 		values[name] = 1
 	}
 	maps.Copy(values, report)
-	var written []WriterSample
+	var written []Sample
 	for name, v := range values {
 		n.put(name, at, v)
-		written = append(written, WriterSample{labels.StableHash(named(name)), at, value.IsStaleNaN(v)})
+		written = append(written, Sample{labels.StableHash(named(name)), at, value.IsStaleNaN(v)})
 	}
 	n.log.Record(w, at, written)
 	n.live = series
@@ -235,13 +235,13 @@ func TestTrackedTimestamps(t *testing.T) {
 	tracking.TracksTimestamps = true
 	for name, w := range map[string]Writer{"ends": tracking, "continues": tracking, "repeats": tracking, "untracked": testTarget} {
 		local.put(name, 40_000, 1)
-		local.log.Record(w, minute, []WriterSample{{Hash: labels.StableHash(named(name)), T: 40_000}})
+		local.log.Record(w, minute, []Sample{{Hash: labels.StableHash(named(name)), T: 40_000}})
 	}
 	cluster.put("continues", 100_000, 1)
 	cluster.put("repeats", 40_000, 1)
 	file := filepath.Join(t.TempDir(), "writers")
 	require.NoError(t, local.log.Save(file))
-	local.log = WriterLog{}
+	local.log = Log{}
 	require.NoError(t, local.log.Load(file))
 	got, _ := local.missing(t, cluster, FilterOptions{Final: true})
 	for name, want := range map[string]string{"ends": "40 120!", "continues": "40", "repeats": "", "untracked": "40"} {
@@ -284,7 +284,7 @@ func TestOwnTimestamps(t *testing.T) {
 	local, cluster := newNode().play(testTarget, "60:x 120:x 600:x"), newNode().play(testTarget, "60:x 120:x")
 	for _, at := range []int64{7000, 9000, 8 * minute, 20 * minute} {
 		local.put("y", at, 1)
-		local.log.Record(testTarget, 2*minute, []WriterSample{{Hash: labels.StableHash(named("y")), T: at}})
+		local.log.Record(testTarget, 2*minute, []Sample{{Hash: labels.StableHash(named("y")), T: at}})
 	}
 	cluster.put("y", 9000, 1)
 	got, f := local.missing(t, cluster, FilterOptions{Final: true, Now: 3 * minute, Newest: 13 * minute})
@@ -295,7 +295,7 @@ func TestOwnTimestamps(t *testing.T) {
 
 func TestStoreWithoutWriters(t *testing.T) {
 	local, cluster := newNode().play(testTarget, "0:x 4000:x 7200:x 7260:x 7320:x 9000:x"), newNode()
-	local.log = WriterLog{}
+	local.log = Log{}
 	cluster.put("x", 7260_004, 1)
 	got, _ := local.missing(t, cluster, FilterOptions{Outages: []Range{{120 * minute, 125 * minute}}, Final: true})
 	require.Equal(t, "4000 7200 7320", got.format("x"))
@@ -311,7 +311,7 @@ func TestWriterChanges(t *testing.T) {
 		local.write(faster, at, map[string]float64{"up": 1}, "x")
 	}
 	require.NoError(t, local.log.Save(file))
-	local.log = WriterLog{}
+	local.log = Log{}
 	require.NoError(t, local.log.Load(file))
 	got, _ := local.missing(t, newNode().play(testTarget, "30:x 135:x"), FilterOptions{Final: true})
 	require.Equal(t, "60 120", got.format("x"))
@@ -328,7 +328,7 @@ func TestDamagedFile(t *testing.T) {
 		err := torn.log.Load(file)
 		require.Equal(t, torn.log.saved < int64(length), err != nil, "a partial frame is reported")
 		require.NoError(t, torn.play(testTarget, "120:z").log.Save(file))
-		var again WriterLog
+		var again Log
 		require.NoError(t, again.Load(file))
 		require.Equal(t, firstWriter, again.Current(named("z")))
 	}
@@ -336,7 +336,7 @@ func TestDamagedFile(t *testing.T) {
 		b[at]++
 		require.NoError(t, os.WriteFile(file, b, 0o644))
 		b[at]--
-		var damaged WriterLog
+		var damaged Log
 		require.ErrorContains(t, damaged.Load(file), "truncated or corrupt")
 		if at == len(b)-1 {
 			require.Equal(t, firstWriter, damaged.Current(named("x")))
@@ -409,15 +409,15 @@ func TestEachIntervalOnce(t *testing.T) {
 
 func TestUnsavedRecordsOutlastACrash(t *testing.T) {
 	file, w := filepath.Join(t.TempDir(), "writers"), Writer{Job: "j", Hash: 1, Interval: 1000}
-	var log WriterLog
+	var log Log
 	for i, isSaved := range []bool{false, false, true, false, true} {
 		series := func(i int) labels.Labels { return labels.FromStrings("i", strconv.Itoa(i)) }
-		log.Record(w, 0, []WriterSample{{Hash: labels.StableHash(series(i))}})
+		log.Record(w, 0, []Sample{{Hash: labels.StableHash(series(i))}})
 		offset, frames := log.Unsaved(0)
 		if isSaved {
 			require.NoError(t, log.Save(file))
 		}
-		var restarted WriterLog
+		var restarted Log
 		require.NoError(t, restarted.Load(file))
 		restarted.Restore(offset, frames)
 		require.Len(t, restarted.all(), 1)
