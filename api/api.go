@@ -140,9 +140,9 @@ func (a *API) handler() (http.Handler, error) {
 		return nil, err
 	}
 	a.prometheus.Register(a.local)
-	a.local.Get(metricUsagePath, a.metricUsage.serveLocal)
+	a.local.Get(protocol.MetricUsageRoute, a.metricUsage.serveLocal)
 	a.local.Get("/rule_sources", a.site.withCORSAndCompression(a.ruleGroups.sources))
-	a.local.Get(fileGroupsPath, a.ruleGroups.serveFileGroups)
+	a.local.Get(protocol.RuleFileGroupsRoute, a.ruleGroups.serveFileGroups)
 	a.cluster.RPC.HandlePeers(protocol.APIPath, a.recoverPanics(a.peerHandler()))
 	routes = a.parseForms(routes)
 	routes = a.withGRPC(a.newGRPC(routes), routes)

@@ -10,11 +10,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/deny"
 )
-
-// denyCountsPath is the peer route for what each deny rule has denied on one node.
-const denyCountsPath = "/status/deny_counts"
 
 // listedDenyRule is an element of /status/deny_rules.
 type listedDenyRule struct {
@@ -53,7 +51,7 @@ func (a *API) sumDenyCounts(ctx context.Context) (sums map[string]uint64, warnin
 	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
 	nodes, failures, err := fanout.AskAll(a.nodes.Live(), func(id string) (map[string]uint64, error) {
-		return fanout.FetchAs[map[string]uint64](ctx, a.nodes, id, denyCountsPath, "")
+		return fanout.FetchAs[map[string]uint64](ctx, a.nodes, id, protocol.DenyCountsRoute, "")
 	})
 	if err != nil {
 		return nil, []string{"no node has reported its counts: " + err.Error()}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/query/usage"
 )
 
@@ -105,7 +106,7 @@ func (a *metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
 		return nil, errNoUsage
 	}
 	return a.tracker.Gather(ctx, func(ctx context.Context, id string) (node usage.NodeUsage, err error) {
-		data, err := a.nodes.Fetch(ctx, id, metricUsagePath, "")
+		data, err := a.nodes.Fetch(ctx, id, protocol.MetricUsageRoute, "")
 		if err == nil {
 			err = json.Unmarshal(data, &node)
 		}

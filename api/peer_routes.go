@@ -9,6 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/encoding"
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/targets"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 )
 
 // maxConcurrentPeerRequests limits how many requests from other nodes are served at once.
@@ -22,8 +23,8 @@ func (a *API) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	a.queryLists.PeerRoutes(mux)
 	a.admin.PeerRoutes(mux)
-	mux.HandleFunc("GET /api/v1"+denyCountsPath, a.ownDenyCounts)
-	mux.Handle("GET /api/v1"+metricUsagePath, limited)
+	mux.HandleFunc("GET /api/v1"+protocol.DenyCountsRoute, a.ownDenyCounts)
+	mux.Handle("GET /api/v1"+protocol.MetricUsageRoute, limited)
 	for path := range targets.Paths() {
 		serve := a.gate.WhenReady(a.scheduler.InTurns(maxConcurrentPeerRequests, a.targets.ServeOwn))
 		mux.Handle("GET /api/v1"+path, http.StripPrefix("/api/v1", serve))
@@ -33,6 +34,6 @@ func (a *API) peerHandler() http.Handler {
 		mux.Handle("GET /api/v1"+path, a.ruleLists.requireRuleEvaluator(list))
 	}
 	mux.Handle("GET /api/v1/rule_sources", a.ruleLists.requireRuleEvaluator(limited))
-	mux.Handle("GET /api/v1"+fileGroupsPath, limited)
+	mux.Handle("GET /api/v1"+protocol.RuleFileGroupsRoute, limited)
 	return mux
 }

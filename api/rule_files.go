@@ -15,11 +15,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
-
-// fileGroupsPath is served only to other nodes.
-const fileGroupsPath = "/rule_file_groups"
 
 var errRuleFile = httpapi.BadData(errors.New("the namespace is the path of a rule file; edit the file and reload, or choose another namespace"))
 
@@ -39,7 +37,7 @@ func (a *ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time,
 		return a.opts.Files(id), nil
 	}
 	query := url.Values{"file": {id.Namespace}, "group": {id.Name}}
-	resp, err := a.leader.ask(ctx, deadline, leader, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{})
+	resp, err := a.leader.ask(ctx, deadline, leader, "/api/v1"+protocol.RuleFileGroupsRoute+"?"+query.Encode(), http.Header{})
 	if err != nil {
 		return nil, fmt.Errorf("list the rule files: %w", err)
 	}

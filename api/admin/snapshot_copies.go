@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 )
@@ -30,7 +31,7 @@ const (
 
 // PeerRoutes registers the handlers for this node's copies of the user snapshots.
 func (a *API) PeerRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1"+snapshotsPath, func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /api/v1"+protocol.SnapshotCopiesRoute, func(w http.ResponseWriter, _ *http.Request) {
 		copies, err := a.cfg.FSM.UserSnapshots().Copies()
 		if err != nil {
 			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusInternalServerError})
@@ -38,7 +39,7 @@ func (a *API) PeerRoutes(mux *http.ServeMux) {
 		}
 		httpapi.Respond(w, copies)
 	})
-	mux.HandleFunc("POST /api/v1"+deleteSnapshotPath, func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST /api/v1"+protocol.DeleteSnapshotRoute, func(w http.ResponseWriter, r *http.Request) {
 		existed, err := a.cfg.FSM.UserSnapshots().Remove(r.FormValue("name"))
 		if err != nil {
 			httpapi.RespondError(w, httpapi.Error{Err: err, Code: http.StatusInternalServerError})
@@ -62,7 +63,7 @@ func (a *API) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResult
 func (a *API) allSnapshots(ctx context.Context) ([]usersnapshot.Info, []fanout.NodeError, error) {
 	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
-	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
+	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, protocol.SnapshotCopiesRoute)
 	return usersnapshot.Merge(a.cfg.FSM, copies), failures, err
 }
 
@@ -81,7 +82,7 @@ func (a *API) deleteSnapshot(_ http.ResponseWriter, r *http.Request) (adminResul
 func (a *API) deleteEverywhere(ctx context.Context, name string) (adminResult, error) {
 	removeCtx, cancel := context.WithTimeout(ctx, removeCopyTimeout)
 	defer cancel()
-	existed, failures, err := askAboutSnapshots[bool](removeCtx, a, http.MethodPost, deleteSnapshotPath+"?name="+url.QueryEscape(name))
+	existed, failures, err := askAboutSnapshots[bool](removeCtx, a, http.MethodPost, protocol.DeleteSnapshotRoute+"?name="+url.QueryEscape(name))
 	if err != nil {
 		return adminResult{}, err
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/fanout"
 	"github.com/deucaliondb/deucalion/api/httpapi"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -43,17 +44,17 @@ func New(recorder *querystats.Recorder, nodes *fanout.Nodes, rpc transport.PeerH
 
 // PeerRoutes registers the handlers for the queries of this node.
 func (h *Handler) PeerRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1/status/active_queries", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /api/v1"+protocol.ActiveQueriesRoute, func(w http.ResponseWriter, _ *http.Request) {
 		httpapi.Respond(w, h.recorder.Active())
 	})
-	mux.HandleFunc("GET /api/v1/status/top_queries", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /api/v1"+protocol.QueryTotalsRoute, func(w http.ResponseWriter, r *http.Request) {
 		period, _, _ := rankingParams(r) // The sender has validated them.
 		httpapi.Respond(w, h.recorder.Totals(period))
 	})
-	mux.HandleFunc("GET /api/v1"+longQueriesPath, func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /api/v1"+protocol.LongQueriesRoute, func(w http.ResponseWriter, _ *http.Request) {
 		httpapi.Respond(w, h.recorder.LongQueries())
 	})
-	mux.HandleFunc("POST /api/v1/admin/queries/cancel", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST /api/v1"+protocol.CancelQueryRoute, func(w http.ResponseWriter, r *http.Request) {
 		query, found := h.recorder.Cancel(r.FormValue("id"))
 		if !found {
 			w.WriteHeader(http.StatusNotFound)
@@ -65,7 +66,7 @@ func (h *Handler) PeerRoutes(mux *http.ServeMux) {
 
 // Active serves /status/active_queries.
 func (h *Handler) Active(w http.ResponseWriter, r *http.Request) {
-	lists, warnings, err := gatherQueries[querystats.ActiveList](h, r, "/status/active_queries")
+	lists, warnings, err := gatherQueries[querystats.ActiveList](h, r, protocol.ActiveQueriesRoute)
 	if err != nil {
 		httpapi.RespondError(w, err)
 		return
@@ -89,7 +90,7 @@ func (h *Handler) Top(w http.ResponseWriter, r *http.Request) {
 		httpapi.RespondError(w, httpapi.BadData(err))
 		return
 	}
-	totals, warnings, err := gatherQueries[querystats.Totals](h, r, "/status/top_queries")
+	totals, warnings, err := gatherQueries[querystats.Totals](h, r, protocol.QueryTotalsRoute)
 	if err != nil {
 		httpapi.RespondError(w, err)
 		return
@@ -158,7 +159,7 @@ func (h *Handler) cancelOn(ctx context.Context, node, id string) (query *queryst
 	}
 	ctx, cancel := context.WithTimeout(ctx, fanout.Timeout)
 	defer cancel()
-	resp, err := h.rpc.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
+	resp, err := h.rpc.AskPeer(ctx, node, http.MethodPost, "/api/v1"+protocol.CancelQueryRoute+"?id="+url.QueryEscape(id), nil, http.NoBody)
 	if err != nil {
 		return nil, err
 	}

@@ -10,12 +10,10 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/api/fanout"
+	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
-
-// longQueriesPath is the peer route for querystats.Recorder.LongQueries.
-const longQueriesPath = "/status/long_queries"
 
 // Recent returns the clients' queries that are active or ranked on any node, with their whole
 // text if the node still has it. It warns of the nodes that do not respond, because an overload must
@@ -34,11 +32,11 @@ func (h *Handler) Recent(ctx context.Context) (recent []querystats.Total, warnin
 }
 
 func (h *Handler) recentOn(ctx context.Context, node string) ([]querystats.Total, error) {
-	active, err := fanout.FetchAs[querystats.ActiveList](ctx, h.nodes, node, "/status/active_queries", "")
+	active, err := fanout.FetchAs[querystats.ActiveList](ctx, h.nodes, node, protocol.ActiveQueriesRoute, "")
 	if err != nil {
 		return nil, err
 	}
-	totals, err := fanout.FetchAs[querystats.Totals](ctx, h.nodes, node, "/status/top_queries", "maxLifetime="+querystats.MaxLifetime.String())
+	totals, err := fanout.FetchAs[querystats.Totals](ctx, h.nodes, node, protocol.QueryTotalsRoute, "maxLifetime="+querystats.MaxLifetime.String())
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +46,7 @@ func (h *Handler) recentOn(ctx context.Context, node string) ([]querystats.Total
 	}
 	recent = slices.DeleteFunc(recent, func(q querystats.Total) bool { return q.Kind == readbudget.KindRule })
 	// After an error, the long queries stay truncated, as do those that the node has forgotten.
-	whole, _ := fanout.FetchAs[map[string]string](ctx, h.nodes, node, longQueriesPath, "")
+	whole, _ := fanout.FetchAs[map[string]string](ctx, h.nodes, node, protocol.LongQueriesRoute, "")
 	for i, q := range recent {
 		recent[i].Query = cmp.Or(whole[q.Query], q.Query)
 	}

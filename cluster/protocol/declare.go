@@ -65,3 +65,8 @@ func newHTTPCall[Q, A any](path string, maxBytes int64) transport.HTTPCall[Q, A]
 func newPath(path string, request, response body) string {
 	return declare("path", path, request, response)
 }
+
+// newRoute declares an endpoint below APIPath.
+func newRoute(route string, request, response body) string {
+	return declare("route", route, request, response)
+}

@@ -11,7 +11,8 @@
 //   - A call (...Call) is a request to one node. The serving node registers a handler with Handle,
 //     and the calling node uses Do.
 //   - A path (...Path) is an HTTP endpoint on the cluster port, for streams and for requests with
-//     parameters. Its owner handles the request and the response itself.
+//     parameters. Its owner handles the request and the response itself. A route (...Route) is a
+//     path below APIPath.
 //
 // Each file has one subject: first its declarations, then their types. The types are plain data,
 // and the logic is in the package that the comment of a declaration names. A few types have logic
