@@ -4,14 +4,14 @@
 // Package disk monitors free disk space, and decides when a node must stop writing and when it
 // frees space:
 //
-//	disk.go         measures the free space
-//	blockspace*.go  computes how much space the blocks may take
-//	reserve.go      selects the log entries that a low disk still accepts
-//	reclaim*.go     frees replaced blocks that snapshots and imports still link
+//	disk.go      measures the free space
+//	reserve.go   selects the log entries that a low disk still accepts
+//	reclaim*.go  frees replaced blocks that snapshots and imports still link
 //
 // Other packages keep the disk from filling up, or end a shortage:
 //
 //	storage/diskbudget                 grants free space to compactions, imports and catch-ups
+//	cluster/disk/blockspace            computes how much space the blocks may take
 //	cluster/maintenance/diskusage*.go  lists what occupies the disk, for operators
 //	cluster/snapshotstore/leftover.go  keeps an earlier process's files until they are replaced
 //	cluster/snapshotstore/rebuild*.go  deletes an outdated state to make space for a catch-up

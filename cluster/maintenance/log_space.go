@@ -5,6 +5,7 @@ package maintenance
 
 import (
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 )
 
@@ -22,7 +23,7 @@ func (l *Log) excess(all raftlog.Segments) raftlog.Segments {
 
 // writeMargin returns the space that the log leaves beyond what reservations do.
 func (l *Log) writeMargin() int64 {
-	return disk.WantedFree(l.cfg.MinFree, int64(l.cfg.LogSegmentBytes)) - l.cfg.MinFree
+	return blockspace.WantedFree(l.cfg.MinFree, int64(l.cfg.LogSegmentBytes)) - l.cfg.MinFree
 }
 
 // missingBytes returns the space that must be freed so that writes can continue. It is not positive if

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/raftnode"
@@ -50,7 +51,7 @@ func (r *spaceRequester) request() (protocol.SpaceRequest, bool) {
 }
 
 func (r *spaceRequester) measure() *protocol.SpaceRequest {
-	if r.minFree <= 0 || r.disk.Free() >= disk.WantedFree(r.minFree, r.segment) {
+	if r.minFree <= 0 || r.disk.Free() >= blockspace.WantedFree(r.minFree, r.segment) {
 		return nil
 	}
 	store, low := r.fsm.Storage(), r.disk.Level() != disk.OK
@@ -68,7 +69,7 @@ func (r *spaceRequester) measure() *protocol.SpaceRequest {
 	if finished {
 		request.Purged = index
 	}
-	d := disk.BlockSpace{Blocks: store.BlocksSize(), MinFree: agreed, Segment: r.segment, Low: low}
+	d := blockspace.Measurement{Blocks: store.BlocksSize(), MinFree: agreed, Segment: r.segment, Low: low}
 	soonFree := r.reclaimer.pins().Bytes + budget.Reserved() + r.log.excess(r.log.segments()).Bytes()
 	d.Free = r.minFree + budget.Spare() + soonFree
 
@@ -78,7 +79,7 @@ func (r *spaceRequester) measure() *protocol.SpaceRequest {
 	if !asks || !exceeded {
 		return nil
 	}
-	request.BlockEnds = disk.EndsOf(store.BlockMetas(), store.Cutoff())
+	request.BlockEnds = blockspace.EndsOf(store.BlockMetas(), store.Cutoff())
 	request.LinkedBy = r.reclaimer.usage.list().LinkedBy(store.BlockMetas(), request.Cutoff)
 	request.AboveMinFree = low && agreed < r.minFree && r.disk.Free() >= agreed
 	return &request
@@ -94,5 +95,5 @@ func (r *spaceRequester) agreedMinFree() int64 {
 			others = append(others, minFree)
 		}
 	}
-	return disk.AgreedMinFree(r.minFree, others, len(ids)+1)
+	return blockspace.AgreedMinFree(r.minFree, others, len(ids)+1)
 }

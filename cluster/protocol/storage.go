@@ -80,7 +80,7 @@ type SpaceRequest struct {
 	Cutoff int64 `json:"cutoff"`
 	// Purged is the log index of the latest purge that the node had finished, or 0.
 	Purged uint64 `json:"purged"`
-	// BlockEnds lists where the blocks of the node end, as disk.EndsOf returns them.
+	// BlockEnds lists where the blocks of the node end, as blockspace.EndsOf returns them.
 	BlockEnds []int64 `json:"block_ends,omitempty"`
 	// AboveMinFree is set if the disk counts as low only because the node has a higher
 	// --storage.min-free than a majority.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -73,7 +73,7 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 	deferred, dropsBlocks := state.Deferred()
 	s.dropsBlocks, s.hiddenBefore, s.wholeBlocks = dropsBlocks, deferred.Cutoff, hidesByTimeOnly(state)
 	if s.wholeBlocks {
-		s.blockEnds = disk.EndsOf(rc.fsm.Storage().BlockMetas(), rc.fsm.Cutoff())
+		s.blockEnds = blockspace.EndsOf(rc.fsm.Storage().BlockMetas(), rc.fsm.Cutoff())
 	}
 	times, confirmed := v.settings().Times(state.Times, state.Policy)
 	s.confirmed = confirmed && times == state.Times && !rc.paused

@@ -6,7 +6,7 @@ package retention
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/compaction"
 )
@@ -42,8 +42,8 @@ type shortage struct {
 
 	// The samples that the retention time hides.
 	hiddenBefore int64
-	wholeBlocks  bool      // No other samples are hidden, so a purge must stop at the end of a block.
-	blockEnds    disk.Ends // Of the leader. Only set with wholeBlocks.
+	wholeBlocks  bool            // No other samples are hidden, so a purge must stop at the end of a block.
+	blockEnds    blockspace.Ends // Of the leader. Only set with wholeBlocks.
 
 	// The needs of a majority.
 	sizeCutoff           int64
@@ -60,7 +60,7 @@ type shortage struct {
 // need is a cutoff that a voter asks for, and the ends of the blocks that it would drop.
 type need struct {
 	cutoff    int64
-	blockEnds disk.Ends
+	blockEnds blockspace.Ends
 }
 
 // decide returns either the time before which to purge, or the cutoff that the size limit may apply,

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -25,7 +25,7 @@ import (
 // blocks of that voter end at its cutoff, and where the leader's do.
 func (c *fakeCluster) request(r protocol.SpaceRequest) {
 	if r.BlockEnds == nil {
-		r.BlockEnds = append(disk.EndsOf(c.f.Storage().BlockMetas(), c.f.Cutoff()), r.Cutoff)
+		r.BlockEnds = append(blockspace.EndsOf(c.f.Storage().BlockMetas(), c.f.Cutoff()), r.Cutoff)
 		slices.Sort(r.BlockEnds)
 	}
 	text, err := json.Marshal(r)
@@ -84,10 +84,10 @@ func TestPurgeUnderAPolicyWaitsForTheRequester(t *testing.T) {
 
 func TestSizeLimitFollowsTheVolume(t *testing.T) {
 	var log strings.Builder
-	volume := disk.Volume{Size: 1600, MinFree: 100, Log: 10}
+	volume := blockspace.Volume{Size: 1600, MinFree: 100, Log: 10}
 	size := &fittedSize{
 		limits: func() (time.Duration, int64) { return 0, 1500 },
-		volume: func() disk.Volume { return volume },
+		volume: func() blockspace.Volume { return volume },
 		logger: slog.New(slog.NewTextHandler(&log, nil)),
 	}
 	for range 2 {

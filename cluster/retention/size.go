@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 )
 
 // fittedSize provides the size limit against which this node measures its blocks. The node still
@@ -15,12 +15,12 @@ import (
 // use.
 type fittedSize struct {
 	limits Limits
-	volume func() disk.Volume
+	volume func() blockspace.Volume
 	logger *slog.Logger
 
 	mu      sync.Mutex // Protects the fields below, which hold the latest logged result.
 	limit   int64
-	verdict disk.Verdict
+	verdict blockspace.Verdict
 }
 
 // bytes returns the limit, or 0 if there is none. It follows reloads and resized volumes.
@@ -36,14 +36,14 @@ func (s *fittedSize) bytes() int64 {
 	}
 	logger := s.logger.With("configured_bytes", configured, "volume_bytes", volume.Size, "min_free", volume.MinFree)
 	switch verdict {
-	case disk.Fits:
-	case disk.Lowered:
+	case blockspace.Fits:
+	case blockspace.Lowered:
 		logger.Warn("Lowered the retention size to leave space for the Raft log, snapshots and --storage.min-free; "+
 			"enlarge the volume to keep more samples", "limit_bytes", limit)
-	case disk.ExceedsVolume:
+	case blockspace.ExceedsVolume:
 		logger.Warn("The retention size exceeds the volume, so it cannot keep the disk from filling up; " +
 			"lower --storage.tsdb.retention.size, or check that the right volume is mounted")
-	case disk.MinFreeTooHigh:
+	case blockspace.MinFreeTooHigh:
 		logger.Warn("Writes may stop below the retention size, because --storage.min-free takes more than half of the volume; " +
 			"lower one of them, or enlarge the volume")
 	}
@@ -52,7 +52,7 @@ func (s *fittedSize) bytes() int64 {
 
 // changed reports whether a result is worth logging. The size of some file systems varies slightly,
 // hence the margin of 1%.
-func (s *fittedSize) changed(limit int64, verdict disk.Verdict) bool {
+func (s *fittedSize) changed(limit int64, verdict blockspace.Verdict) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	difference := max(limit-s.limit, s.limit-limit)

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/tally"
@@ -100,7 +101,7 @@ func (v votes) spaceCutoff(limit int64, staysLow bool) int64 {
 		request := protocol.SpaceRequestAttr.Get(vote.Report)
 		switch {
 		case request.State == attribute.Present:
-			return disk.Ends(request.Value.BlockEnds).Toward(request.Value.Cutoff, limit)
+			return blockspace.Ends(request.Value.BlockEnds).Toward(request.Value.Cutoff, limit)
 		case staysLow && vote.Report.Disk != "" && !vote.Report.Reclaiming:
 			return limit
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
@@ -33,7 +33,7 @@ type poller struct {
 	peers     *peers.Table
 	freshness *flow.Freshness
 
-	volume      func() disk.Volume
+	volume      func() blockspace.Volume
 	directoryID string
 	inheritance *inheritanceCache
 

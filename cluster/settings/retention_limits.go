@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/disk"
+	"github.com/deucaliondb/deucalion/cluster/disk/blockspace"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -41,23 +41,23 @@ func (m *Manager) RetentionLimits() (age time.Duration, bytes int64) {
 
 // Volume describes the file system of the data directory, at the largest size that it has had. It is
 // only for use within this module.
-func (m *Manager) Volume() disk.Volume { return m.volume.largest() }
+func (m *Manager) Volume() blockspace.Volume { return m.volume.largest() }
 
 // dataVolume measures the file system of the data directory. Safe for concurrent use.
 type dataVolume struct {
 	dir         string
-	reserved    disk.Volume // Without a size.
+	reserved    blockspace.Volume // Without a size.
 	diskSpace   func(dir string) (free, total int64, err error)
-	largestSize *disk.LargestSize
+	largestSize *blockspace.LargestSize
 	failures    prometheus.Counter
 }
 
 func loadDataVolume(c Config) *dataVolume {
 	v := &dataVolume{
-		dir: c.Dir, reserved: disk.Volume{MinFree: c.MinFree, Log: c.NormalLogBytes}, diskSpace: c.DiskSpace, failures: c.VolumeFailures,
+		dir: c.Dir, reserved: blockspace.Volume{MinFree: c.MinFree, Log: c.NormalLogBytes}, diskSpace: c.DiskSpace, failures: c.VolumeFailures,
 	}
 	var err error
-	v.largestSize, err = disk.LoadLargestSize(c.Dir)
+	v.largestSize, err = blockspace.LoadLargestSize(c.Dir)
 	if err != nil {
 		v.failures.Inc()
 		c.Logger.Warn("Failed to read the recorded size of the volume; using its current size", "err", err)
@@ -66,13 +66,13 @@ func loadDataVolume(c Config) *dataVolume {
 }
 
 // largest describes the volume at the largest size that it has had.
-func (v *dataVolume) largest() disk.Volume {
+func (v *dataVolume) largest() blockspace.Volume {
 	volume := v.current()
 	volume.Size = v.largestSize.Observe(volume.Size)
 	return volume
 }
 
-func (v *dataVolume) current() disk.Volume {
+func (v *dataVolume) current() blockspace.Volume {
 	volume := v.reserved
 	_, total, err := v.diskSpace(v.dir)
 	if err == nil { // The disk monitor logs the error.
@@ -110,7 +110,7 @@ func (m *Manager) watchVolumeSize(ctx context.Context) {
 		if outgrown && !warned {
 			m.logger.Warn("The volume has shrunk, so the disk can fill up before the retention size is reached; "+
 				"free space in its pool or, to lower the limit and drop the oldest samples, delete the file and restart the node",
-				"volume_bytes", current.Size, "largest_bytes", largest, "limit_bytes", limit, "file", filepath.Join(m.volume.dir, disk.SizeFile))
+				"volume_bytes", current.Size, "largest_bytes", largest, "limit_bytes", limit, "file", filepath.Join(m.volume.dir, blockspace.SizeFile))
 		}
 		warned = outgrown
 	}

@@ -53,7 +53,7 @@ var tiers = []tier{
 		"cluster/config cluster/health cluster/kubernetes cluster/rollout",
 		"cluster/protocol",
 		"cluster/peers",
-		"cluster/disk cluster/gossip cluster/rejoin",
+		"cluster/disk cluster/disk/blockspace cluster/gossip cluster/rejoin",
 		"cluster/snapshotstore",
 		// The components of cluster.Node.
 		"cluster/raftnode",

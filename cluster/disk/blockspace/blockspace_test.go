@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package disk
+package blockspace
 
 import (
 	"math"
@@ -38,15 +38,15 @@ func TestFit(t *testing.T) {
 
 func TestMaxBytes(t *testing.T) {
 	for name, x := range map[string]struct {
-		disk BlockSpace
+		disk Measurement
 		want int64 // 0 for no request.
 	}{
-		"enough space":             {BlockSpace{Free: 130, Blocks: 500}, 0},
-		"about to be low":          {BlockSpace{Free: 120, Blocks: 500}, 490},
-		"low":                      {BlockSpace{Free: 90, Blocks: 500, Low: true}, 460},
-		"recovers by itself":       {BlockSpace{Free: 200, Blocks: 500, Low: true}, 0},
-		"just enough blocks":       {BlockSpace{Free: 90, Blocks: 25, Low: true}, 5},
-		"blocks are not the cause": {BlockSpace{Free: 90, Blocks: 15, Low: true}, 0},
+		"enough space":             {Measurement{Free: 130, Blocks: 500}, 0},
+		"about to be low":          {Measurement{Free: 120, Blocks: 500}, 490},
+		"low":                      {Measurement{Free: 90, Blocks: 500, Low: true}, 460},
+		"recovers by itself":       {Measurement{Free: 200, Blocks: 500, Low: true}, 0},
+		"just enough blocks":       {Measurement{Free: 90, Blocks: 25, Low: true}, 5},
+		"blocks are not the cause": {Measurement{Free: 90, Blocks: 15, Low: true}, 0},
 	} {
 		x.disk.MinFree, x.disk.Segment = 100, 5
 		got, asks := x.disk.MaxBytes()

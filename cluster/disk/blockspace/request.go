@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package disk
+package blockspace
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ func AgreedMinFree(own int64, others []int64, voters int) int64 {
 // segment of the Raft log, and the writes until the space is freed.
 func WantedFree(minFree, segment int64) int64 { return minFree + minFree/4 + segment }
 
-// BlockSpace is a measurement of a node's disk. All sizes are in bytes.
-type BlockSpace struct {
+// Measurement is a measurement of a node's disk. All sizes are in bytes.
+type Measurement struct {
 	// Free includes the space that the node is about to free by itself.
 	Free             int64
 	Blocks           int64
@@ -34,7 +34,7 @@ type BlockSpace struct {
 // MaxBytes returns protocol.SpaceRequest.MaxBytes, or false if the node should make no request. If
 // even the removal of all blocks would not help, the cause is another program, and that must not
 // end the undo window on the other nodes.
-func (d BlockSpace) MaxBytes() (int64, bool) {
+func (d Measurement) MaxBytes() (int64, bool) {
 	missing := WantedFree(d.MinFree, d.Segment) - d.Free
 	blocksSuffice := missing <= d.Blocks
 	missingToResume := resumeAt(d.MinFree) - d.Free

@@ -1,9 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package disk
-
-// The code in blockspace*.go computes how much space a node's blocks may take before writes stop.
+// Package blockspace computes how much space a node's blocks may take before writes stop.
 //
 // The size limit drops visible samples, so it depends only on the largest size of the volume.
 // Otherwise another program's files would delete history. Free space only decides when the samples
@@ -14,6 +12,7 @@ package disk
 // short, each node drops its oldest part, so that writes continue.
 //
 // Package cluster/retention enforces the limit, and Monitor stops the writes.
+package blockspace
 
 const (
 	// ext4 counts the 5% that it reserves for root as part of the volume.
