@@ -8,7 +8,7 @@ import (
 	"net/http"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // formatQuery replaces Prometheus's handler of /api/v1/format_query, which takes seconds for a
@@ -17,7 +17,7 @@ func (a *API) formatQuery(w http.ResponseWriter, r *http.Request) {
 	var text string
 	expr, err := a.cfg.Parser.ParseExpr(r.FormValue("query"))
 	if err == nil {
-		text, err = query.Format(expr)
+		text, err = syntax.Format(expr)
 	}
 	if err != nil {
 		httpapi.RespondError(w, httpapi.BadData(fmt.Errorf("invalid parameter %q: %w", "query", err)))

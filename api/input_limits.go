@@ -11,7 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/admin"
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // Limits of a request body. net/http limits the URL and the headers to 1 MiB, and a form to 10,000
@@ -95,7 +95,7 @@ func (b bodyRule) checkParams(form url.Values) error {
 			return httpapi.TooLarge(fmt.Errorf("with %.100q, the parameters exceed the limit of %d bytes", name, smallBody))
 		}
 	}
-	if err := query.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
+	if err := syntax.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
 		return httpapi.TooLarge(err)
 	}
 	if err := checkRegexps(form); err != nil {
@@ -107,12 +107,12 @@ func (b bodyRule) checkParams(form url.Values) error {
 // checkRegexps returns an error if the regular expressions in the parameters of any route are too
 // large to compile.
 func checkRegexps(form url.Values) error {
-	var expansion query.Expansion
+	var expansion syntax.Expansion
 	for _, text := range slices.Concat(form["query"], form["match[]"], form["match"], form["match_target"]) {
 		expansion.AddQuery(text)
 	}
 	for _, pattern := range slices.Concat(form["match_pattern"], form["metric_name_pattern"]) {
-		if err := query.CheckRegexp(pattern); err != nil {
+		if err := syntax.CheckRegexp(pattern); err != nil {
 			return err
 		}
 		expansion.AddPattern(pattern)

@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/seriesutil"
 	"github.com/deucaliondb/deucalion/ui"
 )
@@ -145,7 +145,7 @@ func (a *pages) console(w http.ResponseWriter, r *http.Request) {
 
 // consoleQuery evaluates a query of a console, which may contain the parameters of the request.
 func (a *pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
-	if err := query.CheckExpansion(text); err != nil {
+	if err := syntax.CheckExpansion(text); err != nil {
 		return nil, err
 	}
 	rule := a.fsm.DenyRules().MatchQuery("/consoles", text, "")

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // decodeReadRequest reads and decodes the body of a remote read request. It returns an httpapi.Error.
@@ -42,7 +42,7 @@ func decodeReadRequest(r *http.Request) (*prompb.ReadRequest, error) {
 // parser, which checks this for queries.
 func remoteReadSelectors(request *prompb.ReadRequest) (string, error) {
 	var all []string
-	var limits query.Matchers
+	var limits syntax.Matchers
 	for _, q := range request.Queries {
 		for _, m := range q.Matchers {
 			// The enum values equal those of labels.MatchType.
@@ -64,7 +64,7 @@ func checkReadSize(compressed []byte) error {
 	if err != nil || size > largeBody {
 		return nil // The decoder rejects it by its length.
 	}
-	var cost query.ParseCost
+	var cost syntax.ParseCost
 	cost.AddBytes(size)
 	if err := cost.Check(); err != nil {
 		return err
@@ -76,7 +76,7 @@ func checkReadSize(compressed []byte) error {
 }
 
 // addFields adds each field of a protobuf message to cost, and those of nesting further levels.
-func addFields(cost *query.ParseCost, message []byte, nesting int) {
+func addFields(cost *syntax.ParseCost, message []byte, nesting int) {
 	for {
 		_, typ, length := protowire.ConsumeField(message)
 		if length < 0 {

@@ -1,12 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package query parses PromQL queries, decides how each is evaluated, runs it within the node's
-// memory and CPUs, and caches the results of range queries:
+// Package query decides how each PromQL query is evaluated, runs it within the node's memory and
+// CPUs, and caches the results of range queries. Package syntax has the parser.
 //
-//	syntax*.go  the parser, with limits on size, nesting and regular expressions
-//	plan.go     the planner: the steps of a query from top to bottom
-//	cache*.go   the result cache
+//	plan.go    the planner: the steps of a query from top to bottom
+//	cache*.go  the result cache
 //
 // Prometheus's engine sees every query once. It queues it, selects its series, times it out, logs
 // it and counts it. The planner may only take over the evaluation in between: package eval

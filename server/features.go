@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/features"
 
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // Features is a set of feature flags, as given to --enable-feature. The zero value enables none.
@@ -87,7 +87,7 @@ func (f Features) forCluster(logger *slog.Logger) Features {
 
 // parser returns a PromQL parser with the enabled syntax features.
 func (f Features) parser() parser.Parser {
-	return query.NewParser(parser.Options{
+	return syntax.NewParser(parser.Options{
 		EnableExperimentalFunctions: f.has("promql-experimental-functions"),
 		EnableBinopFillModifiers:    f.has("promql-binop-fill-modifiers"),
 		EnableUnquotedUTF8Names:     f.has("promql-unquoted-utf8-names"),

@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/monitor/rules/backfill"
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 const (
@@ -110,7 +110,7 @@ func parseBackfillFiles(files, names []string) (groups []rulestore.Group, _ erro
 		}
 		groups = append(groups, parsed...)
 	}
-	var expansion query.Expansion
+	var expansion syntax.Expansion
 	rulestore.Expand(&expansion, groups...)
 	return groups, expansion.Check()
 }

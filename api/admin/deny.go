@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/deny"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
 
@@ -81,7 +81,7 @@ func (a *API) addDenyRule(_ http.ResponseWriter, r *http.Request) (adminResult, 
 
 func (a *API) denyEvidence(recent []querystats.Total, current []*deny.Active) deny.Evidence {
 	e := deny.Evidence{Parse: func(text string) error {
-		if err := query.CheckExpansion(text); err != nil {
+		if err := syntax.CheckExpansion(text); err != nil {
 			return err
 		}
 		_, err := a.cfg.Parser.ParseExpr(text)
@@ -158,7 +158,7 @@ func checkDenyLimits(rules []deny.Rule) error {
 	if len(rules) > deny.MaxRules {
 		return fmt.Errorf("there are already %d deny rules, which is the limit; remove one first", deny.MaxRules)
 	}
-	var expansion query.Expansion
+	var expansion syntax.Expansion
 	queryBytes := 0
 	for _, rule := range rules {
 		expansion.AddQuery(rule.Selector)
@@ -168,7 +168,7 @@ func checkDenyLimits(rules []deny.Rule) error {
 			queryBytes += len(expression)
 		}
 	}
-	if queryBytes > query.MaxRegexpLength() {
+	if queryBytes > syntax.MaxRegexpLength() {
 		return errors.New("the denied queries are together too long for the memory of this node; remove a rule, or use --pattern or --dashboard")
 	}
 	if err := expansion.Check(); err != nil {

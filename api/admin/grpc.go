@@ -22,7 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/httpapi"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // grpcCodes maps HTTP status codes to gRPC codes. All other status codes map to codes.Internal.
@@ -119,7 +119,7 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 		return nil, errors.New("no matchers provided")
 	}
 	var out []*labels.Matcher
-	var limits query.Matchers
+	var limits syntax.Matchers
 	for _, m := range matchers {
 		_, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]
 		if !known {

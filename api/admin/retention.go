@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/progress"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
@@ -36,7 +36,7 @@ func (a *API) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRes
 	if len(r.PostForm) > 0 {
 		return adminResult{}, httpapi.BadData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
 	}
-	if err := query.CheckExpansion(expiry.Selectors(text)...); err != nil {
+	if err := syntax.CheckExpansion(expiry.Selectors(text)...); err != nil {
 		return adminResult{}, httpapi.BadData(fmt.Errorf("invalid retention policy: %w", err))
 	}
 	rules, err := expiry.Parse(text)

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/querypb"
 	"github.com/deucaliondb/deucalion/api/readgate"
 	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 	"github.com/deucaliondb/deucalion/storage/readbudget"
 )
@@ -94,7 +95,7 @@ func fitsDuration(seconds int64) bool {
 
 // viewFor validates r and returns the series that it queries.
 func (s queryServer) viewFor(r queryRequest) (*externalView, error) {
-	if err := query.CheckExpansion(r.GetQuery()); err != nil {
+	if err := syntax.CheckExpansion(r.GetQuery()); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	var replicaLabels []string

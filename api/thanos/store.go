@@ -24,7 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/internal/cpu"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/gaps"
 	"github.com/deucaliondb/deucalion/storage/querier"
 	"github.com/deucaliondb/deucalion/storage/querystats"
@@ -104,7 +104,7 @@ func pbLabels(ls labels.Labels) (out []*storepb.Label) {
 }
 
 func parseStoreMatchers(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
-	var limits query.Matchers
+	var limits syntax.Matchers
 	for _, m := range in {
 		typ := labels.MatchType(m.GetType()) // The enum values are equal.
 		if err := limits.Add(typ, m.GetValue()); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 const (
@@ -61,7 +61,7 @@ func templateQueries(text string) []parser.Expr {
 // parseIncomplete parses a query that contains unknown. If that fails, for example because a range
 // is unknown, it returns the single selectors.
 func parseIncomplete(qry string) (exprs []parser.Expr) {
-	p := query.NewParser(parser.Options{EnableExperimentalFunctions: true})
+	p := syntax.NewParser(parser.Options{EnableExperimentalFunctions: true})
 	qry = unknownMatchers.ReplaceAllString(qry, "${1}"+unknown+`="x"${2}`)
 	parts := []string{qry}
 	if _, err := p.ParseExpr(qry); err != nil {

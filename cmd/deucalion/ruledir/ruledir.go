@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // Extensions lists the file name extensions of rule files.
@@ -97,7 +97,7 @@ func Read(dir string) (*Contents, error) {
 		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
 	// The server decides which experimental syntax is allowed.
-	r := reader{Contents{Files: map[string]string{}, Tests: map[string]string{}}, query.NewParser(parser.Options{
+	r := reader{Contents{Files: map[string]string{}, Tests: map[string]string{}}, syntax.NewParser(parser.Options{
 		EnableExperimentalFunctions: true,
 		EnableBinopFillModifiers:    true,
 		EnableUnquotedUTF8Names:     true,

@@ -4,11 +4,11 @@
 package rulestore
 
 import (
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // Expand adds the expressions and templates of rules to e.
-func Expand(e *query.Expansion, groups ...Group) {
+func Expand(e *syntax.Expansion, groups ...Group) {
 	for _, group := range groups {
 		for _, rule := range group.Rules {
 			e.AddQuery(rule.Expr)

@@ -20,7 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 const (
@@ -115,7 +115,7 @@ func (s *Store) commit(ctx context.Context, groups []Group, plan func() (Change,
 	default:
 		return errBusy
 	}
-	var expansion query.Expansion
+	var expansion syntax.Expansion
 	for _, g := range groups {
 		Expand(&expansion, g)
 		err := expansion.Check()
@@ -192,7 +192,7 @@ func (s *Store) deletedBy(c Change) []ID {
 // keeps their regular expressions compiled. A change that adds little is always accepted, so that
 // groups beyond the limit can be corrected, and most changes need not read the other groups.
 func (s *Store) checkTotalExpansion(c Change) error {
-	var total, replaced query.Expansion
+	var total, replaced syntax.Expansion
 	Expand(&total, c.Set...)
 	added := total.Bytes()
 	if added <= memory.MaxRegexpBytes()/MaxGroups {

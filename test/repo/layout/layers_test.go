@@ -65,7 +65,7 @@ var tiers = []tier{
 		"cluster/capacity cluster/consistency cluster/imports cluster/quarantine cluster/requirement cluster/retention cluster/rolloutcheck",
 		"cluster/recovery",
 	}},
-	{3, []string{"query/eval", "query", "query/usage"}},
+	{3, []string{"query/eval query/syntax", "query", "query/usage"}},
 	{4, []string{
 		"monitor/appender/writers",
 		"monitor/appender monitor/discovery monitor/rules/rulestore",

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package query_test
+package syntax_test
 
 import (
 	"strings"
@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // A panel may repeat the longest allowed variable in several selectors.
 func TestCostOfRepeatedVariable(t *testing.T) {
 	const host = `ip-1\\.internal|`
-	list := "(" + strings.Repeat(host, query.MaxRegexpLength()/len(host)) + ")"
-	var cost query.ParseCost
+	list := "(" + strings.Repeat(host, syntax.MaxRegexpLength()/len(host)) + ")"
+	var cost syntax.ParseCost
 	for range 8 {
 		cost.AddBytes(len(list))
 		cost.AddToken(list)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package query_test
+package syntax_test
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // alternatives joins n copies of format, each with its number.
@@ -33,7 +33,7 @@ func TestExpandingRegexpsAreRejected(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
 	repeats := strings.Repeat("a{1000}", 3000)
 	medium := selector(strings.Repeat("a{1000}", 100))
-	require.NoError(t, query.CheckExpansion(medium))
+	require.NoError(t, syntax.CheckExpansion(medium))
 	for name, text := range map[string]string{
 		"repeats":           selector(repeats),
 		"nested repeats":    selector(strings.Repeat("((a{10}){10}){10}", 1000)),
@@ -51,7 +51,7 @@ func TestExpandingRegexpsAreRejected(t *testing.T) {
 		"argument":          `label_replace(a, "b", "", "c", (("` + repeats + `")))`,
 		"valid if enclosed": `label_replace(a, "b", "", "c", "a)(` + repeats + `")`,
 	} {
-		require.ErrorContains(t, query.CheckExpansion(text), "they would expand to more than 100 MiB", name)
+		require.ErrorContains(t, syntax.CheckExpansion(text), "they would expand to more than 100 MiB", name)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestSlowRegexpsAreRejectedWithAnyMemory(t *testing.T) {
 		"wide classes":  selector(strings.Repeat(`\S`, 1000)),
 		"sum":           strings.Repeat(selector(`[^/]+`)+" or ", 1000) + "a",
 	} {
-		require.ErrorContains(t, query.CheckExpansion(text), "more than 800 wide character classes", name)
+		require.ErrorContains(t, syntax.CheckExpansion(text), "more than 800 wide character classes", name)
 	}
 }
 
@@ -76,13 +76,13 @@ func TestOrdinaryRegexpsAreAccepted(t *testing.T) {
 		"groups":             selector(alternatives(10_000, "(host-%d)")),
 		"pods":               selector(alternatives(3000, "service-%d-[a-z0-9]{8,10}-[a-z0-9]{5}")),
 		"paths":              selector(alternatives(500, "/api/v%d/[^/]+")),
-		"longest":            selector(strings.Repeat("a.", query.MaxRegexpLength()/2-3) + "[a-z]"),
+		"longest":            selector(strings.Repeat("a.", syntax.MaxRegexpLength()/2-3) + "[a-z]"),
 		"many selectors":     strings.Repeat(selector(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)+" or ", 3000) + "a",
 		"letters":            selector(`[\pL\pN_]{1,255}`),
 		"no pattern":         `a{b="` + strings.Repeat("a{1000}", 3000) + `"} # "` + strings.Repeat("a{1000}", 3000) + `"`,
 		"invalid":            `a{b=~"(a{1001}", c=~"[`,
 	} {
-		require.NoError(t, query.CheckExpansion(text), name)
+		require.NoError(t, syntax.CheckExpansion(text), name)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestExpansionCoversAllocations(t *testing.T) {
 		"[a-p][a-p]" + strings.Repeat("x", 10_000),
 		strings.Repeat("(a?)", 1000),
 	} {
-		var matcher, plain query.Expansion
+		var matcher, plain syntax.Expansion
 		matcher.AddMatcher(pattern)
 		plain.AddPattern(pattern)
 		ofLength := int64(len(pattern)) * 512

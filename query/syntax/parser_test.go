@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package query_test
+package syntax_test
 
 import (
 	"runtime/debug"
@@ -11,14 +11,14 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // Deeply nested expressions must be rejected before anything walks them recursively, which would
 // crash the process.
 func TestDeepExpressionsAreRejected(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // allows 9600 levels
-	p := query.NewParser(parser.Options{})
+	p := syntax.NewParser(parser.Options{})
 	const n = 3_000_000
 	for name, text := range map[string]string{
 		"open":     strings.Repeat("(", n),
@@ -44,7 +44,7 @@ func TestDeepExpressionsAreRejected(t *testing.T) {
 // Generated queries can have many terms that are not nested. They must be accepted.
 func TestLongExpressionsAreParsed(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20))
-	p := query.NewParser(parser.Options{})
+	p := syntax.NewParser(parser.Options{})
 	for _, text := range []string{
 		"a" + strings.Repeat(` or (sum by (job) (rate(a{job="x-y-z"}[5m])) > 1)`, 3000),
 		`a{job=~"` + strings.Repeat("some-job|", 100_000) + `"}`,
@@ -58,20 +58,20 @@ func TestLongExpressionsAreParsed(t *testing.T) {
 // limited.
 func TestLongRegexpsAreRejected(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(600 << 20)) // allows 300 KiB
-	p := query.NewParser(parser.Options{})
+	p := syntax.NewParser(parser.Options{})
 	long := strings.Repeat("a.", 200_000)
 	for _, text := range []string{`a{b=~"` + long + `"}`, `a{b!~"` + long + `"}`, `label_replace(a, "b", "$1", "c", "` + long + `")`} {
 		_, err := p.ParseExpr(text)
 		require.ErrorContains(t, err, "a regular expression of 400000 bytes is too long for the memory of this node: more than 307200 bytes")
 	}
-	require.Error(t, query.CheckRegexp(long))
-	require.NoError(t, query.CheckRegexp(long[:300_000]))
+	require.Error(t, syntax.CheckRegexp(long))
+	require.NoError(t, syntax.CheckRegexp(long[:300_000]))
 	_, err := p.ParseExpr(`a{b="` + long + `"}`)
 	require.NoError(t, err)
 }
 
 func TestWideExpressionsAreRejected(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
-	_, err := query.NewParser(parser.Options{}).ParseExpr("sum by (" + strings.Repeat("a,", 200_000) + ") (a)")
+	_, err := syntax.NewParser(parser.Options{}).ParseExpr("sum by (" + strings.Repeat("a,", 200_000) + ") (a)")
 	require.ErrorContains(t, err, "too large for the memory of this node")
 }

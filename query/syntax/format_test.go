@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package query_test
+package syntax_test
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/query"
+	"github.com/deucaliondb/deucalion/query/syntax"
 )
 
 // randomVector returns an expression of at most the given depth, with lines around the length at
@@ -41,7 +41,7 @@ func TestFormatEqualsPrometheus(t *testing.T) {
 		text := randomVector(rng, 6)
 		expr, err := parser.NewParser(parser.Options{}).ParseExpr(text)
 		require.NoError(t, err, text)
-		got, err := query.Format(expr)
+		got, err := syntax.Format(expr)
 		require.NoError(t, err)
 		require.Equal(t, expr.Pretty(0), got, text)
 	}
@@ -52,7 +52,7 @@ func TestFormatOfManyTerms(t *testing.T) {
 	format := func(terms int) (string, error) {
 		expr, err := parser.NewParser(parser.Options{}).ParseExpr("up" + strings.Repeat(` or up{job="a"}`, terms))
 		require.NoError(t, err)
-		return query.Format(expr)
+		return syntax.Format(expr)
 	}
 	text, err := format(2800)
 	require.NoError(t, err)

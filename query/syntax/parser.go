@@ -1,13 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package query
-
-// The code in syntax*.go wraps the PromQL parser with limits on size, nesting and regular
-// expressions.
+// Package syntax wraps the PromQL parser with limits on size, nesting and regular expressions.
 //
 // Prometheus walks expressions recursively. A deeply nested expression of a few megabytes would use
 // gigabytes of memory or overflow the stack, which a Go program cannot recover from.
+package syntax
 
 import (
 	"fmt"
