@@ -6,7 +6,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"net"
 	"path/filepath"
 	"time"
 
@@ -16,9 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/kubernetes"
-	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/server/probe"
 )
 
 // volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
@@ -85,46 +84,11 @@ func syncClusterKey(env Env, key *kubernetes.Key, failures prometheus.Counter) e
 	return nil
 }
 
-// slowStart is the age from which a node that has not caught up passes a startup probe of /-/ready.
-// The Prometheus Operator has such a probe, and gives it at least a minute.
-const slowStart = 30 * time.Second
-
-// probes lets Kubernetes probes succeed although the node is not ready.
-type probes struct {
-	*kubernetes.Probes
-	began time.Time
-}
-
-// newProbes returns nil if pods is nil.
-func newProbes(pods *kubernetes.Set, httpAddr, clusterAddr string) *probes {
-	if pods == nil {
-		return nil
-	}
-	_, httpPort, _ := net.SplitHostPort(httpAddr)
-	_, clusterPort, _ := net.SplitHostPort(clusterAddr)
-	return &probes{Probes: pods.Probes(httpPort, clusterPort), began: time.Now()}
-}
-
-// passSlowStart keeps the startup probe from killing a node that is loading or fetching its data. The
-// liveness probe then takes over.
-func (p *probes) passSlowStart(ctx context.Context) bool {
-	return time.Since(p.began) >= slowStart && p.StartAwaited(ctx)
-}
-
-// override returns the function for api.StatusOptions.PassProbe. It covers four cases:
-//   - A catch-up can take longer than any startup probe allows.
-//   - A node in island mode cannot become ready while the other nodes are down. A failing startup
-//     probe would restart it repeatedly, which only causes gaps in the data.
-//   - A node without quorum may need a rolling update to proceed, while the update waits for this
-//     node to become ready.
-//   - A node that lacks a required feature must keep running too. If an update is turning that feature
-//     on, the node must not count as unavailable, or the update may never reach it.
-func (p *probes) override(c *cluster.Node, guard *requirement.Guard) func(ctx context.Context, island bool) bool {
-	return func(ctx context.Context, island bool) bool {
-		if guard.Check().Lacking != 0 {
-			return p.StartAwaited(ctx) || p.AwaitsOwnUpdate(ctx)
-		}
-		isStartupProbe := island && p.StartAwaited(ctx) || !island && !c.HasCaughtUp() && p.passSlowStart(ctx)
-		return isStartupProbe || !c.Roster.HasQuorum() && p.UpdateAwaited(ctx)
-	}
+// newLastPod returns nil if pods is nil. readyPath is the path of the readiness check.
+func (s *Server) newLastPod(env Env, pods *kubernetes.Set, readyPath string) *probe.LastPod {
+	cfg, repl := &s.cfg, s.replication
+	return probe.NewLastPod(probe.LastPodOptions{
+		Pods: pods, Node: repl.Cluster, IslandNotice: repl.Island.Notice, Logger: env.Logger, Registerer: env.Registerer,
+		Ask: probe.AskQuorum(repl.Cluster.RPC, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()),
+	})
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/probe"
 	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
@@ -51,7 +52,7 @@ type Server struct {
 	// The components, in the order in which start creates them.
 	activity    *Activity
 	web         *webServer
-	probes      *probes // nil unless the nodes are discovered through Kubernetes
+	probes      *probe.Override // nil unless the nodes are discovered through Kubernetes
 	guard       *requirement.Guard
 	restartGate *maintenance.RestartGate
 	replication *Replication

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/progress"
 	"github.com/deucaliondb/deucalion/server/balancer"
+	"github.com/deucaliondb/deucalion/server/probe"
 	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
@@ -46,7 +47,7 @@ func (s *Server) start() (err error) {
 	if s.web, err = listen(env, cfg.Web); err != nil {
 		return err
 	}
-	s.probes = newProbes(pods, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
+	s.probes = probe.NewOverride(pods, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
 	front := s.serveStartup(env)
 	if err := s.checkRebuild(env); err != nil {
 		return err

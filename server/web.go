@@ -56,7 +56,7 @@ func (s *Server) serveStartup(env Env) *startup.Handler {
 	starting := &api.Starting{Site: cfg.API.Site, Access: s.accessOptions()}
 	starting.Site.ExternalURL = s.web.externalURL
 	if s.probes != nil {
-		starting.PassProbe = s.probes.passSlowStart
+		starting.PassProbe = s.probes.PassSlowStart
 	}
 	up := startup.NewHandler(env.Progress, starting)
 	s.web.Serve(up, cfg.ReadTimeout, s.serveErr)
@@ -115,10 +115,11 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Status.Notifications = s.notifications
 	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.Maintenance.DiskWarning
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
-	c.Status.LastPod = watchLastPod(env, pods, repl,
-		askQuorum(repl.Cluster.RPC, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))
+	lastPod := s.newLastPod(env, pods, readyPath)
 	if pods != nil {
-		c.Status.PassProbe = s.probes.override(repl.Cluster, s.guard)
+		env.Shutdown.Go(lastPod.Run)
+		c.Status.LastPod = lastPod.Serving
+		c.Status.PassProbe = s.probes.Pass(repl.Cluster, s.guard)
 	}
 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine

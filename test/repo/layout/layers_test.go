@@ -87,7 +87,7 @@ var tiers = []tier{
 		"api",
 	}},
 	{7, []string{
-		"server/balancer server/configpush server/configcheck server/shutdown server/startup",
+		"server/balancer server/configpush server/probe server/configcheck server/shutdown server/startup",
 		"server/reload",
 		"server",
 	}},
