@@ -23,9 +23,9 @@ const (
 	ballastRetryInterval = 10 * time.Second
 )
 
-// ReleaseBallast empties the file of KeepBallast if the disk is full. A start creates directories and
+// releaseBallast empties the file of keepBallast if the disk is full. A start creates directories and
 // records a term, which XFS and copy-on-write file systems refuse without free space.
-func ReleaseBallast(env Env) {
+func releaseBallast(env Env) {
 	free, _, err := durable.DiskSpace(env.Dir)
 	if err != nil || free >= maxBallastBytes {
 		return
@@ -41,8 +41,8 @@ func ReleaseBallast(env Env) {
 	}
 }
 
-// KeepBallast sets disk space aside for the next start, in the background.
-func KeepBallast(env Env) {
+// keepBallast sets disk space aside for the next start, in the background.
+func keepBallast(env Env) {
 	env.Shutdown.Go(func(ctx context.Context) {
 		if free, _, _ := durable.DiskSpace(env.Dir); free < 2*maxBallastBytes {
 			timeutil.Sleep(ctx, ballastRetryInterval)

@@ -36,7 +36,7 @@ func (s *Server) start() (err error) {
 	if err := LockDataDir(env); err != nil {
 		return err
 	}
-	ReleaseBallast(env)
+	releaseBallast(env)
 	s.activity = OpenActivity(env)
 	pods, err := setUpKubernetes(env, &cfg.Cluster)
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *Server) start() (err error) {
 	if err := s.reloader.Pushed.ApplyInitial(); err != nil {
 		return err
 	}
-	KeepBallast(env)
+	keepBallast(env)
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.StartWatching(s.reloadRequests))
 	env.Shutdown.DeferFunc(s.reloader.Pushed.StartFollowing(replaceableNotification(s.notifications)))
