@@ -47,7 +47,7 @@ var quick = group{"test", "short unit tests, a failover and the admin calls", []
 // The inputs that several jobs have in common.
 const (
 	// startInputs decide how a node starts and stops, and which flags it has.
-	startInputs = "cmd/deucalion/ server/ "
+	startInputs = "cmd/deucalion/ history/client/ server/ "
 	// diskInputs decide what a node writes to its disk, and when.
 	diskInputs = "internal/durable/ internal/fileutil/ storage/ fsm/ cluster/raftlog/ cluster/snapshotstore/ cluster/maintenance/ "
 )
