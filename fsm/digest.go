@@ -141,7 +141,7 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest, blocks []tsdb.Blo
 	}
 	p := NewPacer(e.Hurry)
 	s.state.Owners, s.state.Pairs = s.table.Owners(), s.table.Pairs()
-	r.StateHash, err = DigestState(ctx, &s.state, s.table.All(), p)
+	r.StateHash, err = digestState(ctx, &s.state, s.table.All(), p)
 	s.table.Release() // Release the table early, because hashing the samples may take a long time.
 	if err != nil {
 		return r, err

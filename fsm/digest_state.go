@@ -34,7 +34,7 @@ type DigestRange struct {
 	Hash    string `json:"hash"`
 }
 
-// DigestState hashes the replicated state other than the samples. series takes the place of
+// digestState hashes the replicated state other than the samples. series takes the place of
 // s.Series.
 //
 // It excludes the index and term, which are those of the digest entry on every node. It also
@@ -42,7 +42,7 @@ type DigestRange struct {
 // deletes, which is shorter on a node that was restored from an old snapshot.
 //
 // The previous release must compute the same hash, so a new field may only be hashed if it is set.
-func DigestState(ctx context.Context, s *snapshot.State, series iter.Seq[snapshot.Series], p *Pacer) (string, error) {
+func digestState(ctx context.Context, s *snapshot.State, series iter.Seq[snapshot.Series], p *Pacer) (string, error) {
 	h := newHasher()
 	c := s.Header
 	for _, v := range []int64{

@@ -149,9 +149,9 @@ func TestStreamedTablesEqualLists(t *testing.T) {
 
 	streamed := *lists
 	streamed.ExemplarSource, streamed.MetadataSource = f.replicated.exemplars.View(), f.replicated.metadata.view()
-	want, err := DigestState(t.Context(), lists, slices.Values(lists.Series), NewPacer(true))
+	want, err := digestState(t.Context(), lists, slices.Values(lists.Series), NewPacer(true))
 	require.NoError(t, err)
-	got, err := DigestState(t.Context(), &streamed, slices.Values(streamed.Series), NewPacer(true))
+	got, err := digestState(t.Context(), &streamed, slices.Values(streamed.Series), NewPacer(true))
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 }

@@ -217,5 +217,5 @@ func WithCacheable(ctx context.Context) context.Context {
 	return context.WithValue(ctx, cacheableKey{}, true)
 }
 
-// Cacheable reports whether ctx is derived from WithCacheable.
-func Cacheable(ctx context.Context) bool { return ctx.Value(cacheableKey{}) != nil }
+// cacheable reports whether ctx is derived from WithCacheable.
+func cacheable(ctx context.Context) bool { return ctx.Value(cacheableKey{}) != nil }

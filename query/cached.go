@@ -37,7 +37,7 @@ const maxCachedTime = 1 << 42
 // cacheRequest returns the request for the result cache, unless the query must bypass it.
 func (q *query) cacheRequest(ctx context.Context) (r CacheRequest, ok bool) {
 	s, e := q.Statement().(*parser.EvalStmt), q.engine
-	if e.opts.Cache == nil || !Cacheable(ctx) || e.engineOpts.EnableQueryCost || s.Interval <= 0 || s.Interval%time.Millisecond != 0 {
+	if e.opts.Cache == nil || !cacheable(ctx) || e.engineOpts.EnableQueryCost || s.Interval <= 0 || s.Interval%time.Millisecond != 0 {
 		return r, false
 	}
 	r.Query, r.Lookback, r.StartTimestamps = q.String(), s.LookbackDelta, q.engineOptions().UseStartTimestamps

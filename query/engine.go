@@ -40,7 +40,7 @@ type Options struct {
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
 	NoFastPaths bool
-	// Cache serves the range queries whose context is Cacheable. Optional.
+	// Cache serves the range queries whose context is from WithCacheable. Optional.
 	Cache *Cache
 	// RecordRule lists a rule query as active. Optional.
 	RecordRule func(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query)

@@ -113,8 +113,8 @@ func (b Bundle) Pack() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// Unpack decodes the result of Pack.
-func Unpack(packed []byte) (Bundle, error) {
+// unpack decodes the result of Pack.
+func unpack(packed []byte) (Bundle, error) {
 	compressed, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
 		return nil, err

@@ -90,7 +90,7 @@ func (s Stored) Files() (Bundle, error) {
 	if s.Number == 0 {
 		return Bundle{}, nil
 	}
-	b, err := Unpack(s.Archive)
+	b, err := unpack(s.Archive)
 	if err != nil {
 		return nil, fmt.Errorf("read version %d of the configuration: %w", s.Number, err)
 	}

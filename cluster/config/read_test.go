@@ -228,7 +228,7 @@ func TestLimits(t *testing.T) {
 		require.NoError(t, err)
 		packed, err := b.Pack()
 		require.NoError(t, err)
-		unpacked, err := Unpack(packed)
+		unpacked, err := unpack(packed)
 		require.NoError(t, err)
 		require.True(t, unpacked.Equal(b))
 
@@ -238,7 +238,7 @@ func TestLimits(t *testing.T) {
 		require.ErrorIs(t, files.bundle().Validate(), errTooLarge)
 		packed, err = files.bundle().Pack()
 		require.NoError(t, err)
-		_, err = Unpack(packed)
+		_, err = unpack(packed)
 		require.ErrorIs(t, err, errTooLarge)
 	}
 }

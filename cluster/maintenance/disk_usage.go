@@ -96,7 +96,7 @@ func (m *usageMonitor) refresh() {
 		return
 	}
 	free, total, spaceErr := m.diskSpace(m.dir)
-	list, err := ScanUsage(m.dir, total-free, m.samples())
+	list, err := scanUsage(m.dir, total-free, m.samples())
 	m.latest.Store(&list)
 	pause := max(usagePause, usagePauseFactor*time.Since(start))
 	m.freshUntil = time.Now().Add(min(pause, usageInterval))

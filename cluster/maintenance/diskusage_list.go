@@ -79,7 +79,7 @@ var descriptions = map[UsageKind]string{
 // unneeded are the kinds that the node does not need, and that no retention frees.
 var unneeded = []UsageKind{Prometheus, UserSnapshots, BeforeRecovery, Quarantined}
 
-// UsageList is the result of a ScanUsage.
+// UsageList is the result of a scanUsage.
 type UsageList struct {
 	Bytes map[UsageKind]int64
 	// Quarantined holds the paths of the corrupt Raft state, relative to the data directory.

@@ -58,11 +58,11 @@ func blockID(name string) (ulid.ULID, bool) {
 	return id, err == nil
 }
 
-// ScanUsage measures the data directory dir, on whose file system usedBytes are in use. It reads only
+// scanUsage measures the data directory dir, on whose file system usedBytes are in use. It reads only
 // metadata, and does not enter unknown directories, so its cost follows the number of blocks.
 //
-// The list is usable even with an error: the files that ScanUsage cannot examine count as Other.
-func ScanUsage(dir string, usedBytes int64, samples Samples) (UsageList, error) {
+// The list is usable even with an error: the files that scanUsage cannot examine count as Other.
+func scanUsage(dir string, usedBytes int64, samples Samples) (UsageList, error) {
 	s := scanner{
 		list:      UsageList{Bytes: map[UsageKind]int64{}, Held: map[ulid.ULID]bool{}, linkedBy: map[ulid.ULID][]UsageKind{}},
 		owners:    map[uint64]UsageKind{},

@@ -45,7 +45,7 @@ func TestScanCountsEachFileOnce(t *testing.T) {
 		}
 	}
 	samples := Samples{Blocks: []tsdb.BlockMeta{{ULID: live, MaxTime: 100}}, HiddenBefore: 25, UploadedBefore: 50}
-	list, err := ScanUsage(dir, 100*size, samples)
+	list, err := scanUsage(dir, 100*size, samples)
 	require.NoError(t, err)
 	require.Equal(t, map[UsageKind]int64{
 		Blocks: size / 4, Hidden: size / 4, AwaitingUpload: size / 2, Prometheus: 2 * size, RaftSnapshots: size, RaftLog: size,
@@ -59,12 +59,12 @@ func TestScanCountsEachFileOnce(t *testing.T) {
 	require.Regexp(t, `^other programs 5.6 MiB, old Prometheus files 128 KiB, `, list.String())
 
 	samples.Cutoff = samples.HiddenBefore
-	list, err = ScanUsage(dir, 0, samples)
+	list, err = scanUsage(dir, 0, samples)
 	require.NoError(t, err)
 	require.Zero(t, list.Bytes[Hidden], "no cleanup can free the samples below the cutoff")
 
 	samples.HiddenBefore, samples.UploadedBefore = math.MinInt64, math.MaxInt64
-	list, err = ScanUsage(dir, 0, samples)
+	list, err = scanUsage(dir, 0, samples)
 	require.NoError(t, err)
 	require.EqualValues(t, size, list.Bytes[Blocks])
 	require.Zero(t, list.Bytes[Other])

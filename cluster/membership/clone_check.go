@@ -44,7 +44,7 @@ func (p *Preflight) CheckClone() (Placement, error) {
 	if err := CheckClone(dir); err != nil {
 		return Placement{}, err
 	}
-	last, recorded := LoadOrigin(dir)
+	last, recorded := loadOrigin(dir)
 	here := Place{Address: p.expectedAddress(), Peers: p.Peers}
 	if !recorded {
 		last = CloneRecord{Place: Place{Address: p.addressInSnapshot(), Peers: here.Peers}}
@@ -80,7 +80,7 @@ func (p *Preflight) CheckClone() (Placement, error) {
 	}
 	last.Peers = here.Peers // An operator who deletes the marker confirms the new peers.
 	saveErr := last.Save(dir)
-	return Placement{}, errors.Join(MarkClone(dir, evidence), saveErr)
+	return Placement{}, errors.Join(markClone(dir, evidence), saveErr)
 }
 
 // askAboutSelf asks the earlier address of this node, and the members of its cluster.

@@ -21,8 +21,8 @@ const (
 	markerName = "cloned" // Holds the evidence.
 )
 
-// LoadOrigin returns the record in the data directory dir, and whether there is a readable one.
-func LoadOrigin(dir string) (r CloneRecord, ok bool) {
+// loadOrigin returns the record in the data directory dir, and whether there is a readable one.
+func loadOrigin(dir string) (r CloneRecord, ok bool) {
 	line, err := durable.ReadLine(filepath.Join(dir, recordName))
 	ok = err == nil && json.Unmarshal(line, &r) == nil
 	return r, ok
@@ -37,15 +37,15 @@ func (r CloneRecord) Save(dir string) error {
 	return durable.ReplaceLine(filepath.Join(dir, recordName), line)
 }
 
-// MarkClone makes CheckClone fail from now on, and returns the same error.
-func MarkClone(dir, evidence string) error {
+// markClone makes CheckClone fail from now on, and returns the same error.
+func markClone(dir, evidence string) error {
 	// Not written through a temporary file, because the empty file that a full disk leaves counts too.
 	f, err := durable.Create(filepath.Join(dir, markerName))
 	if err == nil {
 		_, err = f.Write([]byte(evidence + "\n"))
 		err = errors.Join(err, f.Close(), durable.SyncDir(dir))
 	}
-	if r, ok := LoadOrigin(dir); ok && err == nil {
+	if r, ok := loadOrigin(dir); ok && err == nil {
 		r.Refused = true
 		err = r.Save(dir)
 	}

@@ -52,13 +52,13 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q protocol.CloneQuestion)
 		a.KnownAt, a.KnownIndex = g.network.Address(q.ID), min(r.AppliedIndex, r.LastIndex)
 	case q.Candidate != nil && a.Candidate != nil && yieldsTo(*a.Candidate, q.Candidate):
 		a.Yields = true
-		g.life.Fatal(MarkClone(g.dir, "node "+g.id+" was started from another copy, which is no older"))
+		g.life.Fatal(markClone(g.dir, "node "+g.id+" was started from another copy, which is no older"))
 	}
 	return a, nil
 }
 
 func (g *cloneGuard) run(ctx context.Context) {
-	saved, _ := LoadOrigin(g.dir)
+	saved, _ := loadOrigin(g.dir)
 	for asked := false; ctx.Err() == nil; {
 		_, caughtUp := g.freshness.Age()
 		justMoved := !caughtUp && g.atStart != nil && g.atStart.Moved
@@ -118,7 +118,7 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 	}
 	for address, a := range identifyCopies(ctx, g.network.Calls(), protocol.CloneQuestion{ID: g.id}, addresses, identifyTimeout) {
 		if holds(a, g.id) && a.Instance != g.instance && g.mustYield(a) {
-			g.life.Fatal(MarkClone(g.dir, otherCopyAt(g.id, address)))
+			g.life.Fatal(markClone(g.dir, otherCopyAt(g.id, address)))
 			return true
 		}
 	}

@@ -136,7 +136,7 @@ func (h *Raft) LastTerm() uint64 {
 
 // Snapshot makes Raft take a snapshot, and waits until it is done or Raft has stopped.
 func (h *Raft) Snapshot() error {
-	return WithShutdownCh(h.Get().Snapshot(), h.stopped).Error()
+	return withShutdownCh(h.Get().Snapshot(), h.stopped).Error()
 }
 
 // Reload changes the configuration of the running Raft.
@@ -203,7 +203,7 @@ func (h *Raft) Await(ctx context.Context, f raft.Future) error {
 // Result waits for a Raft future and returns its error. If Raft stops first, the error wraps
 // ErrStopped, or ErrFSMFailed if a failure of the FSM was the cause.
 func (h *Raft) Result(f raft.Future) error {
-	err := WithShutdownCh(f, h.stopped).Error()
+	err := withShutdownCh(f, h.stopped).Error()
 	switch {
 	case !errors.Is(err, raft.ErrRaftShutdown):
 		return err

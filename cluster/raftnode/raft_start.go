@@ -42,7 +42,7 @@ type RaftConfig struct {
 // Start starts Raft and its transport.
 func (h *Raft) Start(c RaftConfig) error {
 	table := c.Network.Peers()
-	transport := NewTransport(TransportConfig{
+	transport := newTransport(TransportConfig{
 		Door:          c.Network.Listener(),
 		Advertise:     c.Network.Advertised().Current(),
 		Address:       c.Network.Address,

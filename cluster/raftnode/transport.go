@@ -180,9 +180,9 @@ type TransportConfig struct {
 	Logger       hclog.Logger
 }
 
-// NewTransport returns a Transport that delivers no RPCs until Start is called. Raft closes the
+// newTransport returns a Transport that delivers no RPCs until Start is called. Raft closes the
 // Transport when it shuts down.
-func NewTransport(c TransportConfig) Transport {
+func newTransport(c TransportConfig) Transport {
 	timeout := RPCTimeout(c.Door.ElectionTimeout())
 	transfers := &slowTransfers{committed: c.Committed, requests: map[raft.ServerID]slowRequest{}}
 	t := Transport{NetworkTransport: newNetworkTransport(c.Address, raft.NetworkTransportConfig{

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// WithShutdownCh makes f.Error return once dead is closed, which the caller does when Raft shuts
+// withShutdownCh makes f.Error return once dead is closed, which the caller does when Raft shuts
 // down. It must be called before anything waits on f.
 //
 // Workaround: on shutdown, hashicorp/raft 1.7.3 drops its queued entries, both proposed ones and
@@ -18,7 +18,7 @@ import (
 //
 // Cost: one reflective field lookup per future. Test: TestForgottenFutures. The workaround can be
 // removed when Raft completes these futures or sets the channel.
-func WithShutdownCh(f raft.Future, dead chan struct{}) raft.Future {
+func withShutdownCh(f raft.Future, dead chan struct{}) raft.Future {
 	v := reflect.Indirect(reflect.ValueOf(f))
 	if v.Kind() != reflect.Struct {
 		return f

@@ -5,7 +5,7 @@
 // its cluster safely, by keeping it from voting until it has caught up.
 //
 // This recovery is automatic, and needs a quorum of intact nodes. If the quorum is lost, an
-// operator runs "deucalion recover", which is package cluster/recovery. snapshotstore.Rebuild
+// operator runs "deucalion recover", which is package cluster/recovery. Package snapshotstore
 // deletes an outdated state on purpose, to make space for a catch-up, and the node then rejoins
 // through this package.
 package rejoin

@@ -90,7 +90,7 @@ func newDiffersGauge(reg prometheus.Registerer) *prometheus.GaugeVec {
 // watchDifferences reports this node's differences in the metric and the log until ctx is done. The
 // leader also logs those of the other members.
 func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
-	log := NewDifferenceLog(logger)
+	log := newDifferenceLog(logger)
 	for raftnode.AwaitReview(ctx, s.peers) {
 		p, ok := s.currentPoll()
 		if !ok {

@@ -22,7 +22,7 @@ const volumeSizeInterval = time.Minute
 // size is the one that fits this node's volume, and 0 means no limit. This node's own values stand in
 // until the leader has recorded any.
 func (m *Manager) RetentionLimits() (age time.Duration, bytes int64) {
-	limits := WithFlags(m.poller.ownValues(), m.poller.inheritance.get().Flags)
+	limits := withFlags(m.poller.ownValues(), m.poller.inheritance.get().Flags)
 	age, bytes = limits.RetentionTime, limits.RetentionSize
 	times := m.fsm.RetentionState().Times
 	switch {

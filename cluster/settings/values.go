@@ -26,7 +26,7 @@ func withSettings(v protocol.Settings, s entry.Settings) protocol.Settings {
 	v.Bucket, v.BucketRetention = s.Bucket, s.BucketRetention
 	v.OutOfOrderWindow = s.ConfiguredWindow()
 	v.MaxExemplars = s.MaxExemplars
-	v.ReplicaLabels = SplitNames(s.ReplicaLabels)
+	v.ReplicaLabels = splitNames(s.ReplicaLabels)
 	return v
 }
 
@@ -39,9 +39,9 @@ func flagsOf(v protocol.Settings) rollout.InheritedValues {
 	return out
 }
 
-// WithFlags returns v with the values of the group rollout.Flags in place of its own. A
+// withFlags returns v with the values of the group rollout.Flags in place of its own. A
 // RetentionPercentage comes with a RetentionSize of 0.
-func WithFlags(v protocol.Settings, values rollout.InheritedValues) protocol.Settings {
+func withFlags(v protocol.Settings, values rollout.InheritedValues) protocol.Settings {
 	v.ReplicaLabels = slices.Clone(v.ReplicaLabels) // Decoding would overwrite the caller's array.
 	for _, value := range values {
 		_ = json.Unmarshal([]byte(value), &v) // The value is a result of setting.encode.
@@ -62,8 +62,8 @@ func decode(value string) (v protocol.Settings) {
 	return v
 }
 
-// SplitNames splits the value of entry.Settings.ReplicaLabels.
-func SplitNames(lines string) []string {
+// splitNames splits the value of entry.Settings.ReplicaLabels.
+func splitNames(lines string) []string {
 	return strings.FieldsFunc(lines, func(r rune) bool { return r == '\n' })
 }
 

@@ -90,7 +90,7 @@ func (in Inheritance) Vote(voter rollout.InheritingVoter, own protocol.Settings)
 			inherited[s.name] = value
 		}
 	}
-	return WithFlags(own, inherited)
+	return withFlags(own, inherited)
 }
 
 // LabelVote is like Vote for the external labels.

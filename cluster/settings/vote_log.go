@@ -30,8 +30,8 @@ type logState struct {
 	logged []protocol.SettingDifference
 }
 
-// NewDifferenceLog returns a DifferenceLog that writes to logger.
-func NewDifferenceLog(logger *slog.Logger) *DifferenceLog {
+// newDifferenceLog returns a DifferenceLog that writes to logger.
+func newDifferenceLog(logger *slog.Logger) *DifferenceLog {
 	return &DifferenceLog{logger: logger, nodes: make(map[string]logState)}
 }
 

@@ -67,7 +67,7 @@ func isNew(s *entry.Settings) bool { return s.ClusterID == "" }
 // inEffect returns the values in effect. The state of the state machine takes precedence over the
 // recorded flags, because it holds the values after all adjustments.
 func (p Poll) inEffect(current entry.Settings) protocol.Settings {
-	v := withSettings(WithFlags(protocol.Settings{}, p.Flags), current)
+	v := withSettings(withFlags(protocol.Settings{}, p.Flags), current)
 	v.RetentionPolicy, v.RetentionTime, v.UndoWindow = p.RetentionPolicy, p.Times.Local, cmp.Or(p.Times.UndoWindow, -1)
 	return v
 }
@@ -111,7 +111,7 @@ func (p Poll) exemplarCapacity() int64 {
 // because the order determines the stored names of the HA replicas.
 func (p Poll) decideReplicaLabels(s *entry.Settings) {
 	set := func(v protocol.Settings) string { return sortedNames(v.ReplicaLabels) }
-	current := sortedNames(SplitNames(s.ReplicaLabels))
+	current := sortedNames(splitNames(s.ReplicaLabels))
 	elected := elect(p, current, isNew(s), set)
 	if elected != current {
 		i := slices.IndexFunc(p.Values, func(v protocol.Settings) bool { return set(v) == elected })

@@ -32,9 +32,9 @@ const (
 	RecoveryScratch = "recover" + durable.TmpSuffix
 )
 
-// SetAside moves the leftovers in the data directory dir out of the way of a start. It copies no
+// setAside moves the leftovers in the data directory dir out of the way of a start. It copies no
 // data.
-func SetAside(dir string) error {
+func setAside(dir string) error {
 	linked := linkedFiles(dir)
 	var keep []string
 	for _, path := range slices.Concat(glob(dir, "live/[0-7]*"), glob(dir, "snapshots-raft/*"+durable.TmpSuffix)) {

@@ -62,7 +62,7 @@ type RebuildGrounds struct {
 	Voters map[string]string `json:"voters"` // Addresses by ID.
 }
 
-// RequestRebuild makes the next Rebuild delete the state in the data directory dir.
+// RequestRebuild makes the next rebuild delete the state in the data directory dir.
 func RequestRebuild(dir string, g RebuildGrounds) error {
 	line, err := json.Marshal(g)
 	if err != nil {
@@ -82,15 +82,15 @@ func RebuildRequested(dir string) (g RebuildGrounds, pending bool, _ error) {
 	return g, true, err
 }
 
-// CancelRebuild withdraws a request, and abandons an interrupted Rebuild.
+// CancelRebuild withdraws a request, and abandons an interrupted rebuild.
 func CancelRebuild(dir string) error {
 	return errors.Join(durable.Remove(filepath.Join(dir, requestedName)), durable.Remove(filepath.Join(dir, startedName)))
 }
 
-// Rebuild deletes the snapshots, imports and Raft log in the data directory dir, if that was requested
-// recently or an earlier Rebuild was interrupted. None of them may be open. The node keeps its identity,
+// rebuild deletes the snapshots, imports and Raft log in the data directory dir, if that was requested
+// recently or an earlier rebuild was interrupted. None of them may be open. The node keeps its identity,
 // term and vote, its user snapshots, and the samples from island mode.
-func Rebuild(dir string, logger *slog.Logger) error {
+func rebuild(dir string, logger *slog.Logger) error {
 	if err := acceptRequest(dir, logger); err != nil {
 		return err
 	}

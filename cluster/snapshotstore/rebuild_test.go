@@ -85,7 +85,7 @@ func TestRun(t *testing.T) {
 			require.NoError(t, RequestRebuild(dir, RebuildGrounds{}))
 			require.NoError(t, c.afterRequest(dir))
 			time.Sleep(c.downtime)
-			require.NoError(t, Rebuild(dir, logger))
+			require.NoError(t, rebuild(dir, logger))
 			for _, file := range all {
 				_, err := os.Stat(filepath.Join(dir, file))
 				require.Equal(t, c.deletes && slices.Contains(state, file), err != nil, "%s: %s", name, file)
@@ -95,7 +95,7 @@ func TestRun(t *testing.T) {
 			require.Equal(t, c.deletes, recovering.Active(), name)
 
 			writeRebuildFiles(t, dir, state...)
-			require.NoError(t, Rebuild(dir, logger))
+			require.NoError(t, rebuild(dir, logger))
 			require.FileExists(t, filepath.Join(dir, state[0]), "%s: a request counts once", name)
 		})
 	}

@@ -112,7 +112,7 @@ func Open(dir string, logger *slog.Logger) (*Store, error) {
 func OpenContext(ctx context.Context, dir string, logger *slog.Logger) (_ *Store, err error) {
 	ctx = context.WithoutCancel(ctx) // An interrupted verification would look like corruption.
 	defer func() { err = durable.WithAdvice(err, dir) }()
-	if err := Rebuild(dir, logger); err != nil {
+	if err := rebuild(dir, logger); err != nil {
 		return nil, err
 	}
 	marked, differs := hasMarker(dir, verifyAllName), hasMarker(dir, differsName)
@@ -156,7 +156,7 @@ func open(dir string, logger *slog.Logger, suspects snapshot.Suspects, verify fu
 		switch {
 		case name == incomingName: // Downloads survive restarts and are managed by the Fetcher.
 			err = s.ensureSpaceToOpen()
-		case strings.HasSuffix(name, durable.TmpSuffix): // See SetAside.
+		case strings.HasSuffix(name, durable.TmpSuffix): // See setAside.
 		case indexOf(name) > s.dropAfter:
 			logger.Warn("Removing Raft snapshot that has diverged from the cluster's log", "snapshot", name)
 			err = durable.Rename(filepath.Join(s.dir, name), filepath.Join(s.dir, name+DivergedSuffix))
@@ -176,7 +176,7 @@ func open(dir string, logger *slog.Logger, suspects snapshot.Suspects, verify fu
 			s.corruptIndex = max(s.corruptIndex, index)
 		}
 	}
-	if err := SetAside(dir); err != nil {
+	if err := setAside(dir); err != nil {
 		return nil, err
 	}
 	return s, durable.SyncDir(s.dir)

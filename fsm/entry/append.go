@@ -233,7 +233,7 @@ func (e *Append) Encode() []byte {
 	b = e.Known.encode(b, knownSections, &enc)
 	b = putSection(b, seriesSection, len(e.Series), func(b []byte) []byte { return enc.Series(e.Series, b) })
 	b = e.Fresh.encode(b, freshSections, &enc)
-	b = putSection(b, metaSection, len(e.Metadata), func(b []byte) []byte { return EncodeMetadata(e.Metadata, b) })
+	b = putSection(b, metaSection, len(e.Metadata), func(b []byte) []byte { return encodeMetadata(e.Metadata, b) })
 	if !e.Claim.empty() {
 		b = putSection(b, optionsSection, 1, e.Claim.encode)
 	}
@@ -341,7 +341,7 @@ func (e *Append) decodeSections(p []byte, withSeries bool, deferred *[2]sampleSe
 		case tag == optionsSection:
 			e.Claim, err = decodeWriteOptions(rec)
 		case tag == metaSection:
-			e.Metadata, err = DecodeMetadata(rec, e.Metadata)
+			e.Metadata, err = decodeMetadata(rec, e.Metadata)
 		case tag == seriesSection:
 			numSeries, err = checkRecord(rec, record.Series)
 			if err == nil && withSeries {

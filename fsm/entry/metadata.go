@@ -17,8 +17,8 @@ type Metadata struct {
 	metadata.Metadata
 }
 
-// EncodeMetadata appends the content of a metadata section to b.
-func EncodeMetadata(ms []Metadata, b []byte) []byte {
+// encodeMetadata appends the content of a metadata section to b.
+func encodeMetadata(ms []Metadata, b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(ms)))
 	for _, m := range ms {
 		for _, s := range []string{m.Family, string(m.Type), m.Unit, m.Help} {
@@ -28,8 +28,8 @@ func EncodeMetadata(ms []Metadata, b []byte) []byte {
 	return b
 }
 
-// DecodeMetadata decodes the content of a metadata section and appends the result to ms.
-func DecodeMetadata(p []byte, ms []Metadata) ([]Metadata, error) {
+// decodeMetadata decodes the content of a metadata section and appends the result to ms.
+func decodeMetadata(p []byte, ms []Metadata) ([]Metadata, error) {
 	d := encoding.Decbuf{B: p}
 	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
 		ms = append(ms, Metadata{ReadString(&d), metadata.Metadata{

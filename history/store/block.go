@@ -75,7 +75,7 @@ func objectsOf(b bucket.Block) (out []*Object) {
 		if i > 0 {
 			name = bucket.SegmentFile(i)
 		}
-		out = append(out, NewObject(path.Join(b.ULID.String(), name), size))
+		out = append(out, newObject(path.Join(b.ULID.String(), name), size))
 	}
 	return out
 }

@@ -128,7 +128,7 @@ func (h *longHistory) download(cacheBytes int64, queries ...string) (results []s
 		wg.Go(func() { results[i] = h.graph(s, text, 0, len(h.catalog.Blocks)) })
 	}
 	wg.Wait()
-	_, ok := s.pages.Pin(NewObject("other", 0), make([]int, s.pages.Capacity()*3/4))
+	_, ok := s.pages.Pin(newObject("other", 0), make([]int, s.pages.Capacity()*3/4))
 	require.True(h.tb, ok, "finished queries have left pages pinned")
 	require.Zero(h.tb, s.budget.readers.Load())
 	require.NoError(h.tb, s.Close())

@@ -73,8 +73,8 @@ type Object struct {
 	hash [16]byte
 }
 
-// NewObject returns the Object with the given name and size in bytes.
-func NewObject(name string, size int64) *Object {
+// newObject returns the Object with the given name and size in bytes.
+func newObject(name string, size int64) *Object {
 	h := sha256.Sum256([]byte(name))
 	return &Object{name, size, [16]byte(h[:])}
 }
@@ -171,8 +171,8 @@ func (r *fetchResult) finished() bool {
 	}
 }
 
-// OpenCache opens the cache in o.Dir, and reuses the pages that an earlier process cached there.
-func OpenCache(o CacheOptions) (*Cache, error) {
+// openCache opens the cache in o.Dir, and reuses the pages that an earlier process cached there.
+func openCache(o CacheOptions) (*Cache, error) {
 	if err := os.MkdirAll(o.Dir, 0o777); err != nil {
 		return nil, err
 	}

@@ -54,14 +54,14 @@ func newFlakyBucket(t *testing.T, sizes ...int) (f *flakyPages, objects []*Objec
 		}
 		name := fmt.Sprintf("%d/index", i)
 		require.NoError(t, f.Upload(t.Context(), name, bytes.NewReader(text)))
-		objects, texts = append(objects, NewObject(name, int64(size))), append(texts, text)
+		objects, texts = append(objects, newObject(name, int64(size))), append(texts, text)
 	}
 	return f, objects, texts
 }
 
 func open(t *testing.T, f *flakyPages, dir string, pages int64) *Cache {
 	t.Helper()
-	c, err := OpenCache(CacheOptions{Bucket: f, Dir: dir, Bytes: pages * PageSize, Registerer: prometheus.NewRegistry()})
+	c, err := openCache(CacheOptions{Bucket: f, Dir: dir, Bytes: pages * PageSize, Registerer: prometheus.NewRegistry()})
 	require.NoError(t, err)
 	return c
 }
@@ -165,7 +165,7 @@ func TestMissingObjects(t *testing.T) {
 	f, objects, _ := newFlakyBucket(t, 3*PageSize)
 	c := open(t, f, t.TempDir(), 100)
 	defer c.Close()
-	_, err := c.Read(t.Context(), NewObject("gone", 5), 0)
+	_, err := c.Read(t.Context(), newObject("gone", 5), 0)
 	require.ErrorIs(t, err, ErrCorrupt)
 	require.NoError(t, f.Upload(t.Context(), objects[0].Name, bytes.NewReader(make([]byte, PageSize+3))))
 	_, err = c.Read(t.Context(), objects[0], 2)

@@ -17,7 +17,7 @@ func TestReplacedObjectsLeaveTheDisk(t *testing.T) {
 	const secret = "jane.doe@example.org"
 	index := append(make([]byte, PageSize-len(secret)), secret...)
 	require.NoError(t, f.Upload(t.Context(), "replaced", bytes.NewReader(index)))
-	replaced := NewObject("replaced", PageSize)
+	replaced := newObject("replaced", PageSize)
 	// load caches one page of each object, and returns a cache that has finished writing them.
 	load := func(dir string, slots int64, objects ...*Object) *Cache {
 		for _, o := range objects {

@@ -95,7 +95,7 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	var err error
-	s.pages, err = OpenCache(CacheOptions{
+	s.pages, err = openCache(CacheOptions{
 		Bucket: o.Bucket, Dir: o.Dir, Bytes: o.Bytes - o.Bytes/headerShare, Logger: o.Logger, Registerer: o.Registerer,
 		Room: func() bool { return o.Room(reservedDiskSpace) }, OtherBytes: s.headerBytes.Load,
 	})

@@ -38,12 +38,12 @@ func Decode(file []byte) ([]byte, error) {
 	text := toUTF8(file)
 	zero := bytes.IndexByte(text, 0)
 	if zero >= 0 {
-		return text, fmt.Errorf("line %d: zero byte; save the file as UTF-8, or as UTF-16 with a byte order mark", LineAt(text, zero))
+		return text, fmt.Errorf("line %d: zero byte; save the file as UTF-8, or as UTF-16 with a byte order mark", lineAt(text, zero))
 	}
 	replacement := []byte(string(utf8.RuneError))
 	replaced := bytes.Index(text, replacement)
 	if replaced >= 0 && !bytes.Contains(file, replacement) {
-		return text, fmt.Errorf("line %d: invalid or truncated UTF-16; save the file as UTF-8", LineAt(text, replaced))
+		return text, fmt.Errorf("line %d: invalid or truncated UTF-16; save the file as UTF-8", lineAt(text, replaced))
 	}
 	return text, nil
 }
@@ -71,5 +71,5 @@ func CheckUTF8(text []byte) error {
 	return nil
 }
 
-// LineAt returns the number of the line that contains the byte at offset. The first line is 1.
-func LineAt(text []byte, offset int) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }
+// lineAt returns the number of the line that contains the byte at offset. The first line is 1.
+func lineAt(text []byte, offset int) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }

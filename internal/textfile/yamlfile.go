@@ -126,5 +126,5 @@ func UnmarshalByExtension(path string, file []byte, to any) error {
 	case HasByteOrderMark(file):
 		return errors.New("line 1: JSON must not start with a byte order mark; save the file as UTF-8 without BOM")
 	}
-	return fmt.Errorf("line %d: %w", LineAt(file, int(syntax.Offset)), err)
+	return fmt.Errorf("line %d: %w", lineAt(file, int(syntax.Offset)), err)
 }

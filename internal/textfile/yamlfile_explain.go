@@ -118,7 +118,7 @@ func hideValues(text []byte, err error) error {
 		safe := "unknown anchor referenced; put a value that starts with * in single quotes"
 		at := bytes.Index(text, []byte("*"+anchor[1]))
 		if at >= 0 && reportedLine(err) == 0 {
-			safe += fmt.Sprintf(" (line %d)", LineAt(text, at))
+			safe += fmt.Sprintf(" (line %d)", lineAt(text, at))
 		}
 		message = unknownAnchor.ReplaceAllLiteralString(message, safe)
 	}

@@ -119,7 +119,7 @@ func SumContext(ctx context.Context, dir string, f Files) (Files, error) {
 	}
 	f.MinTime, f.MaxTime, f.Files = meta.MinTime, meta.MaxTime, nil
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || IsPositionRecord(path) {
+		if err != nil || d.IsDir() || isPositionRecord(path) {
 			return err
 		}
 		x, err := sumOf(ctx, dir, path)

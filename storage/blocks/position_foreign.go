@@ -12,16 +12,16 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// MarkOwn creates the directory of a live block that is about to be written, and records an unknown
+// markOwn creates the directory of a live block that is about to be written, and records an unknown
 // position in it, so that the block never looks foreign. Writing the block reports any failure.
-func MarkOwn(dir string) {
+func markOwn(dir string) {
 	if os.MkdirAll(dir, 0o777) == nil {
 		createPosition(dir, 0)
 	}
 }
 
-// IsPositionRecord reports whether the named file is one that WritePosition has written.
-func IsPositionRecord(name string) bool { return strings.HasPrefix(name, prefix) }
+// isPositionRecord reports whether the named file is one that WritePosition has written.
+func isPositionRecord(name string) bool { return strings.HasPrefix(name, prefix) }
 
 // Foreign returns the blocks that someone else has put among the live blocks of the data directory
 // dir. The node's own blocks have a suffix after their ULID, or a recorded position.
@@ -38,7 +38,7 @@ func Foreign(dir string) (found []string) {
 			names = append(names, file.Name())
 		}
 		isWhole := slices.Contains(names, "meta.json") && slices.Contains(names, "index") && slices.Contains(names, "chunks")
-		if isWhole && !slices.ContainsFunc(names, IsPositionRecord) && !inSnapshot(dir, e.Name()) {
+		if isWhole && !slices.ContainsFunc(names, isPositionRecord) && !inSnapshot(dir, e.Name()) {
 			found = append(found, block)
 		}
 	}

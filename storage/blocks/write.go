@@ -48,7 +48,7 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	}
 	x := Files{ULID: m.ULID}
 	if dir == f.dir {
-		MarkOwn(x.Dir(dir))
+		markOwn(x.Dir(dir))
 	}
 	floats := f.floats()
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)

@@ -102,7 +102,7 @@ func (c change) changesManifest() bool {
 }
 
 func (c change) wantedLines(name string) []string {
-	return ContentLines(c.want.Files[name].Content)
+	return contentLines(c.want.Files[name].Content)
 }
 
 // needsRestart reports whether a running node depends on a flag that changes.
@@ -141,7 +141,7 @@ func (c change) objection(known []config.Generation) error {
 		return fmt.Errorf("these files were edited on the machine: %s. Repeat the edits in the cluster directory if you need them", strings.Join(c.edited(), ", "))
 	case len(c.foreign()) > 0:
 		return c.foreignError()
-	case c.changesKey() && !AcceptEachOther(c.have.keys, c.wantedLines(config.ClusterKeyFile)):
+	case c.changesKey() && !acceptEachOther(c.have.keys, c.wantedLines(config.ClusterKeyFile)):
 		return errors.New("it has missed a step of the key rotation, so the nodes would reject each other. " +
 			"Undo the last step in operator/cluster.key, and apply each step in turn")
 	}

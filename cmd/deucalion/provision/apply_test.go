@@ -86,7 +86,7 @@ func (s *fleet) update(o Options) (*Result, error) {
 	o.Dir, o.Now, o.CheckFlags = s.dir, time.Now(), func([]string) error { return nil }
 	o.ReadFlags = func(file string) ([]string, error) {
 		text, err := os.ReadFile(file)
-		return ContentLines(text), err
+		return contentLines(text), err
 	}
 	return Update(o)
 }

@@ -32,7 +32,7 @@ func (p *plan) planClusterKey() error {
 		if err != nil {
 			return err
 		}
-		if slices.Contains(p.cluster.Nodes, node) && !AcceptEachOther(ContentLines(old), ContentLines(text)) {
+		if slices.Contains(p.cluster.Nodes, node) && !acceptEachOther(contentLines(old), contentLines(text)) {
 			return fmt.Errorf("nodes with %s and nodes with %s would reject each other; rotate the key in three steps, "+
 				"and run deucalion apply after each: add the new key as the second line, move it to the first line, and remove the old key",
 				p.path(name), p.path(path.Join(node, clusterKeyFile)))
@@ -42,9 +42,9 @@ func (p *plan) planClusterKey() error {
 	return nil
 }
 
-// AcceptEachOther reports whether nodes can talk while they change from the old keys to the new
+// acceptEachOther reports whether nodes can talk while they change from the old keys to the new
 // ones. A node uses its first key, and accepts all.
-func AcceptEachOther(old, next []string) bool {
+func acceptEachOther(old, next []string) bool {
 	if len(old) == 0 {
 		return true
 	}

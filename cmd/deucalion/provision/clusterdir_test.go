@@ -54,7 +54,7 @@ func (s *site) try(o Options) (*Result, error) {
 	o.CheckFlags = func([]string) error { return nil }
 	o.ReadFlags = func(file string) ([]string, error) {
 		text, err := readText(file)
-		return ContentLines(text), err
+		return contentLines(text), err
 	}
 	return Update(o)
 }
@@ -109,7 +109,7 @@ func (s *site) remove(names ...string) {
 	}
 }
 
-func (s *site) args(name string) []string { return ContentLines([]byte(s.read(name))) }
+func (s *site) args(name string) []string { return contentLines([]byte(s.read(name))) }
 
 func (s *site) accepts(node, user, password string) bool {
 	var web webUsers

@@ -30,13 +30,13 @@ func FullNames(ctx context.Context, names []string) map[string]string {
 
 func fullNames(names []string, hosts, resolver []byte, resolves func(string) bool) map[string]string {
 	var domains []string
-	for _, line := range ContentLines(resolver) {
+	for _, line := range contentLines(resolver) {
 		fields := strings.Fields(strings.ToLower(line))
 		if fields[0] == "search" || fields[0] == "domain" {
 			domains = fields[1:]
 		}
 	}
-	inHosts := strings.Fields(strings.Join(ContentLines(hosts), " "))
+	inHosts := strings.Fields(strings.Join(contentLines(hosts), " "))
 	full := map[string]string{}
 	for _, name := range names {
 		if slices.Contains(inHosts, name) {

@@ -109,7 +109,7 @@ func (p *plan) planFlags() error {
 
 func withoutComments(text []byte) string {
 	var kept strings.Builder
-	for _, line := range ContentLines(text) {
+	for _, line := range contentLines(text) {
 		kept.WriteString(line + "\n")
 	}
 	return kept.String()

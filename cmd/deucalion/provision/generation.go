@@ -94,7 +94,7 @@ func (p *plan) recordPredecessors() error {
 	if err != nil {
 		return err
 	}
-	for _, line := range ContentLines(text) {
+	for _, line := range contentLines(text) {
 		p.result.Generations = append(p.result.Generations, config.Generation(line))
 	}
 	found := slices.Clone(p.options.Supersede)

@@ -81,8 +81,8 @@ func readText(name string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// ContentLines returns the trimmed lines that are neither blank nor comments.
-func ContentLines(text []byte) (lines []string) {
+// contentLines returns the trimmed lines that are neither blank nor comments.
+func contentLines(text []byte) (lines []string) {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		if line != "" && line[0] != '#' {

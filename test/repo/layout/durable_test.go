@@ -34,7 +34,7 @@ var disposableWriters = map[string]string{
 	"history/migrate.mirror":                 "temporary view of Prometheus's files",
 	"history/client.unpack":                  "temporary copy of a block",
 	"history/store.writeHeader":              "cache with checksums",
-	"history/store.OpenCache":                "cache with checksums",
+	"history/store.openCache":                "cache with checksums",
 	"cluster/config.link":                    "a temporary link, which is renamed durably",
 	"cluster/config.writeFiles":              "files that are only checked, or are synced before they are linked",
 	"storage/blocks.createPosition":          "a hint in the directory of a live block",
