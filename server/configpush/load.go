@@ -68,7 +68,8 @@ func (s *Service) awaitIndex(ctx context.Context, index uint64) error {
 	if err == nil {
 		return nil
 	}
-	if cause := s.cluster.Ready(); cause != nil {
+	cause := s.cluster.Ready()
+	if cause != nil {
 		err = cause
 	}
 	return fmt.Errorf("has not received the version yet: %w", err)
