@@ -36,7 +36,7 @@ func Acknowledged(c net.Conn) (bytes uint64, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	s, ok := SocketOf(below.Conn)
+	s, ok := socketOf(below.Conn)
 	if !ok {
 		return 0, false
 	}

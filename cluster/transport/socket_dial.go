@@ -59,7 +59,7 @@ func DropAbandoned(dial DialFunc) DialFunc {
 		if err != nil {
 			return nil, err
 		}
-		s, ok := SocketOf(conn)
+		s, ok := socketOf(conn)
 		if !ok {
 			return conn, nil
 		}

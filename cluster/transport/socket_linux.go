@@ -15,8 +15,8 @@ import (
 // two take 0.8 s.
 const overdueRetries = 2
 
-// SocketOf returns c as a Socket, if it is one or uses TCP.
-func SocketOf(c net.Conn) (Socket, bool) {
+// socketOf returns c as a Socket, if it is one or uses TCP.
+func socketOf(c net.Conn) (Socket, bool) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		return tcpSocket{tcp}, true
 	}

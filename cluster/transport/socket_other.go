@@ -7,9 +7,9 @@ package transport
 
 import "net"
 
-// SocketOf does not support TCP on this system, so only the deadlines of each protocol detect a
+// socketOf does not support TCP on this system, so only the deadlines of each protocol detect a
 // dead connection.
-func SocketOf(c net.Conn) (Socket, bool) {
+func socketOf(c net.Conn) (Socket, bool) {
 	s, ok := c.(Socket)
 	return s, ok
 }

@@ -22,7 +22,7 @@ const (
 
 // watchdog closes connections that have died silently, for example because a firewall has
 // forgotten them or drops large packets. Their users then get an error and redial. It watches
-// the connections that SocketOf accepts.
+// the connections that socketOf accepts.
 //
 // It judges only by TCP's acknowledgments, which the peer's kernel sends even if the process is
 // busy or paused, so it sends nothing and spares slow peers. TCP_USER_TIMEOUT is not used because it
@@ -52,7 +52,7 @@ type watchedConn struct {
 
 // watch adds a connection of protocol p. The first check after its closing removes it again.
 func (w *watchdog) watch(raw net.Conn, p Protocol) {
-	s, ok := SocketOf(raw)
+	s, ok := socketOf(raw)
 	if !ok {
 		return
 	}
