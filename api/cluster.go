@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/httpapi"
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
@@ -88,14 +89,14 @@ type SeriesUse struct {
 
 // filesWarnings leaves out the members that do not respond, or that have no argument file.
 func filesWarnings(members []peers.Status) []string {
-	files := map[string]config.NodeFilesStatus{}
+	files := map[string]nodefiles.Status{}
 	for _, m := range members {
 		status, reported := protocol.NodeFilesField.Get(m).LastKnown()
 		if reported && m.Role != peers.RoleUnreachable {
 			files[m.ID] = status
 		}
 	}
-	return config.NodeFilesWarnings(files)
+	return nodefiles.Warnings(files)
 }
 
 // clusterStatus serves /api/v1/cluster. It works without a leader, because operators use it to find

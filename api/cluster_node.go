@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
@@ -72,7 +73,7 @@ type nodeStatus struct {
 	InheritedSize       *reported[protocol.InheritedSize]         `json:"inherited_size,omitempty"`
 	Island              *reported[protocol.IslandStatus]          `json:"island,omitempty"`
 	IslandEnded         *reported[time.Time]                      `json:"island_ended,omitempty"`
-	Files               *reported[config.NodeFilesStatus]         `json:"files,omitempty"`
+	Files               *reported[nodefiles.Status]               `json:"files,omitempty"`
 	LastCrash           *reported[protocol.InflightCrash]         `json:"last_end,omitempty"`
 	LocalFlags          *reported[map[string]string]              `json:"local_flags,omitempty"`
 	Loopback            *reported[string]                         `json:"loopback,omitempty"`

@@ -26,7 +26,7 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 	"github.com/prometheus/prometheus/util/notifications"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/maintenance"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
@@ -47,7 +47,7 @@ type Server struct {
 	features      features.Collector           // served at /api/v1/features
 	notifications *notifications.Notifications // served at /api/v1/notifications
 	reloader      *reload.Reloader
-	files         *config.NodeFilesReporter // nil unless the node has an argument file
+	files         *nodefiles.Reporter // nil unless the node has an argument file
 
 	// The components, in the order in which start creates them.
 	activity    *Activity
@@ -94,7 +94,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	if cfg.Web.ConfigFile != "" { // "deucalion init" puts it beside the other files.
-		s.files = config.NewNodeFilesReporter(filepath.Dir(cfg.Web.ConfigFile))
+		s.files = nodefiles.NewReporter(filepath.Dir(cfg.Web.ConfigFile))
 	}
 	cfg.Registry.MustRegister(s.files)
 	registerProcessMetrics(cfg.Registry)

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/rollout"
 )
 
@@ -68,8 +69,8 @@ var (
 	// ReloadErrorField is the error of a node's latest reload.
 	ReloadErrorField = newStatusField[string]("reload_error")
 
-	// NodeFilesField is reported by a node that has config.ArgsFile.
-	NodeFilesField = newStatusField[config.NodeFilesStatus]("files")
+	// NodeFilesField is reported by a node that has nodefiles.ArgsFile.
+	NodeFilesField = newStatusField[nodefiles.Status]("files")
 
 	// RolesHashField is reported by a node that has a roles file.
 	RolesHashField = newStatusField[string]("roles_hash")

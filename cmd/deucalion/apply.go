@@ -14,7 +14,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/ctl"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
@@ -36,7 +36,7 @@ func applyCommand(stdout, _ io.Writer) cli.Job {
 	app.Flag("force", "Replace the files of a machine even if they are newer, were edited there, were not installed by this command, or belong to another node.").BoolVar(&o.Force)
 	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files. It begins again while the node reports that its start progresses.").Default("1m").Duration()
 	return cli.Job{App: app, Action: "applying the directory", Work: func(ctx context.Context) error {
-		o.Update = func(supersede []config.Generation) (*provision.Result, error) {
+		o.Update = func(supersede []nodefiles.Generation) (*provision.Result, error) {
 			result, err := updateDirectory(ctx, provision.Options{Dir: *dir, Supersede: supersede})
 			if err == nil && supersede == nil {
 				printNotes(stdout, result)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/provision"
 )
 
@@ -80,9 +80,9 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 }
 
 // installedGeneration returns the generation of a node that has the files in dir.
-func installedGeneration(t *testing.T, dir string) config.Generation {
+func installedGeneration(t *testing.T, dir string) nodefiles.Generation {
 	t.Helper()
-	status := config.NewNodeFilesReporter(dir).Status()
+	status := nodefiles.NewReporter(dir).Status()
 	require.Empty(t, status.Edited)
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
@@ -90,7 +90,7 @@ func installedGeneration(t *testing.T, dir string) config.Generation {
 	for _, e := range entries {
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
 		require.NoError(t, err)
-		checksums[e.Name()] = config.Checksum(content)
+		checksums[e.Name()] = nodefiles.Checksum(content)
 	}
 	return cmp.Or(status.Generation, provision.ImpliedGeneration(checksums))
 }

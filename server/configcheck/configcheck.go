@@ -22,7 +22,7 @@ import (
 	"go.yaml.in/yaml/v2"
 	"golang.org/x/sys/unix"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/textfile"
 	"github.com/deucaliondb/deucalion/monitor/remote"
 )
@@ -44,7 +44,7 @@ type Checker struct {
 
 // skips reports whether path is left out because of OffNode.
 func (c Checker) skips(path string) bool {
-	return c.OffNode && config.IsForMonitoring(path) && unix.Access(path, unix.R_OK) != nil
+	return c.OffNode && nodefiles.IsForMonitoring(path) && unix.Access(path, unix.R_OK) != nil
 }
 
 // NoMatch is the warning about a pattern that matches no file.

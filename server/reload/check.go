@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/internal/textfile"
@@ -87,7 +88,7 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	var used []string
 	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
 	// A node checks a push with all files, and so does a check of the files in its own directory.
-	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, config.NodeDir+"/")
+	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, nodefiles.NodeDir+"/")
 	checker.Report = func(kind, path string, err error) {
 		valid = valid && err == nil
 		used = append(used, path)

@@ -21,13 +21,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 // ApplyOptions holds the arguments of "deucalion apply".
 type ApplyOptions struct {
 	// Update brings the directory up to date. It must add the given generations to its predecessors.
-	Update func(supersede []config.Generation) (*Result, error)
+	Update func(supersede []nodefiles.Generation) (*Result, error)
 	Run    Runner
 	Out    io.Writer
 	// Package is the path of the Debian package for the nodes that lack one. With Reinstall, all get it.
@@ -222,7 +222,7 @@ func (r *run) checkNames(c change) error {
 // supersede makes the generations that a forced run replaces predecessors of the directory, so that
 // the new generation has the highest number.
 func (r *run) supersede() (err error) {
-	var unknown []config.Generation
+	var unknown []nodefiles.Generation
 	for _, c := range r.changes {
 		unknown = append(unknown, c.unknownGenerations(r.Directory.Generations)...)
 	}

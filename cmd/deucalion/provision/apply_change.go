@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 // nodeProgram is change.program for a node.
@@ -51,9 +51,9 @@ func (c change) changed() (names []string) {
 			names = append(names, name)
 		}
 	}
-	i := slices.Index(names, config.ArgsFile)
+	i := slices.Index(names, nodefiles.ArgsFile)
 	if i >= 0 {
-		names = append(slices.Delete(names, i, i+1), config.ArgsFile)
+		names = append(slices.Delete(names, i, i+1), nodefiles.ArgsFile)
 	}
 	return names
 }
@@ -84,7 +84,7 @@ func (c change) foreign() []string {
 		isOurs := c.ownsAllFiles || c.have.manifest.Files[name] != ""
 		losesNothing := slices.Contains([]string{"", c.have.next.Files[name], c.want.Manifest.Files[name]}, c.have.checksums[name])
 		// The package copies this file at its first installation, with only comments.
-		isTemplate := name == config.ArgsFile && len(c.have.flags) == 0
+		isTemplate := name == nodefiles.ArgsFile && len(c.have.flags) == 0
 		return isOurs || losesNothing || isTemplate || slices.Contains(c.have.packaged, name)
 	})
 }
@@ -98,7 +98,7 @@ func (c change) changesFiles() bool {
 }
 
 func (c change) changesManifest() bool {
-	return c.have.manifest.Generation != c.want.Manifest.Generation || c.have.misowned[config.ManifestFile]
+	return c.have.manifest.Generation != c.want.Manifest.Generation || c.have.misowned[nodefiles.ManifestFile]
 }
 
 func (c change) wantedLines(name string) []string {
@@ -107,22 +107,22 @@ func (c change) wantedLines(name string) []string {
 
 // needsRestart reports whether a running node depends on a flag that changes.
 func (c change) needsRestart() bool {
-	old, next := config.RunningFlags(c.have.flags), config.RunningFlags(c.wantedLines(config.ArgsFile))
+	old, next := nodefiles.RunningFlags(c.have.flags), nodefiles.RunningFlags(c.wantedLines(nodefiles.ArgsFile))
 	return c.isNode() && !c.isNew() && !slices.Equal(old, next)
 }
 
 func (c change) changesKey() bool {
-	return len(c.have.keys) > 0 && !slices.Equal(c.have.keys, c.wantedLines(config.ClusterKeyFile))
+	return len(c.have.keys) > 0 && !slices.Equal(c.have.keys, c.wantedLines(nodefiles.ClusterKeyFile))
 }
 
 // unknownGenerations returns the generations of the machine that the directory has never had.
-func (c change) unknownGenerations(known []config.Generation) []config.Generation {
-	return slices.DeleteFunc(c.have.generations(), func(g config.Generation) bool { return slices.Contains(known, g) })
+func (c change) unknownGenerations(known []nodefiles.Generation) []nodefiles.Generation {
+	return slices.DeleteFunc(c.have.generations(), func(g nodefiles.Generation) bool { return slices.Contains(known, g) })
 }
 
 // objection returns the reason that the change needs --force, or nil.
-func (c change) objection(known []config.Generation) error {
-	oldID, newID := nodeIDIn(c.have.flags), nodeIDIn(c.wantedLines(config.ArgsFile))
+func (c change) objection(known []nodefiles.Generation) error {
+	oldID, newID := nodeIDIn(c.have.flags), nodeIDIn(c.wantedLines(nodefiles.ArgsFile))
 	unknown := c.unknownGenerations(known)
 	switch {
 	case oldID != "" && oldID != newID:
@@ -130,7 +130,7 @@ func (c change) objection(known []config.Generation) error {
 			"Go back to the old name with \"deucalion init DIR %[1]s --remove=%[3]s\", or remove the node from the cluster, "+
 			"apply with --force, and run \"deucalion rebuild %[3]s\"", oldID, newID, c.machine)
 	case c.have.corrupt:
-		return errors.New("its " + config.ManifestFile + " is corrupt, so its files may be newer than this directory")
+		return errors.New("its " + nodefiles.ManifestFile + " is corrupt, so its files may be newer than this directory")
 	case len(unknown) > 0 && unknown[0].Number() == 0:
 		return errors.New("its files have no generation, and are not those that this directory last had. " +
 			"They were edited, or come from another copy of the directory, or the machine has missed a change")
@@ -141,7 +141,7 @@ func (c change) objection(known []config.Generation) error {
 		return fmt.Errorf("these files were edited on the machine: %s. Repeat the edits in the cluster directory if you need them", strings.Join(c.edited(), ", "))
 	case len(c.foreign()) > 0:
 		return c.foreignError()
-	case c.changesKey() && !acceptEachOther(c.have.keys, c.wantedLines(config.ClusterKeyFile)):
+	case c.changesKey() && !acceptEachOther(c.have.keys, c.wantedLines(nodefiles.ClusterKeyFile)):
 		return errors.New("it has missed a step of the key rotation, so the nodes would reject each other. " +
 			"Undo the last step in operator/cluster.key, and apply each step in turn")
 	}
@@ -177,7 +177,7 @@ func (c change) describe() (lines []string) {
 	list("remove", c.removed())
 	list("keep a copy of", c.kept())
 	if c.have.isConfiguredNode() {
-		flags := c.wantedLines(config.ArgsFile)
+		flags := c.wantedLines(nodefiles.ArgsFile)
 		list("drop the flags", without(c.have.flags, flags))
 		list("set the flags", without(flags, c.have.flags))
 	}

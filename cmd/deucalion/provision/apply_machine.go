@@ -8,7 +8,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
@@ -18,7 +18,7 @@ type installation struct {
 	// state lets InstallFiles notice that another run has come first.
 	state string
 	// manifest is that of the last finished run, and next that of an interrupted one. Either may be zero.
-	manifest, next config.Manifest
+	manifest, next nodefiles.Manifest
 	// corrupt is set if a manifest cannot be parsed.
 	corrupt   bool
 	checksums map[string]string
@@ -73,9 +73,9 @@ func inspect(ctx context.Context, run Runner, machine, program string, hosts ...
 	for _, host := range values["resolves"] {
 		found.resolves[host] = true
 	}
-	for keyword, m := range map[string]*config.Manifest{"manifest": &found.manifest, "next": &found.next} {
+	for keyword, m := range map[string]*nodefiles.Manifest{"manifest": &found.manifest, "next": &found.next} {
 		if len(values[keyword]) > 0 {
-			*m, err = config.ParseManifest([]byte(strings.Join(values[keyword], "\n")))
+			*m, err = nodefiles.ParseManifest([]byte(strings.Join(values[keyword], "\n")))
 			found.corrupt = found.corrupt || err != nil
 		}
 	}
@@ -86,8 +86,8 @@ func inspect(ctx context.Context, run Runner, machine, program string, hosts ...
 func (i installation) isConfiguredNode() bool { return len(i.flags) > 0 || len(i.keys) > 0 }
 
 // generations returns those whose files the directory has.
-func (i installation) generations() (all []config.Generation) {
-	for _, m := range []config.Manifest{i.manifest, i.next} {
+func (i installation) generations() (all []nodefiles.Generation) {
+	for _, m := range []nodefiles.Manifest{i.manifest, i.next} {
 		if m.Generation != "" {
 			all = append(all, m.Generation)
 		}

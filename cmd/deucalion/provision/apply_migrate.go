@@ -7,22 +7,22 @@ import (
 	"context"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 // impliedGenerations returns the generation of a node's files that come from 0.7.0, and so have no
 // manifest. It returns none for a new machine.
-func (i installation) impliedGenerations() []config.Generation {
+func (i installation) impliedGenerations() []nodefiles.Generation {
 	if !i.isConfiguredNode() {
 		return nil
 	}
-	return []config.Generation{ImpliedGeneration(i.checksums)}
+	return []nodefiles.Generation{ImpliedGeneration(i.checksums)}
 }
 
 // isFromInitWithoutManifest reports whether the files are those of a directory of 0.7.0, which the
 // operator has copied to the machine.
-func (i installation) isFromInitWithoutManifest(known []config.Generation) bool {
-	isKnown := func(g config.Generation) bool { return slices.Contains(known, g) }
+func (i installation) isFromInitWithoutManifest(known []nodefiles.Generation) bool {
+	isKnown := func(g nodefiles.Generation) bool { return slices.Contains(known, g) }
 	return i.manifest.Generation == "" && (i.isGenerated || slices.ContainsFunc(i.impliedGenerations(), isKnown))
 }
 

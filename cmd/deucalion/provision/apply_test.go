@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
@@ -111,7 +111,7 @@ func (s *fleet) run(ctx context.Context, machine string, script Script, stdin io
 func (s *fleet) apply(o ApplyOptions) (*ApplyResult, error) {
 	s.out.Reset()
 	o.Run, o.Out = s.run, &s.out
-	o.Update = func(g []config.Generation) (*Result, error) {
+	o.Update = func(g []nodefiles.Generation) (*Result, error) {
 		return s.update(Options{Supersede: g})
 	}
 	return Apply(s.Context(), o)
@@ -124,13 +124,13 @@ func (s *fleet) mustApply(o ApplyOptions) *ApplyResult {
 	require.NoError(s, err)
 	require.Empty(s, r.Missed)
 	for _, node := range r.Directory.Nodes {
-		require.Equal(s, config.NodeFilesStatus{Generation: r.Directory.Generation}, s.status(node), node)
+		require.Equal(s, nodefiles.Status{Generation: r.Directory.Generation}, s.status(node), node)
 	}
 	return r
 }
 
-func (s *fleet) status(node string) config.NodeFilesStatus {
-	return config.NewNodeFilesReporter(s.path(node + config.NodeDir)).Status()
+func (s *fleet) status(node string) nodefiles.Status {
+	return nodefiles.NewReporter(s.path(node + nodefiles.NodeDir)).Status()
 }
 
 // refuses checks that a run fails, and changes no machine.
@@ -297,7 +297,7 @@ func TestPackage(t *testing.T) {
 func TestBalancerThatRunsNginx(t *testing.T) {
 	s := newFleet(t)
 	header, _, _ := strings.Cut(s.read("cluster/metrics/nginx/conf.d/deucalion.conf"), "Checksum ")
-	s.write("metrics/etc/nginx/conf.d/deucalion.conf", header+"Checksum "+config.Checksum([]byte("from 0.7.0"))[:12]+"\nfrom 0.7.0")
+	s.write("metrics/etc/nginx/conf.d/deucalion.conf", header+"Checksum "+nodefiles.Checksum([]byte("from 0.7.0"))[:12]+"\nfrom 0.7.0")
 	s.write("metrics/etc/nginx/deucalion/node.pem", "from 0.7.0")
 	s.mustApply(ApplyOptions{})
 	require.Contains(t, s.calls(), "reload-or-restart nginx")

@@ -8,11 +8,11 @@ import (
 	"path"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
 
-const clusterKeyFile = config.ClusterKeyFile
+const clusterKeyFile = nodefiles.ClusterKeyFile
 
 func (p *plan) planClusterKey() error {
 	name := path.Join(operatorDir, clusterKeyFile)

@@ -17,13 +17,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 const (
 	operatorDir = "operator"
 	// nodeConfigDir is the path of a node's directory on its machine.
-	nodeConfigDir = config.NodeDir + "/"
+	nodeConfigDir = nodefiles.NodeDir + "/"
 )
 
 // Options holds the arguments of "deucalion init".
@@ -35,7 +35,7 @@ type Options struct {
 	Balancer, BalancerProgram, Backup *string
 	DNSNames                          []string
 	// Supersede lists generations of other copies of the directory, which become predecessors.
-	Supersede []config.Generation
+	Supersede []nodefiles.Generation
 	// Renew renews the certificates of the machines even if they are not due.
 	Renew bool
 	Now   time.Time
@@ -59,8 +59,8 @@ type Result struct {
 	// NodeURLs and FullNames are by machine. The latter has only those whose name is not the full one.
 	NodeURLs, FullNames map[string]string
 	// Generation is the current one, and the last of Generations.
-	Generation  config.Generation
-	Generations []config.Generation
+	Generation  nodefiles.Generation
+	Generations []nodefiles.Generation
 	// Folders holds the files of each node, and those of each program of the load balancer, by their
 	// path in the directory.
 	Folders map[string]Folder

@@ -17,12 +17,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 const (
 	extraArgsFile = operatorDir + "/extra.args"
-	argsFile      = config.ArgsFile
+	argsFile      = nodefiles.ArgsFile
 
 	peerFlag   = "cluster.peer"
 	expectFlag = "cluster.bootstrap-expect"
@@ -205,7 +205,7 @@ func (p *plan) planNamedFiles(extra []string) error {
 		}
 		source := path.Join(operatorDir, name)
 		planned := slices.ContainsFunc(p.derived, func(f file) bool { return f.name == path.Join(p.cluster.Nodes[0], name) })
-		if planned || source == caKeyFile || slices.Contains([]string{certificateFile, keyFile, backupArgsFile, backupHTTPFile, backupBucketFile, config.ManifestFile}, name) {
+		if planned || source == caKeyFile || slices.Contains([]string{certificateFile, keyFile, backupArgsFile, backupHTTPFile, backupBucketFile, nodefiles.ManifestFile}, name) {
 			return fmt.Errorf("%s: --%s names %s, which has another purpose; choose another name", p.path(extraArgsFile), flagName(arg), value)
 		}
 		content, err := os.ReadFile(p.path(source))

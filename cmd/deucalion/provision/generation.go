@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
@@ -29,7 +29,7 @@ const (
 
 // Folder holds the files for one directory of a machine.
 type Folder struct {
-	Manifest config.Manifest
+	Manifest nodefiles.Manifest
 	Files    map[string]File
 }
 
@@ -53,8 +53,8 @@ func (p *plan) folders(r record) []string {
 
 // readFolder returns the files in a folder, including those that the operator has put there, and the
 // generation that its manifest records. The result has that generation only if the files match it.
-func (p *plan) readFolder(name string) (f Folder, recorded config.Generation, _ error) {
-	f = Folder{config.Manifest{Files: map[string]string{}}, map[string]File{}}
+func (p *plan) readFolder(name string) (f Folder, recorded nodefiles.Generation, _ error) {
+	f = Folder{nodefiles.Manifest{Files: map[string]string{}}, map[string]File{}}
 	dir := os.DirFS(p.path(name))
 	isNode := !strings.Contains(name, "/")
 	err := fs.WalkDir(dir, ".", func(file string, e fs.DirEntry, err error) error {
@@ -63,7 +63,7 @@ func (p *plan) readFolder(name string) (f Folder, recorded config.Generation, _ 
 			return err
 		case isNode && e.IsDir() && (file == HAProxy || file == Nginx):
 			return fs.SkipDir
-		case e.IsDir(), file == config.ManifestFile, e.Name() == ".DS_Store", strings.HasSuffix(file, durable.TmpSuffix):
+		case e.IsDir(), file == nodefiles.ManifestFile, e.Name() == ".DS_Store", strings.HasSuffix(file, durable.TmpSuffix):
 			return nil
 		case strings.ContainsAny(file, "\n\r\\"):
 			return fmt.Errorf("rename %q, because its name has a line break or a backslash", file)
@@ -73,14 +73,14 @@ func (p *plan) readFolder(name string) (f Folder, recorded config.Generation, _ 
 			return err
 		}
 		content, err := fs.ReadFile(dir, file)
-		f.Files[file], f.Manifest.Files[file] = File{content, info.Mode() & plainMode}, config.Checksum(content)
+		f.Files[file], f.Manifest.Files[file] = File{content, info.Mode() & plainMode}, nodefiles.Checksum(content)
 		return err
 	})
 	if err != nil {
 		return f, "", fmt.Errorf("%s: %w", p.path(name), err)
 	}
-	text, _, _ := p.read(path.Join(name, config.ManifestFile))
-	old, _ := config.ParseManifest(text) // A missing or corrupt manifest is replaced.
+	text, _, _ := p.read(path.Join(name, nodefiles.ManifestFile))
+	old, _ := nodefiles.ParseManifest(text) // A missing or corrupt manifest is replaced.
 	if maps.Equal(old.Files, f.Manifest.Files) {
 		f.Manifest.Generation = old.Generation
 	}
@@ -95,7 +95,7 @@ func (p *plan) recordPredecessors() error {
 		return err
 	}
 	for _, line := range contentLines(text) {
-		p.result.Generations = append(p.result.Generations, config.Generation(line))
+		p.result.Generations = append(p.result.Generations, nodefiles.Generation(line))
 	}
 	found := slices.Clone(p.options.Supersede)
 	for _, node := range p.before.Nodes {
@@ -114,7 +114,7 @@ func (p *plan) recordPredecessors() error {
 	return p.addGenerations(found...)
 }
 
-func (p *plan) addGenerations(generations ...config.Generation) error {
+func (p *plan) addGenerations(generations ...nodefiles.Generation) error {
 	known := len(p.result.Generations)
 	for _, g := range generations {
 		if !slices.Contains(p.result.Generations, g) {
@@ -150,7 +150,7 @@ func (p *plan) writeManifests() error {
 	if isCurrent {
 		return nil
 	}
-	r.Generation = config.NewGeneration(r.Generations)
+	r.Generation = nodefiles.NewGeneration(r.Generations)
 	if err := p.addGenerations(r.Generation); err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (p *plan) writeManifests() error {
 		f.Manifest.Generation = r.Generation
 		r.Folders[name] = f
 		// The checksums would help to guess a weak password.
-		manifest := file{path.Join(name, config.ManifestFile), f.Manifest.Encode(), secretMode}
+		manifest := file{path.Join(name, nodefiles.ManifestFile), f.Manifest.Encode(), secretMode}
 		if err := p.writeFile(manifest, durable.ReplaceSecret); err != nil {
 			return err
 		}

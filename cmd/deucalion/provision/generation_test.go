@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 func TestEachChangeOfAMachineIsAGeneration(t *testing.T) {
@@ -23,10 +23,10 @@ func TestEachChangeOfAMachineIsAGeneration(t *testing.T) {
 
 	s.write("node2/own/token", "only for node2")
 	second := s.update(Options{})
-	require.Equal(t, []config.Generation{first.Generation, second.Generation}, second.Generations)
+	require.Equal(t, []nodefiles.Generation{first.Generation, second.Generation}, second.Generations)
 	require.Len(t, second.Folders, 5)
 	for name, f := range second.Folders {
-		m, err := config.ParseManifest([]byte(s.read(name + "/" + config.ManifestFile)))
+		m, err := nodefiles.ParseManifest([]byte(s.read(name + "/" + nodefiles.ManifestFile)))
 		require.NoError(t, err)
 		require.Equal(t, second.Generation, m.Generation)
 		require.Equal(t, f.Manifest, m)
@@ -35,9 +35,9 @@ func TestEachChangeOfAMachineIsAGeneration(t *testing.T) {
 
 	s.remove(generationsFile)
 	require.Equal(t, second.Generation, s.update(Options{}).Generation, "the manifests also have it")
-	forced := s.update(Options{Supersede: []config.Generation{"9-other"}})
+	forced := s.update(Options{Supersede: []nodefiles.Generation{"9-other"}})
 	require.Equal(t, 10, forced.Generation.Number())
-	require.Contains(t, forced.Generations, config.Generation("9-other"))
+	require.Contains(t, forced.Generations, nodefiles.Generation("9-other"))
 }
 
 func TestMachineFilesAreNotPushed(t *testing.T) {

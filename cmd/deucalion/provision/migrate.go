@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/durable"
 )
 
@@ -21,44 +21,44 @@ import (
 
 // ImpliedGeneration stands in for the generation of a node's files that 0.7.0 has written, given
 // their checksums. So an outdated copy of such a directory can be told from the current one, too.
-func ImpliedGeneration(checksums map[string]string) config.Generation {
+func ImpliedGeneration(checksums map[string]string) nodefiles.Generation {
 	var sums string
-	for _, name := range []string{argsFile, webFile, path.Base(rolesFile), clusterKeyFile, config.CAFile} {
+	for _, name := range []string{argsFile, webFile, path.Base(rolesFile), clusterKeyFile, nodefiles.CAFile} {
 		sums += checksums[name] + "\n"
 	}
-	return config.Generation("0-" + checksum([]byte(sums)))
+	return nodefiles.Generation("0-" + checksum([]byte(sums)))
 }
 
 // pushedSettings holds the settings with which 0.7.0 put the files of the job deucalion into the
 // pushed configuration. In each, %s stands for the directory of the file.
 var pushedSettings = []string{
-	"tls_config: {ca_file: %s" + config.CAFile + "}\n  basic_auth: {username: monitor, password_file: %s" + config.MonitorPasswordFile + "}",
-	"- files: [%s" + config.TargetsFile + "]",
+	"tls_config: {ca_file: %s" + nodefiles.CAFile + "}\n  basic_auth: {username: monitor, password_file: %s" + nodefiles.MonitorPasswordFile + "}",
+	"- files: [%s" + nodefiles.TargetsFile + "]",
 }
 
 // planMonitoringCopies keeps the copies that 0.7.0 has put into the configuration up to date while
 // they exist, because it may name them.
 func (p *plan) planMonitoringCopies(targets string, password []byte) error {
-	for _, f := range []file{{configDir + config.CAFile, p.trusted, plainMode}, {configDir + config.MonitorPasswordFile, password, secretMode}} {
+	for _, f := range []file{{configDir + nodefiles.CAFile, p.trusted, plainMode}, {configDir + nodefiles.MonitorPasswordFile, password, secretMode}} {
 		if p.isCopyForMonitoring(f.name) {
 			p.put(f.name, f.content, f.mode)
 		}
 	}
-	if !p.isCopyForMonitoring(configDir + config.TargetsFile) {
+	if !p.isCopyForMonitoring(configDir + nodefiles.TargetsFile) {
 		return nil
 	}
 	cfg, _, _ := p.read(mainConfig) // A push reports an unreadable file.
 	_, canMove := withNodeFiles(string(cfg))
-	if !canMove && !strings.Contains(string(cfg), nodeConfigDir+config.TargetsFile) {
+	if !canMove && !strings.Contains(string(cfg), nodeConfigDir+nodefiles.TargetsFile) {
 		p.notef("A rollback or a restore can bring back an old password or CA of the job deucalion. Once the nodes have their files, "+
-			"let the job in %s name ca.pem, monitor.password and nodes.yml in %s.", mainConfig, config.NodeDir)
+			"let the job in %s name ca.pem, monitor.password and nodes.yml in %s.", mainConfig, nodefiles.NodeDir)
 	}
-	return p.generate(configDir+config.TargetsFile, targets, plainMode)
+	return p.generate(configDir+nodefiles.TargetsFile, targets, plainMode)
 }
 
 // isCopyForMonitoring tells the files of 0.7.0 from the operator's own ones of the same name.
 func (p *plan) isCopyForMonitoring(name string) bool {
-	targets, _, _ := p.read(configDir + config.TargetsFile) // An unreadable file is left alone.
+	targets, _, _ := p.read(configDir + nodefiles.TargetsFile) // An unreadable file is left alone.
 	return exists(p.path(name)) && strings.HasPrefix(string(targets), headerStart)
 }
 

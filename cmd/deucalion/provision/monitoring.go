@@ -6,7 +6,7 @@ package provision
 import (
 	"path"
 
-	"github.com/deucaliondb/deucalion/cluster/config"
+	"github.com/deucaliondb/deucalion/cluster/config/nodefiles"
 )
 
 // planMonitoring plans the files with which the nodes scrape each other.
@@ -19,9 +19,9 @@ func (p *plan) planMonitoring() error {
 		targets += "  labels: {__metrics_path__: " + p.prefix + "/metrics}\n"
 	}
 	password := []byte(p.passwords[monitorUser] + "\n")
-	p.putOnNodes(config.MonitorPasswordFile, password, secretMode)
+	p.putOnNodes(nodefiles.MonitorPasswordFile, password, secretMode)
 	for _, node := range p.cluster.Nodes {
-		if err := p.generate(path.Join(node, config.TargetsFile), targets, plainMode); err != nil {
+		if err := p.generate(path.Join(node, nodefiles.TargetsFile), targets, plainMode); err != nil {
 			return err
 		}
 	}

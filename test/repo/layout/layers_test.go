@@ -50,7 +50,7 @@ var tiers = []tier{
 	{3, []string{
 		// The building blocks of cluster.Node.
 		"cluster/attribute cluster/flow cluster/raftlog cluster/tally cluster/transport",
-		"cluster/config cluster/health cluster/kubernetes cluster/rollout",
+		"cluster/config cluster/config/nodefiles cluster/health cluster/kubernetes cluster/rollout",
 		"cluster/protocol",
 		"cluster/peers",
 		"cluster/disk cluster/disk/blockspace cluster/gossip cluster/rejoin",

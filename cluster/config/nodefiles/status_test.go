@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package config
+package nodefiles
 
 import (
 	"os"
@@ -23,16 +23,16 @@ func TestStatusFollowsTheFiles(t *testing.T) {
 		write("web.yml", "users")
 		write(ManifestFile, string(Manifest{g, map[string]string{ArgsFile: Checksum([]byte(args)), "web.yml": Checksum([]byte("users"))}}.Encode()))
 	}
-	require.Nil(t, NewNodeFilesReporter(dir))
+	require.Nil(t, NewReporter(dir))
 	write(ArgsFile, "--a=1\n")
-	r := NewNodeFilesReporter(dir)
-	require.Equal(t, NodeFilesStatus{}, r.Status())
+	r := NewReporter(dir)
+	require.Equal(t, Status{}, r.Status())
 
 	install("1-a", "\ufeff# New peers need no restart.\r\n--a=1\r\n--cluster.peer=n4:9190\r\n--cluster.bootstrap-expect=4")
-	require.Equal(t, NodeFilesStatus{Generation: "1-a"}, r.Status())
+	require.Equal(t, Status{Generation: "1-a"}, r.Status())
 	install("2-b", "--a=2\n")
-	require.Equal(t, NodeFilesStatus{Generation: "2-b", RestartPending: true}, r.Status())
-	require.Equal(t, NodeFilesStatus{Generation: "2-b"}, NewNodeFilesReporter(dir).Status())
+	require.Equal(t, Status{Generation: "2-b", RestartPending: true}, r.Status())
+	require.Equal(t, Status{Generation: "2-b"}, NewReporter(dir).Status())
 
 	write("web.yml", "other users")
 	require.Equal(t, []string{"web.yml"}, r.Status().Edited)
@@ -44,16 +44,16 @@ func TestStatusFollowsTheFiles(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	same := NodeFilesStatus{Generation: "2-b"}
-	require.Empty(t, NodeFilesWarnings(map[string]NodeFilesStatus{"a": same, "b": same}))
-	require.Empty(t, NodeFilesWarnings(map[string]NodeFilesStatus{"a": {}, "b": {}}))
-	for want, odd := range map[string]NodeFilesStatus{
+	same := Status{Generation: "2-b"}
+	require.Empty(t, Warnings(map[string]Status{"a": same, "b": same}))
+	require.Empty(t, Warnings(map[string]Status{"a": {}, "b": {}}))
+	for want, odd := range map[string]Status{
 		"(a: 2-b, b: 2-c)":          {Generation: "2-c"},
 		"(a: 2-b, b: none)":         {},
 		"node b were changed":       {Generation: "2-b", Edited: []string{"web.yml"}},
 		"a restart is pending on b": {Generation: "2-b", RestartPending: true},
 	} {
-		warnings := NodeFilesWarnings(map[string]NodeFilesStatus{"a": same, "b": odd})
+		warnings := Warnings(map[string]Status{"a": same, "b": odd})
 		require.Len(t, warnings, 1)
 		require.Contains(t, warnings[0], want)
 	}

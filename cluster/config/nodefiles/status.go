@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package config
+package nodefiles
 
 import (
 	"cmp"
@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/textfile"
 )
 
-// NodeFilesStatus describes the files of a node.
-type NodeFilesStatus struct {
+// Status describes the files of a node.
+type Status struct {
 	// Generation is empty if the node has no manifest, as with the files of 0.7.0.
 	Generation Generation `json:"generation,omitempty"`
 	// Edited lists the files that are missing, unreadable, or not those of the generation.
@@ -29,20 +29,20 @@ type NodeFilesStatus struct {
 	RestartPending bool `json:"restart_pending,omitempty"`
 }
 
-// NodeFilesReporter reads the NodeFilesStatus of this node on request. It implements prometheus.Collector. Safe for
+// Reporter reads the Status of this node on request. It implements prometheus.Collector. Safe for
 // concurrent use.
-type NodeFilesReporter struct {
+type Reporter struct {
 	dir          string
 	startedFlags []string
 }
 
-// NewNodeFilesReporter must be called at startup. It returns nil if dir has no ArgsFile.
-func NewNodeFilesReporter(dir string) *NodeFilesReporter {
+// NewReporter must be called at startup. It returns nil if dir has no ArgsFile.
+func NewReporter(dir string) *Reporter {
 	flags, err := readFlags(dir)
 	if err != nil {
 		return nil
 	}
-	return &NodeFilesReporter{dir, flags}
+	return &Reporter{dir, flags}
 }
 
 func readFlags(dir string) ([]string, error) {
@@ -55,9 +55,9 @@ func readFlags(dir string) ([]string, error) {
 }
 
 // Status returns the value of protocol.NodeFilesField.
-func (r *NodeFilesReporter) Status() NodeFilesStatus {
+func (r *Reporter) Status() Status {
 	flags, err := readFlags(r.dir)
-	s := NodeFilesStatus{RestartPending: err == nil && !slices.Equal(flags, r.startedFlags)}
+	s := Status{RestartPending: err == nil && !slices.Equal(flags, r.startedFlags)}
 	text, err := os.ReadFile(filepath.Join(r.dir, ManifestFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return s
@@ -88,15 +88,15 @@ var (
 )
 
 // Describe implements prometheus.Collector.
-func (*NodeFilesReporter) Describe(ch chan<- *prometheus.Desc) {
+func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	ch <- generationDesc
 	ch <- editedDesc
 	ch <- restartDesc
 }
 
 // Collect implements prometheus.Collector. r may be nil.
-func (r *NodeFilesReporter) Collect(ch chan<- prometheus.Metric) {
-	var s NodeFilesStatus
+func (r *Reporter) Collect(ch chan<- prometheus.Metric) {
+	var s Status
 	if r != nil {
 		s = r.Status()
 	}
@@ -109,8 +109,8 @@ func (r *NodeFilesReporter) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(restartDesc, prometheus.GaugeValue, pending)
 }
 
-// NodeFilesWarnings describes the differences between the files of the nodes, which are given by ID.
-func NodeFilesWarnings(nodes map[string]NodeFilesStatus) (warnings []string) {
+// Warnings describes the differences between the files of the nodes, which are given by ID.
+func Warnings(nodes map[string]Status) (warnings []string) {
 	var generations, pending []string
 	distinct := map[Generation]bool{}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {

@@ -1,14 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package config
-
-// The code in nodefiles*.go describes the files that "deucalion init" writes for each machine:
-// flags, users, keys and certificates. They stay outside the Raft log, because logins must work
-// without a quorum and on a new node.
+// Package nodefiles describes the files that "deucalion init" writes for each machine: flags,
+// users, keys and certificates. They stay outside the Raft log, because logins must work without a
+// quorum and on a new node.
 //
 // Each change of the cluster directory is a generation, and each machine gets a Manifest with it. A
 // node compares its files with the manifest, so a difference shows however they were copied.
+package nodefiles
 
 import (
 	"crypto/rand"
