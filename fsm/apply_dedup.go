@@ -41,7 +41,8 @@ func (a *appendOp) registerSender(e *entry.Append) {
 
 // recordExtra records that a sample from an earlier entry was stored.
 func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
-	if a.dedup.released++; a.f.local.releases.wanted.Load() {
+	a.dedup.released++
+	if a.f.local.releases.wanted.Load() {
 		a.dedup.extras = append(a.dedup.extras, ExtraSample{Series: id, Sample: x})
 	}
 }

@@ -101,7 +101,8 @@ func (f *FSM) forgetLoneMarkers(list []byte) {
 	}
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return times[lastT] && ended[t.ByLabels(ls)] })
 	f.afterSeriesDropped(n)
-	if f.scratch.droppedSinceFreeze += int64(n); f.scratch.droppedSinceFreeze >= minLoneMarkersPerFreeze {
+	f.scratch.droppedSinceFreeze += int64(n)
+	if f.scratch.droppedSinceFreeze >= minLoneMarkersPerFreeze {
 		f.freezeAfterDrop(0)
 	}
 }

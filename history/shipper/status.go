@@ -24,7 +24,9 @@ func localRanges(f *fsm.FSM) []protocol.TimeRange {
 	first, _ := f.StartTime() // StartTime never fails.
 	all := make([]protocol.TimeRange, 0)
 	for p := range f.Storage().Partitions(0) {
-		if from, to := max(p*compaction.Partition, first), min((p+1)*compaction.Partition, f.MaxTime()+1); from < to {
+		from := max(p*compaction.Partition, first)
+		to := min((p+1)*compaction.Partition, f.MaxTime()+1)
+		if from < to {
 			all = append(all, protocol.TimeRange{From: from, To: to})
 		}
 	}
@@ -46,12 +48,15 @@ func summary(c bucket.Catalog, scope bucket.Scope, until int64) protocol.History
 		}
 	}
 	for _, x := range changes { // A delete may be unbounded.
-		if from, to := max(x.Mint, first), min(x.Maxt, last-1)+1; from < to {
+		from := max(x.Mint, first)
+		to := min(x.Maxt, last-1)+1
+		if from < to {
 			s.Changed = append(s.Changed, protocol.TimeRange{From: from, To: to})
 		}
 	}
 	s.Changed = mergeRanges(s.Changed)
-	if lost := slices.DeleteFunc(unhealthyBlocks(c), bucket.Block.Readable); len(lost) > 0 {
+	lost := slices.DeleteFunc(unhealthyBlocks(c), bucket.Block.Readable)
+	if len(lost) > 0 {
 		s.Missing = rangesOf(lost)
 	}
 	s.Warnings = gaps.Texts(catalogGaps(c, math.MinInt64, math.MaxInt64))
@@ -115,7 +120,8 @@ func mergeRanges(all []protocol.TimeRange) []protocol.TimeRange {
 	slices.SortFunc(all, func(a, b protocol.TimeRange) int { return cmp.Compare(a.From, b.From) })
 	out := all[:0]
 	for _, r := range all {
-		if last := len(out) - 1; last >= 0 && r.From <= out[last].To {
+		last := len(out) - 1
+		if last >= 0 && r.From <= out[last].To {
 			out[last].To = max(out[last].To, r.To)
 		} else {
 			out = append(out, r)
@@ -154,7 +160,8 @@ func (s *shipper) status() protocol.HistoryStatus {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if tasks := slices.Sorted(maps.Keys(s.errs)); len(tasks) > 0 {
+	tasks := slices.Sorted(maps.Keys(s.errs))
+	if len(tasks) > 0 {
 		st.Err = tasks[0] + ": " + s.errs[tasks[0]].Error()
 	}
 	return st

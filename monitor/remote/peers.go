@@ -107,7 +107,8 @@ func (s *Shipper) report() []protocol.RemoteWriteEndpoint {
 	}
 	own := hashesOf(endpoints)
 	for _, e := range kept {
-		if info := s.describe(e); own[e.id] == "" && (info.InDoubt || info.Probe != "") {
+		info := s.describe(e)
+		if own[e.id] == "" && (info.InDoubt || info.Probe != "") {
 			info.Kept = true
 			infos = append(infos, info)
 		}
@@ -162,7 +163,8 @@ func (v voterEndpoints) betterThan(id string, own probeOutcome) bool {
 // freshVotes returns the endpoints in the voters' files right now, including those of this node.
 func (s *Shipper) freshVotes() tally.Tally[[]protocol.RemoteWriteEndpoint] {
 	all := s.otherVoters()
-	if c := s.opts.Cluster; slices.Contains(c.Roster.Voters(), c.Roster.ID()) {
+	c := s.opts.Cluster
+	if slices.Contains(c.Roster.Voters(), c.Roster.ID()) {
 		all = append(all, s.report())
 	}
 	votes := tally.Tally[[]protocol.RemoteWriteEndpoint]{Voters: len(all)}

@@ -17,7 +17,8 @@ func (s *Scraper) presence(q protocol.PresenceQuery) protocol.PresenceReport {
 	}
 	out := protocol.PresenceReport{}
 	for job, hashes := range q {
-		if _, hasJob := inv.sets[job]; hasJob {
+		_, hasJob := inv.sets[job]
+		if hasJob {
 			out[job] = inv.presence(job, hashes, time.Since(s.started))
 		}
 	}
@@ -34,7 +35,8 @@ func (inv *inventory) presence(job string, hashes []uint64, uptime time.Duration
 			r.Uptime = min(r.Uptime, discoveryGrace-left)
 		}
 	}
-	if removal := inv.lastRemoval[job]; !removal.IsZero() {
+	removal := inv.lastRemoval[job]
+	if !removal.IsZero() {
 		r.SinceRemoval = time.Since(removal)
 	}
 	for _, hash := range hashes {
