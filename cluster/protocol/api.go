@@ -4,8 +4,6 @@
 package protocol
 
 import (
-	"reflect"
-
 	"github.com/deucaliondb/deucalion/fsm/usersnapshot"
 	"github.com/deucaliondb/deucalion/storage/querystats"
 )
@@ -24,25 +22,25 @@ var (
 // returns its value in the field "data".
 var (
 	// ActiveQueriesRoute lists the queries that are running on a node.
-	ActiveQueriesRoute = newRoute("/status/active_queries", nothing, reflect.TypeFor[querystats.ActiveList]())
+	ActiveQueriesRoute = newRoute("/status/active_queries", nothing, jsonOf[querystats.ActiveList]())
 
 	// QueryTotalsRoute returns the costs of a node's recent queries.
-	QueryTotalsRoute = newRoute("/status/top_queries", "parameter maxLifetime", reflect.TypeFor[querystats.Totals]())
+	QueryTotalsRoute = newRoute("/status/top_queries", "parameter maxLifetime", jsonOf[querystats.Totals]())
 
 	// LongQueriesRoute returns the result of querystats.Recorder.LongQueries.
-	LongQueriesRoute = newRoute("/status/long_queries", nothing, reflect.TypeFor[map[string]string]())
+	LongQueriesRoute = newRoute("/status/long_queries", nothing, jsonOf[map[string]string]())
 
 	// CancelQueryRoute cancels a query. It returns the query without the field "data", or status 404.
-	CancelQueryRoute = newRoute("/admin/queries/cancel", "parameter id", reflect.TypeFor[querystats.Active]())
+	CancelQueryRoute = newRoute("/admin/queries/cancel", "parameter id", jsonOf[querystats.Active]())
 
 	// DenyCountsRoute returns what each deny rule has denied on a node, by the ID of the rule.
-	DenyCountsRoute = newRoute("/status/deny_counts", nothing, reflect.TypeFor[map[string]uint64]())
+	DenyCountsRoute = newRoute("/status/deny_counts", nothing, jsonOf[map[string]uint64]())
 
 	// SnapshotCopiesRoute lists a node's copies of the user snapshots.
-	SnapshotCopiesRoute = newRoute("/admin/tsdb/snapshots", nothing, reflect.TypeFor[[]usersnapshot.Copy]())
+	SnapshotCopiesRoute = newRoute("/admin/tsdb/snapshots", nothing, jsonOf[[]usersnapshot.Copy]())
 
 	// DeleteSnapshotRoute deletes a node's copy of a user snapshot, and reports whether it existed.
-	DeleteSnapshotRoute = newRoute("/admin/tsdb/snapshots/delete", "parameter name", reflect.TypeFor[bool]())
+	DeleteSnapshotRoute = newRoute("/admin/tsdb/snapshots/delete", "parameter name", jsonOf[bool]())
 
 	// MetricUsageRoute returns the uses of metrics that a node knows of.
 	MetricUsageRoute = newRoute("/status/metric_names_stats", nothing, "a usage.NodeUsage in JSON")

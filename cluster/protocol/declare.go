@@ -4,8 +4,6 @@
 package protocol
 
 import (
-	"reflect"
-
 	"github.com/deucaliondb/deucalion/cluster/attribute"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 )
@@ -17,14 +15,6 @@ type declaration struct {
 	request, response body
 }
 
-// A body is the reflect.Type of a JSON value, or a string that describes another encoding.
-type body any
-
-const (
-	nothing          = "nothing"
-	remoteReadStream = "a streamed remote read response"
-)
-
 // declarations lists the whole protocol, so that TestProtocolIsPinned cannot miss an element.
 var declarations []declaration
 
@@ -34,23 +24,23 @@ func declare(kind, name string, request, response body) string {
 }
 
 func newAttribute[T any](name string) attribute.Key[T] {
-	return attribute.NewKey[T](declare("attribute", name, nil, reflect.TypeFor[T]()))
+	return attribute.NewKey[T](declare("attribute", name, nil, jsonOf[T]()))
 }
 
 func newStatusField[T any](name string) attribute.Field[T] {
-	return attribute.NewField[T](declare("status field", name, nil, reflect.TypeFor[T]()))
+	return attribute.NewField[T](declare("status field", name, nil, jsonOf[T]()))
 }
 
 func newCall[Q, A any](name string) transport.Call[Q, A] {
-	return transport.NewCall[Q, A](declare("call", name, reflect.TypeFor[Q](), reflect.TypeFor[A]()))
+	return transport.NewCall[Q, A](declare("call", name, jsonOf[Q](), jsonOf[A]()))
 }
 
 func newLongPoll[Q, A any](name string) transport.LongPoll[Q, A] {
-	return transport.NewLongPoll[Q, A](declare("long poll", name, reflect.TypeFor[Q](), reflect.TypeFor[A]()))
+	return transport.NewLongPoll[Q, A](declare("long poll", name, jsonOf[Q](), jsonOf[A]()))
 }
 
 func newSequence[Q, A any](name string) transport.Sequence[Q, A] {
-	return transport.NewSequence[Q, A](declare("sequence", name, reflect.TypeFor[Q](), reflect.TypeFor[A]()))
+	return transport.NewSequence[Q, A](declare("sequence", name, jsonOf[Q](), jsonOf[A]()))
 }
 
 func newBinaryCall(name, request, response string) transport.BinaryCall {
@@ -58,7 +48,7 @@ func newBinaryCall(name, request, response string) transport.BinaryCall {
 }
 
 func newHTTPCall[Q, A any](path string, maxBytes int64) transport.HTTPCall[Q, A] {
-	return transport.NewHTTPCall[Q, A](declare("HTTP call", path, reflect.TypeFor[Q](), reflect.TypeFor[A]()), maxBytes)
+	return transport.NewHTTPCall[Q, A](declare("HTTP call", path, jsonOf[Q](), jsonOf[A]()), maxBytes)
 }
 
 // newPath declares an endpoint for transport.RPC.HandlePeers and AskPeer.

@@ -4,7 +4,6 @@
 package protocol
 
 import (
-	"reflect"
 	"time"
 )
 
@@ -20,7 +19,7 @@ var (
 	IslandAlertsCall = newHTTPCall[struct{}, *IslandAlerts]("/rules/island", 64<<20)
 
 	// IslandPath returns a node's rule state (GET), or merges one window of its samples (POST).
-	IslandPath = newPath("/island", "with POST, parameters term and from", reflect.TypeFor[map[string][]byte]())
+	IslandPath = newPath("/island", "with POST, parameters term and from", jsonOf[map[string][]byte]())
 
 	// IslandReadPath serves the samples of a node's local store that the cluster lacks.
 	IslandReadPath = newPath("/island/read", "parameter last_delete, and a prompb.Query", remoteReadStream)

@@ -4,7 +4,6 @@
 package protocol
 
 import (
-	"reflect"
 	"time"
 )
 
@@ -18,13 +17,13 @@ var (
 // The offers, in which a former island serves the samples of an outage to the leader.
 var (
 	// OffersPath lists the offers that an endpoint still needs.
-	OffersPath = newPath("/remote-write/offers", "parameter endpoint", reflect.TypeFor[[]Offer]())
+	OffersPath = newPath("/remote-write/offers", "parameter endpoint", jsonOf[[]Offer]())
 
 	// OfferSamplesPath serves a time range of one page of an offer's sorted series.
 	OfferSamplesPath = newPath("/remote-write/samples", "parameters offer, endpoint, mint, maxt and skip", remoteReadStream)
 
 	// OfferProgressPath records the progress of the offer that the parameters offer and endpoint name.
-	OfferProgressPath = newPath("/remote-write/progress", reflect.TypeFor[OfferProgress](), nothing)
+	OfferProgressPath = newPath("/remote-write/progress", jsonOf[OfferProgress](), nothing)
 )
 
 // RemoteWriteEndpoint describes one of a node's endpoints to its peers. It holds hashes, because

@@ -82,7 +82,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	{
 		name: "sidebyside", packages: "test/conformance/sidebyside", only: ".*SideBySide", except: "TestRestartsSideBySide",
 		programs: serverWith(framework.Stock), load: 20,
-		inputs: startInputs + "api/ query/ monitor/",
+		inputs: startInputs + "api/ query/ monitor/ internal/cpu/",
 	},
 	{name: "power", packages: "test/robustness/power", only: "TestPower", short: true, programs: serverWith(), load: 60, inputs: diskInputs + "cluster/"},
 	{
