@@ -49,7 +49,7 @@ func summary(c bucket.Catalog, scope bucket.Scope, until int64) protocol.History
 	}
 	for _, x := range changes { // A delete may be unbounded.
 		from := max(x.Mint, first)
-		to := min(x.Maxt, last-1)+1
+		to := min(x.Maxt, last-1) + 1
 		if from < to {
 			s.Changed = append(s.Changed, protocol.TimeRange{From: from, To: to})
 		}
