@@ -65,7 +65,7 @@ var (
 type ScrapeMembers struct {
 	Version uint64   `json:"version"`         // Counts the changes. 0 if no set is committed.
 	Nodes   []string `json:"nodes,omitempty"` // Sorted.
-	// Shares has the nodes that do not have all of their targets back yet. See scrape.rampPolicy.
+	// Shares has the nodes that do not have all of their targets back yet. See assign.Set.
 	Shares map[string]int `json:"shares,omitempty"`
 }
 

@@ -74,7 +74,7 @@ func (a *attempt) run() {
 	if a.isLate {
 		s.schedule.lateScrapes.started.Inc()
 	}
-	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
+	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().HasAblePeer(a.assigned.key) {
 		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l, a.start))
 	}
 	if l.metered == nil && s.guarded.Load() {
@@ -159,7 +159,7 @@ func (a *attempt) conclude() {
 	// Requests for an OAuth 2.0 token ignore the timeout.
 	noticedLate := a.report.Duration > a.timeout+maxTimerLag && a.assigned.job.HTTPClientConfig.OAuth2 == nil
 	overloaded := errors.Is(a.err, context.DeadlineExceeded) && (noticedLate || own.lastLag.After(a.start))
-	canMove := inv.movable[a.assigned.key] != nil && len(inv.members) > 1 && !own.independent
+	canMove := inv.movable[a.assigned.key] != nil && len(inv.Members) > 1 && !own.Independent
 	if a.isTrial || canMove && !overloaded && own.epoch == a.epoch {
 		a.declined = s.reachability.recordFailure(a)
 	}
@@ -202,10 +202,10 @@ func (s *Scraper) awaitContact(ctx context.Context) {
 	var settled time.Time
 	for start := time.Now(); time.Since(start) < s.maxStall; timeutil.Sleep(ctx, settleTime/10) {
 		own := s.standing.get()
-		if own.independent || time.Since(s.cluster.Roster.LastLeaderContact()) > maxContactAge {
+		if own.Independent || time.Since(s.cluster.Roster.LastLeaderContact()) > maxContactAge {
 			settled = time.Now().Add(settleTime)
 		}
-		if time.Now().After(settled) || own.isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
+		if time.Now().After(settled) || own.IsIsland || ctx.Err() != nil || s.ctx.Err() != nil {
 			return
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 const (
@@ -64,10 +65,10 @@ type nodeHashes struct {
 
 // comparison is an immutable result of comparing this node's targets with those of its peers.
 type comparison struct {
-	missing  keySets    // By peer, the targets of this node that the peer has not discovered.
-	declined keySets    // By peer, the targets that it cannot scrape.
-	lists    [][]uint64 // The discovered targets of each participating peer.
-	lacking  int        // The number of targets that this node has lacked for lackingGrace.
+	missing  assign.KeySets // By peer, the targets of this node that the peer has not discovered.
+	declined assign.KeySets // By peer, the targets that it cannot scrape.
+	lists    [][]uint64     // The discovered targets of each participating peer.
+	lacking  int            // The number of targets that this node has lacked for lackingGrace.
 
 	sources  map[string]nodeSources // By live peer.
 	compared bool                   // False from the start until any peer's targets are known.
@@ -188,11 +189,11 @@ func (c *discoveryComparer) hashes(own *inventory, members []cluster.Member) []n
 
 // compare fetches the lists whose hashes have changed, and reports whether the result has changed.
 // It remembers the targets of nodes that are down, because their machines still have
-// the same machine-local targets. See assignment.localOwner.
+// the same machine-local targets. See assign.Assignment.LocalOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	own, before, members := c.own.Load(), c.latest(), c.client.Roster.Members()
 	c.inputs, c.settled = c.hashes(own, members), true
-	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
+	next := &comparison{missing: assign.KeySets{}, declined: assign.KeySets{}, sources: map[string]nodeSources{}}
 	var others []uint64 // The targets of the participating peers that differ from this node.
 	for _, m := range members {
 		if hash, _ := protocol.TargetsHashAttr.Get(m).LastKnown(); m.ID == c.client.Roster.ID() || hash == "" {
@@ -226,7 +227,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 				grace = removalGrace
 			}
 			// A target must not move back to a peer that still lacks it.
-			if hasKey(before.missing[id], key) || now.Sub(a.since) >= grace {
+			if before.missing.Has(id, key) || now.Sub(a.since) >= grace {
 				next.missing[id] = append(next.missing[id], key)
 			}
 		}

@@ -11,15 +11,12 @@ import (
 	common "github.com/prometheus/common/config"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
-
-// turnKey accompanies the key of a declined target if the node still takes its turn once all nodes
-// have declined it.
-func turnKey(key uint64) uint64 { return ^key }
 
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
 type declinedTargets struct {
-	targetList           // Also holds the jobKey of each of withheld.jobs, and results of turnKey.
+	targetList           // Also holds the jobKey of each of withheld.jobs, and results of assign.TurnKey.
 	failedPools []string // The jobs whose scrape pools failed to start, sorted.
 	cause       string   // The job and the error of one failed pool, or else of one unreachable target.
 
@@ -34,7 +31,7 @@ func (s *Scraper) state() protocol.ScrapeState {
 	return protocol.ScrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
 		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader,
-		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
+		Isolated: s.standing.get().Isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
 	}
 }
 
@@ -99,7 +96,7 @@ func (s *Scraper) declineFailures(inv *inventory, next *declinedTargets, set map
 	if len(r.jobs) == 0 {
 		return
 	}
-	allowTrials := own.isMember && !own.independent
+	allowTrials := own.IsMember && !own.Independent
 	r.review(evidence{inventory: inv, standing: own, lastValue: s.lastValue, upWriters: sync.OnceValue(inv.countUpWriters), allowTrials: allowTrials})
 	var example uint64 // The largest key, so that the cause is stable.
 	for key, f := range r.failures {
@@ -111,7 +108,7 @@ func (s *Scraper) declineFailures(inv *inventory, next *declinedTargets, set map
 			set[key] = true
 		}
 		if !f.onTrial && !faulty {
-			set[turnKey(key)] = true
+			set[assign.TurnKey(key)] = true
 		}
 		if !f.suspect || !f.served && !f.wasTrial {
 			continue

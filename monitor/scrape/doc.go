@@ -5,13 +5,13 @@
 // Prometheus's discovery and scrape packages.
 //
 // Every node discovers all targets, and scrapes only those that it owns. A target gets its owner in
-// three steps:
+// three steps, which package assign decides:
 //
 //  1. The leader commits the set of scraping nodes to the Raft log (member_set.go). It removes a
-//     node that is down, that it cannot reach, or that reports itself unfit (member_policy.go). A
-//     stalled cluster commits nothing, so it moves no targets.
-//  2. Every node ranks that set by rendezvous hashing of the target's job and URL (shard.go). For a
-//     localhost target, it ranks the nodes of each machine separately.
+//     node that is down, that it cannot reach, or that reports itself unfit. A stalled cluster
+//     commits nothing, so it moves no targets.
+//  2. Every node ranks that set by rendezvous hashing of the target's job and URL. For a localhost
+//     target, it ranks the nodes of each machine separately.
 //  3. The owner is the first node that has discovered the target (compare.go) and has not declined
 //     it. A node declines a target that it has failed to scrape (reachability.go), for which it
 //     lacks the agreed settings (withhold.go), or that more nodes know at another address
@@ -30,10 +30,9 @@
 // # Moves
 //
 //   - The leader keeps a node that only lags. It keeps one that is short of CPU time until that
-//     node has committed no scrape for overloadPatience, because a move would overload the others
-//     too.
-//   - A node that returns gets its targets in steps (ramp.go), unless the other nodes are behind
-//     with their own first scrapes.
+//     node has committed no scrape for 30 seconds, because a move would overload the others too.
+//   - A node that returns gets its targets in steps, unless the other nodes are behind with their
+//     own first scrapes.
 //   - A target moves if its owner's discovery loses it while half of the nodes still have it.
 //   - A target keeps its schedule if the nodes have the same external labels and scrape_timeout.
 //     Otherwise the move can shift or repeat one scrape.

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/tally"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 func TestWhenTheLeaderEndsATarget(t *testing.T) {
@@ -108,7 +109,7 @@ func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 
 func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
 	c := catalogOf(t, "", addresses("localhost:9100"))
-	inv := new(inventory).next(*c, &assignment{self: "n1", machines: machinesOf(map[string]string{"n1": "a", "n2": "b"})})
+	inv := new(inventory).next(*c, &assignment{Assignment: assign.Assignment{Self: "n1", Machines: assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})}})
 	require.Len(t, inv.presence("j", inv.hashes(), time.Hour).Has, 1)
 }
 
@@ -116,9 +117,9 @@ func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
 // its local targets as down, so no node has them.
 func TestRestartEndsNoLocalTarget(t *testing.T) {
 	c, now := catalogOf(t, "", addresses("localhost:9100")), time.Now()
-	machines := machinesOf(map[string]string{"n1": "a", "n2": "b", "n3": "c"})
+	machines := assign.MachinesOf(map[string]string{"n1": "a", "n2": "b", "n3": "c"})
 	inventoryOf := func(self string) *inventory {
-		inv := new(inventory).next(*c, &assignment{self: self, machines: machines, members: []string{"n1", "n2"}, localOnly: []string{"n3"}})
+		inv := new(inventory).next(*c, &assignment{Assignment: assign.Assignment{Self: self, Machines: machines, Members: []string{"n1", "n2"}, LocalOnly: []string{"n3"}}})
 		inv.completeAt = nil
 		return inv
 	}

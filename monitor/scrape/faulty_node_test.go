@@ -16,6 +16,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 // Targets leave the nodes that cannot scrape them, stay away without periodic gaps, and return
@@ -151,7 +153,7 @@ func TestTargetsReturnOnlyForOneNode(t *testing.T) {
 		c.respond(refused, c.nodes...)
 		time.Sleep(10 * time.Minute)
 		c.respond(metricsPage, c.nodes[1])
-		time.Sleep(3 * turnPeriod)
+		time.Sleep(3 * assign.TurnPeriod)
 		nodes, _ := c.requireScraped(20, 1)
 		require.Equal(c.t, []string{"n2"}, nodes)
 	})

@@ -45,7 +45,7 @@ func (s *schedule) addScraped(scraped map[targetID]bool, since time.Time) {
 // isScrapedByIsland reports whether inv is the complete inventory of an island, and scraped includes
 // all targets that an island scrapes at once. See needsLateScrape.
 func (inv *inventory) isScrapedByIsland(scraped map[targetID]bool) bool {
-	ownsAll := len(inv.members) == 1 && inv.members[0] == inv.self
+	ownsAll := len(inv.Members) == 1 && inv.Members[0] == inv.Self
 	if inv.sets == nil || !ownsAll {
 		return false
 	}

@@ -58,13 +58,13 @@ func (h handover) finish(inv *inventory, peers *comparison) bool {
 			return true // The new settings would turn the discovered labels into another target.
 		}
 		if is, discovered := inv.targets[id]; discovered {
-			failed := hasKey(inv.declined[inv.self], t.key) && t.interval >= minMoveInterval
+			failed := inv.Declined.Has(inv.Self, t.key) && t.interval >= minMoveInterval
 			return is.owned || !is.reachable || failed || time.Since(t.since) >= handoverOverlap
 		}
-		pinned, relabeled := t.local && len(inv.machines) > 0, hasKey(inv.keys, t.key)
+		pinned, relabeled := t.local && len(inv.Machines) > 0, hasKey(inv.keys, t.key)
 		// The peers take over a declined job at once, and this node may be using the wrong URL.
-		declined := hasKey(inv.declined[inv.self], jobKey(id.job))
-		alone := slices.Equal(inv.members, []string{inv.self}) // As on an island.
+		declined := inv.Declined.Has(inv.Self, jobKey(id.job))
+		alone := slices.Equal(inv.Members, []string{inv.Self}) // As on an island.
 		return alone || pinned || relabeled || declined || !peers.stillExists(t.key, false) || time.Since(t.since) >= takeoverTime
 	})
 	return len(h) < before

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 func TestOnlyChangedJobsAreSynced(t *testing.T) {
@@ -18,7 +20,7 @@ func TestOnlyChangedJobsAreSynced(t *testing.T) {
 	other.JobName = "other"
 	(*c.jobs)["other"] = jobConfig{ScrapeConfig: &other}
 	a, inv := spread("n1", "n1"), &inventory{}
-	a.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
+	a.Machines = assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})
 	synced := func(sets targetSets) []string {
 		c.update(sets)
 		before := inv

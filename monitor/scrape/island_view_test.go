@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 // fakeIsland is the view of a node in island mode.
@@ -23,14 +24,14 @@ func (*fakeIsland) IslandRole() (isIsland, covered bool) { return true, false }
 func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lacks }
 
 // asIsland returns the assignment that n would have as an island whose peers decline the given targets.
-func (n *fakeNode) asIsland(declined keySets) (_ *assignment, lacksTargets bool) {
+func (n *fakeNode) asIsland(declined assign.KeySets) (_ *assignment, lacksTargets bool) {
 	view := &fakeIsland{FakeComponents: n}
 	s := &Scraper{cluster: FakeCluster(view), manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
 	s.comparer.result.Store(&comparison{declined: declined})
 	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), suspected: 1})
-	s.participation.Store(n.participation.Load())
+	s.assignState.Store(n.assignState.Load())
 	s.inventory.Store(n.inventory.Load())
-	a := s.currentAssignment()
+	a := s.stepAssignment()
 	return a, view.lacksTargets
 }
 
@@ -38,17 +39,17 @@ func TestIslandAssignment(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
 		n := c.nodes[0]
-		_, lacks := n.asIsland(keySets{"n2": {1}, "n3": nil})
+		_, lacks := n.asIsland(assign.KeySets{"n2": {1}, "n3": nil})
 		require.True(c.t, lacks)
-		a, lacks := n.asIsland(keySets{"n2": {1}, "n3": {1}})
+		a, lacks := n.asIsland(assign.KeySets{"n2": {1}, "n3": {1}})
 		require.False(c.t, lacks, "no other node would do better")
 
 		inv := n.inventory.Load()
 		for target := range inv.all {
-			require.Equal(c.t, "n1", a.owner(target))
-			_, down := a.localOwner([]string{"n2"}, target)
+			require.Equal(c.t, "n1", a.Owner(target.forOwner()))
+			_, down := a.LocalOwner([]string{"n2"}, target.forOwner())
 			require.False(c.t, down, "a survivor scrapes its own local targets")
-			_, down = a.localOwner([]string{"crashed"}, target)
+			_, down = a.LocalOwner([]string{"crashed"}, target.forOwner())
 			require.True(c.t, down)
 		}
 

@@ -100,7 +100,7 @@ func (s *schedule) needsLateScrape(l *loop, m *missedScrape) bool {
 		return false
 	}
 	// The rules of an island need current samples at once, even if it has just started.
-	forRules := s.standing.get().isIsland && l.Interval <= lookback
+	forRules := s.standing.get().IsIsland && l.Interval <= lookback
 	return forRules || m.knownWhenDue || s.records.ScrapedSince(l.slot(m.due.Add(-recentIntervals*l.Interval)))
 }
 
@@ -112,7 +112,7 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 		return
 	}
 	latest := m.due.Add(l.Interval * 4 / 5)
-	if !s.standing.get().independent {
+	if !s.standing.get().Independent {
 		ctx, cancel := context.WithTimeout(ctx, min(catchUpTimeout, time.Until(latest)))
 		index, err := s.cluster.ReadIndex(ctx)
 		if err == nil {

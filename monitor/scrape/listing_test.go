@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 // A node gives up a target as soon as its scrape has failed, before the next node knows of that.
@@ -15,7 +17,7 @@ func TestFailingTargetsStayListed(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 60, func(c *fakeNodes) {
 		time.Sleep(time.Minute)
 		c.respond(refused, c.nodes...)
-		for end := time.Now().Add(turnPeriod + 4*fakeInterval); time.Now().Before(end); time.Sleep(70 * time.Millisecond) {
+		for end := time.Now().Add(assign.TurnPeriod + 4*fakeInterval); time.Now().Before(end); time.Sleep(70 * time.Millisecond) {
 			start, listed, shares := time.Now(), map[uint64]bool{}, map[string][]byte{}
 			for _, n := range c.nodes {
 				shares[n.cluster.Roster.ID()] = n.Share(start, "")

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 // publicLabels returns the labels, except job, of the targets that node self scrapes. The nodes n1
@@ -23,7 +25,7 @@ import (
 func publicLabels(t *testing.T, c *catalog, self string, members ...string) []string {
 	t.Helper()
 	s := spread(self, members...)
-	s.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
+	s.Machines = assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})
 	sets, _ := c.ownTargets(s)
 	b := labels.NewBuilder(labels.EmptyLabels())
 	out := []string{}
@@ -126,8 +128,8 @@ func TestLocalTargetsOfDownMachine(t *testing.T) {
 		addresses("localhost:9100"), &targetgroup.Group{Source: "d", Targets: []model.LabelSet{{model.AddressLabel: "172.17.0.2:80", containerLabel: "c0ffee"}}})
 	require.Equal(t, []string{`instance="n1:9100"`, `instance="n2:9100"`, `deucalion_node="n1", instance="172.17.0.2:80"`}, publicLabels(t, c, "n1", "n1"))
 	alone, both := spread("n1", "n1"), spread("n1", "n1", "n2")
-	alone.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
-	both.machines = alone.machines
+	alone.Machines = assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})
+	both.Machines = alone.Machines
 	movedIn, movedOut := c.moves(alone, both)
 	require.Zero(t, movedIn)
 	require.Equal(t, 1, movedOut)
@@ -148,7 +150,7 @@ func TestLocalTargetsOfOneMachine(t *testing.T) {
 	require.Equal(t, 1, n)
 	require.Equal(t, addresses("localhost:9100").Targets, sets["j"][0].Targets)
 	two := spread("n1", "n1", "n2")
-	two.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
+	two.Machines = assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})
 	before, h := new(inventory).next(*c, one), handover{}
 	after := before.next(*c, two)
 	require.Equal(t, 1, after.scraped)
@@ -170,7 +172,8 @@ func TestTargetsAtSharedAddress(t *testing.T) {
 }
 
 func TestMachines(t *testing.T) {
-	require.Equal(t, []machine{{"n1", []string{"n1", "n3"}}, {"n2", []string{"n2"}}}, machinesOf(map[string]string{"n3": "a", "n2": "b", "n1": "a"}))
+	want := []assign.Machine{{Name: "n1", Nodes: []string{"n1", "n3"}}, {Name: "n2", Nodes: []string{"n2"}}}
+	require.Equal(t, want, assign.MachinesOf(map[string]string{"n3": "a", "n2": "b", "n1": "a"}))
 }
 
 func TestLocalReceivers(t *testing.T) {

@@ -4,10 +4,7 @@
 package scrape
 
 import (
-	"cmp"
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -16,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 var membersKey = kv.BindJSON[protocol.ScrapeMembers](kv.ScrapeMembers)
@@ -32,21 +30,20 @@ func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
 
 // maintainMembers keeps membersKey up to date during a leadership term.
 func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, state *fsm.FSM) {
-	var policy memberPolicy
-	var ramp rampPolicy
-	start := time.Now()
+	leader := assign.NewLeaderState(time.Now())
 	for term.Err() == nil {
 		changed := node.Roster.MembersChanged()
-		current, _, _ := membersKey.Get(state) // An undecodable set is replaced.
-		o := s.observeMembers(node.Roster)
-		if o.progress.Before(start) {
-			o.progress = start // A term starts with a commit.
+		committed, _, _ := membersKey.Get(state) // An undecodable set is replaced.
+		view := assign.LeaderView{
+			Cluster:      s.observeCluster(node.Roster),
+			Committed:    assign.Set(committed),
+			Series:       state.SeriesCount(),
+			LastIsolated: s.assignState.Load().LastIsolated,
 		}
-		next := policy.next(current.Nodes, o)
-		shares := ramp.next(current, next, state.SeriesCount(), o)
-		isUnchanged := slices.Equal(next, current.Nodes) && maps.Equal(shares, current.Shares)
-		if !isUnchanged {
-			s.commitMembers(term, node, protocol.ScrapeMembers{Version: current.Version + 1, Nodes: next, Shares: shares})
+		var next *assign.Set
+		leader, next = assign.StepLeader(leader, view)
+		if next != nil {
+			s.commitMembers(term, node, protocol.ScrapeMembers(*next))
 		}
 		select {
 		case <-term.Done():
@@ -69,30 +66,4 @@ func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set pr
 		s.memberFailures.Inc()
 		s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", set.Nodes, "err", err)
 	}
-}
-
-func (s *Scraper) observeMembers(c Roster) observation {
-	now := time.Now()
-	leader, _ := c.Leader()
-	return observation{
-		now: now, live: c.Members(), progress: c.LastLeaderContact(), isLeader: leader == c.ID(),
-		slow: s.commits.stalled(now, commitStallDelay/2), lastIsolated: cmp.Or(s.standing.get().lastIsolated, s.started),
-	}
-}
-
-// currentMembers returns the newest committed set that a live node reports. A new cluster has none
-// yet, so each node then applies the leader's policy by itself.
-func (s *Scraper) currentMembers(live []cluster.Member) protocol.ScrapeMembers {
-	newest := protocol.ScrapeMembers{Nodes: s.members.Load().Nodes}
-	for _, m := range live {
-		set, _ := protocol.ScrapeMembersAttr.Get(m).LastKnown()
-		if set.Version > newest.Version {
-			newest = set
-		}
-	}
-	if newest.Version == 0 {
-		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster.Roster))
-	}
-	s.members.Store(&newest)
-	return newest
 }

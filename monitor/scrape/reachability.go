@@ -200,12 +200,12 @@ func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
 		return false
 	case f.epoch != e.epoch && !f.suspect: // The node may have been cut off.
 		return false
-	case e.independent:
+	case e.Independent:
 		f.onTrial = false
 		return true
 	case f.onTrial:
 		return e.targets[f.id].owned // Otherwise a node that ranks higher has recovered.
-	case len(e.able(e.members, key)) == 0:
+	case !e.HasAbleMember(key):
 		outdated := f.served && !job.isFaulty()
 		f.served, f.wasTrial, f.wasDown, f.at = false, false, true, time.Now().Add(-f.interval)
 		return !outdated

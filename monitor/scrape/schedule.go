@@ -216,7 +216,7 @@ func (s *schedule) next(t *scheduledTarget) step {
 		}
 		return step{loop: l, wait: t.nextAsk.Sub(now)}
 	case l.isSameInterval(t.done, due): // Any other interval is due, even if the clock was set back.
-		if !t.recalled && !own.independent { // An island judges its fitness by its own scrapes.
+		if !t.recalled && !own.Independent { // An island judges its fitness by its own scrapes.
 			t.recalled = true
 			return step{loop: l, recall: true}
 		}
@@ -225,7 +225,7 @@ func (s *schedule) next(t *scheduledTarget) step {
 		return step{loop: l, missed: t.missed}
 	}
 	t.done, t.missed = due, nil
-	t.last = lastScrape{Due: due, State: protocol.ScrapeRunning, onIsland: own.isIsland}
+	t.last = lastScrape{Due: due, State: protocol.ScrapeRunning, onIsland: own.IsIsland}
 	return step{loop: l, scrape: &attempt{
 		scraper: s.Scraper, scheduled: t, assigned: t.assigned, loop: l,
 		due: due, start: now, epoch: own.epoch, isLate: isLate,

@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 // Options configures a Scraper.
@@ -83,7 +84,6 @@ type Scraper struct {
 	schedule     schedule
 	standing     standingTracker
 	reachability reachability
-	machines     machineWatch
 
 	appendable scrapeAppendable
 	records    scrapeRecords
@@ -107,12 +107,8 @@ type Scraper struct {
 	commits   commitTracker
 	maxStall  time.Duration
 
-	// Only used by the goroutine of runAssignment.
-	localPolicy memberPolicy // See currentMembers.
-
-	targetLimit   *targetLimiter
-	islandFitness islandFitness
-	hasEnder      atomic.Bool // Set by EndRemovedTargets.
+	targetLimit *targetLimiter
+	hasEnder    atomic.Bool // Set by EndRemovedTargets.
 
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
@@ -121,17 +117,16 @@ type Scraper struct {
 	memberFailures prometheus.Counter
 	applyFailures  prometheus.Counter
 
-	ctx           context.Context
-	cancel        context.CancelFunc
-	abort         context.CancelFunc // Aborts pending commits.
-	running       sync.WaitGroup
-	participation atomic.Pointer[participation]          // Never nil.
-	members       atomic.Pointer[protocol.ScrapeMembers] // The set in use. Never nil.
-	wake          chan struct{}                          // Signals a change of leadership, configuration or peers' targets.
-	newInventory  chan struct{}                          // Signals a change of inventory.
-	stopping      atomic.Bool
-	discovered    atomic.Bool // Whether discovery has results that are not applied yet.
-	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
+	ctx          context.Context
+	cancel       context.CancelFunc
+	abort        context.CancelFunc // Aborts pending commits.
+	running      sync.WaitGroup
+	assignState  atomic.Pointer[assign.State] // Never nil. Only runAssignment replaces it.
+	wake         chan struct{}                // Signals a change of leadership, configuration or peers' targets.
+	newInventory chan struct{}                // Signals a change of inventory.
+	stopping     atomic.Bool
+	discovered   atomic.Bool // Whether discovery has results that are not applied yet.
+	retryPools   atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
 
 	beforeScrape func(job string) // Lets tests delay a scrape. May be nil.
 }
@@ -204,8 +199,7 @@ func New(o Options) (*Scraper, error) {
 // attributes.
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
-	s.participation.Store(&participation{})
-	s.members.Store(&protocol.ScrapeMembers{})
+	s.assignState.Store(new(assign.NewState(time.Now())))
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
 	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
@@ -224,11 +218,11 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	protocol.ScrapeTakeoverCall.Handle(s.cluster.RPC, infallible(s.schedule.answer))
 	protocol.ScrapeShareCall.Handle(s.cluster.RPC, infallible(s.schedule.share))
 	s.cluster.RPC.HandlePeers(protocol.ScrapeRelayPath, s.peers)
-	protocol.ScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
-	protocol.LocalScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.participation.Load().localOnly })
+	protocol.ScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.assignState.Load().Offers && !s.stopping.Load() })
+	protocol.LocalScrapingAttr.PublishOptional(s.cluster.Island, func() (value, ok bool) { return true, s.assignState.Load().LocalOnly })
 	protocol.TargetsHashAttr.PublishOptional(s.cluster.Island, func() (string, bool) {
 		inv := s.inventory.Load()
-		return inv.hash, inv.sets != nil || s.participation.Load().offers
+		return inv.hash, inv.sets != nil || s.assignState.Load().Offers
 	})
 	protocol.ScrapeStateAttr.Publish(s.cluster.Island, s.state)
 	protocol.MachineLocalField.Publish(s.cluster.Reporter, s.machineLocalItems)

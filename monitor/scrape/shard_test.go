@@ -5,7 +5,6 @@ package scrape
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -23,49 +22,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
-func owners(members ...string) map[uint64]string {
-	out := map[uint64]string{}
-	for i := range 500 {
-		key := targetKey("node", fmt.Sprintf("http://host-%d:9100/metrics", i))
-		out[key] = rendezvousOwner(members, key)
-	}
-	return out
-}
-
-func TestOwnersAreBalanced(t *testing.T) {
-	for _, members := range [][]string{{"n1", "n2", "n3"}, {"a", "b", "c", "d", "e"}, {"0f3ac1", "77d0e2", "9be04f"}} {
-		count := map[string]int{}
-		for _, o := range owners(members...) {
-			count[o]++
-		}
-		require.Len(t, count, len(members))
-		for m, n := range count {
-			require.InEpsilon(t, 500/len(members), n, 0.2, "%s of %v", m, members)
-		}
-	}
-}
-
-// When a node leaves or joins, only its own targets move.
-func TestMembershipChangeMovesFewTargets(t *testing.T) {
-	three, two := owners("n1", "n2", "n3"), owners("n1", "n3")
-	moved := 0
-	for key, had := range three {
-		if has := two[key]; has != had {
-			require.Equal(t, "n2", had)
-			moved++
-		}
-	}
-	require.NotZero(t, moved)
-	require.Equal(t, three, owners("n3", "n2", "n1"), "the order of the members must not matter")
-	require.Empty(t, rendezvousOwner(nil, 1))
-}
-
 // spread returns the assignment of node self in ShardSpread mode, with all members on one machine.
 func spread(self string, members ...string) *assignment {
-	return &assignment{self: self, members: members, candidates: members}
+	return &assignment{Assignment: assign.Assignment{Self: self, Members: members, Candidates: members}}
 }
 
 func catalogOf(t *testing.T, yaml string, groups ...*targetgroup.Group) *catalog {
@@ -129,7 +92,7 @@ func TestAssignmentIsComplete(t *testing.T) {
 	sets, n := c.ownTargets(&assignment{})
 	require.Zero(t, n)
 	require.Contains(t, sets, "j")
-	_, n = c.ownTargets(&assignment{self: "n1", members: members, candidates: []string{"n1"}})
+	_, n = c.ownTargets(&assignment{Assignment: assign.Assignment{Self: "n1", Members: members, Candidates: []string{"n1"}}})
 	require.Equal(t, 2, n)
 }
 
@@ -147,21 +110,6 @@ func TestMoves(t *testing.T) {
 	movedIn, movedOut = c.moves(alone, both)
 	require.Zero(t, movedIn)
 	require.Equal(t, 100-mine, movedOut)
-}
-
-func TestParticipation(t *testing.T) {
-	transient := fmt.Errorf("%w: no leader", cluster.ErrNotReady)
-	require.Zero(t, participation{}.next(transient, true), "a node that has never been ready must not participate")
-	ready := participation{}.next(nil, false)
-	require.True(t, ready.offers)
-	require.Equal(t, ready, ready.next(cluster.ErrLagging, true), "a member may lag")
-	cutOff := ready.next(transient, true)
-	require.True(t, cutOff.cutOff)
-	require.True(t, cutOff.offers, "a member must keep participating during an election")
-	require.False(t, cutOff.next(cluster.ErrLagging, false).offers, "a removed node must catch up first")
-	for _, cause := range []error{cluster.ErrStopped, cluster.ErrDiskFull, cluster.ErrClockOff, cluster.ErrFSMFailed} {
-		require.False(t, ready.next(errors.Join(cluster.ErrNotReady, cause), true).offers)
-	}
 }
 
 // fakeCluster is a cluster as seen by node n1.

@@ -44,7 +44,7 @@ func (c *discoveryComparer) addLostSiblings(next, before *comparison, own *inven
 		for _, id := range peers {
 			lost := lostSibling{id, t.siblingKey()}
 			c.siblings[lost] = cmp.Or(known[lost], now)
-			if hasKey(before.missing[id], lost.key) || now.Sub(c.siblings[lost]) >= grace {
+			if before.missing.Has(id, lost.key) || now.Sub(c.siblings[lost]) >= grace {
 				next.missing[id] = append(next.missing[id], lost.key)
 			} else {
 				c.settled = false

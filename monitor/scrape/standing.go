@@ -6,6 +6,8 @@ package scrape
 import (
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 )
 
 const (
@@ -18,9 +20,6 @@ const (
 	minPause = 3 * time.Second
 	// settleTime is how long a node needs to learn what has happened while it was paused or cut off.
 	settleTime = time.Second
-	// maxContestTime is how long a silent node counts as a possible island. Its machine may be off for
-	// days, and the longer timeouts would hide targets that have become too slow.
-	maxContestTime = 5 * time.Minute
 )
 
 // standing describes how far this node can trust its own view of the targets.
@@ -30,21 +29,10 @@ type standing struct {
 	epoch      uint64
 	epochStart time.Time
 
-	role
-	lastContested time.Time // When role.contested was last true, within maxContestTime.
-	lastIsolated  time.Time // When role.isolated was last true.
+	assign.Role
+	lastContested time.Time // See assign.State.
 	lastLag       time.Time // When the node last lacked CPU time.
 	lastPause     time.Time // When the last pause of the process ended.
-}
-
-// role is the part that a node has under an assignment.
-type role struct {
-	isMember bool // Whether it is in the committed set of scraping nodes.
-	isIsland bool
-	isolated bool // Whether it hears from no majority of the voters.
-	// independent is true if it scrapes regardless of its peers, and they regardless of it.
-	independent bool
-	contested   bool // See mayHaveRivals.
 }
 
 // standingTracker keeps the standing of this node. Safe for concurrent use.
@@ -52,8 +40,6 @@ type standingTracker struct {
 	mu      sync.Mutex // Protects the fields below.
 	current standing
 	pulse   time.Time // The last call of get.
-
-	contestedSince time.Time
 }
 
 // get returns the current standing. It must be called at least once per pulseInterval. Every call
@@ -89,23 +75,13 @@ func (t *standingTracker) watch() func() {
 	}
 }
 
-// setRole records a new assignment. A node that stops has asked for its removal.
-func (t *standingTracker) setRole(r role, stopping bool) {
+// setRole records the result of an assign.Step.
+func (t *standingTracker) setRole(state *assign.State, newEpoch bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	removed := t.current.isMember && !r.isMember && !r.isIsland && !stopping
-	returned := t.current.independent && !r.independent
-	if removed || returned {
+	if newEpoch {
 		t.startEpoch()
 	}
-	if !t.current.contested {
-		t.contestedSince = time.Now()
-	}
-	if r.contested && time.Since(t.contestedSince) < maxContestTime {
-		t.current.lastContested = time.Now()
-	}
-	if r.isolated {
-		t.current.lastIsolated = time.Now()
-	}
-	t.current.role = r
+	t.current.Role = state.Role
+	t.current.lastContested = state.LastContested
 }

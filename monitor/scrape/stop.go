@@ -81,7 +81,7 @@ func (s *Scraper) awaitTakeover(ctx context.Context) {
 	self, deadline := s.cluster.Roster.ID(), time.Now().Add(leaveTimeout)
 	canTakeOver := func(m cluster.Member) bool { return m.ID != self && protocol.ScrapingAttr.Get(m).Reported() }
 	for ctx.Err() == nil && slices.ContainsFunc(s.cluster.Roster.Members(), canTakeOver) {
-		if !slices.Contains(s.members.Load().Nodes, self) || time.Now().After(deadline) {
+		if !s.assignState.Load().Set.Has(self) || time.Now().After(deadline) {
 			timeutil.Sleep(ctx, handoverOverlap)
 			return
 		}

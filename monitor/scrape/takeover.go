@@ -37,10 +37,10 @@ type lastScrape struct {
 // answer serves protocol.ScrapeTakeoverCall.
 func (s *schedule) answer(q protocol.TakeoverQuery) protocol.TakeoverReport {
 	own := s.standing.get()
-	unreliable := own.independent || !own.isMember && s.cannotCommit()
+	unreliable := own.Independent || !own.IsMember && s.cannotCommit()
 	// Of two nodes that ask each other at once, one must go first.
-	goesFirst := own.isMember && s.cluster.Roster.ID() < q.Node
-	yields := !own.independent && q.Node < s.cluster.Roster.ID()
+	goesFirst := own.IsMember && s.cluster.Roster.ID() < q.Node
+	yields := !own.Independent && q.Node < s.cluster.Roster.ID()
 	report := protocol.TakeoverReport{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +53,7 @@ func (s *schedule) answer(q protocol.TakeoverQuery) protocol.TakeoverReport {
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
 		// An island that hears from a majority is about to rejoin, and merges its scrape. One that only
 		// answers it may stay an island for long, and the majority's rules need the samples now.
-		willMerge := status.onIsland && !own.isolated
+		willMerge := status.onIsland && !own.Isolated
 		switch {
 		case willMerge:
 		case status.State == protocol.ScrapeRunning && unreliable:
@@ -84,7 +84,7 @@ func (s *schedule) runTakeovers() {
 			t.yielded = false
 		}
 		s.mu.Unlock()
-		if len(targets) > 0 && !poll.independent {
+		if len(targets) > 0 && !poll.Independent {
 			poll.reports, poll.incomplete = s.askPeers(targets)
 		}
 		for _, t := range targets {
@@ -119,7 +119,7 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []protocol.Take
 	}
 	requests.Wait()
 	for i, m := range peers {
-		isMember := slices.Contains(s.members.Load().Nodes, m.ID)
+		isMember := s.assignState.Load().Set.Has(m.ID)
 		incomplete = incomplete || reports[i] == nil && isMember
 		if isMember && protocol.ScrapeStateAttr.Get(m).Reported() {
 			s.peers.reportFailure(s.ctx, "Cannot ask another node for its last scrapes; a target may miss or repeat one", m, errs[i])

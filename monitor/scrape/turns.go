@@ -171,7 +171,7 @@ func (a *attempt) endTurnWhenApplied() {
 	}
 	defer a.endTurn()
 	s := a.scraper
-	if s.standing.get().independent {
+	if s.standing.get().Independent {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.maxStall)

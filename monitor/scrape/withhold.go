@@ -109,16 +109,16 @@ type withholdInputs struct {
 
 // update returns the withheld targets. catalogChanged says whether c has changed since the last call.
 func (w *withholder) update(v *rollout.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) withheld {
-	peers, manyMachines := comparer.latest(), len(a.machines) > 0
+	peers, manyMachines := comparer.latest(), len(a.Machines) > 0
 	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines || !slices.Equal(c.shared, w.shared) {
 		w.shared = c.shared
 		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines, c.shared)
 	}
 	in := withholdInputs{
 		disagreement: w.disagreement, manyMachines: manyMachines, voters: len(v.Voters),
-		position: slices.Index(a.members, a.self), compared: peers.compared,
+		position: slices.Index(a.Members, a.Self), compared: peers.compared,
 	}
-	for _, id := range a.members {
+	for _, id := range a.Members {
 		in.peers = append(in.peers, peers.sources[id])
 	}
 	before, now := w.unserved, time.Now()
@@ -141,10 +141,10 @@ func (w *withholder) update(v *rollout.View, c *catalog, catalogChanged bool, a 
 // discoveryGrace. This node's own settings are then better than no scrapes. The delay lets the other
 // nodes start or restart.
 func (w *withholder) served(section rollout.Section, ids map[string]bool, a *assignment, before map[item]time.Time, now time.Time) map[string]bool {
-	participates := func(node string) bool { return slices.Contains(a.members, node) }
+	participates := func(node string) bool { return slices.Contains(a.Members, node) }
 	out := maps.Clone(ids)
 	for id := range ids {
-		if !participates(a.self) || w.view.Agreed[section][id] == rollout.Removed || slices.ContainsFunc(w.view.Holders(section, id), participates) {
+		if !participates(a.Self) || w.view.Agreed[section][id] == rollout.Removed || slices.ContainsFunc(w.view.Holders(section, id), participates) {
 			continue
 		}
 		since, known := before[item{section, id}]
