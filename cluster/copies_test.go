@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -226,6 +227,7 @@ func (n *testNode) crashWithUnlistedBlock() {
 	_, err := n.Requests.Propose(n.t.Context(), entry.EncodeClean("flush")) // A cleanup freezes the memtable.
 	require.NoError(n.t, err)
 	n.eventually("a block is flushed", func() bool { return len(n.glob("live/*/position-*")) > 0 })
+	synctest.Wait() // Closing the store during the flush would remove the block.
 	n.crash()
 }
 
