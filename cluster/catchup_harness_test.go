@@ -5,8 +5,8 @@ package cluster_test
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
-	"hash/fnv"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
@@ -81,15 +82,18 @@ func (n *testNode) content() string {
 	require.NoError(n.t, err)
 	defer q.Close()
 	ss := q.Select(context.Background(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "fill"))
-	h := fnv.New64a()
+	h := xxhash.New()
 	samples := 0
 	var it chunkenc.Iterator
+	var sample [16]byte
 	for ss.Next() {
 		fmt.Fprintln(h, ss.At().Labels())
 		it = ss.At().Iterator(it)
 		for it.Next() != chunkenc.ValNone {
 			ts, v := it.At()
-			fmt.Fprintln(h, ts, math.Float64bits(v))
+			binary.LittleEndian.PutUint64(sample[:8], uint64(ts))
+			binary.LittleEndian.PutUint64(sample[8:], math.Float64bits(v))
+			_, _ = h.Write(sample[:])
 			samples++
 		}
 		require.NoError(n.t, it.Err())
