@@ -63,6 +63,7 @@ func (k *keyRecorder) await(t *testing.T, key string) {
 }
 
 func TestReloadRotatesBucketCredentials(t *testing.T) {
+	t.Parallel()
 	keys := &keyRecorder{}
 	s3 := httptest.NewServer(keys)
 	t.Cleanup(s3.Close)

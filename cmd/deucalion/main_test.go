@@ -203,6 +203,7 @@ func TestSecondSignal(t *testing.T) {
 // A signal that arrives after /-/quit, for example from a supervisor, counts as the first signal
 // and does not abort the shutdown.
 func TestSignalAfterQuit(t *testing.T) {
+	t.Parallel()
 	p := launch(t, t.TempDir(), "--web.enable-lifecycle")
 	base := p.ready(t)
 	res, err := http.Get(base + "/api/v1/notifications/live") // This request delays the shutdown.

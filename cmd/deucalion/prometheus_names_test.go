@@ -100,6 +100,7 @@ func metricValue(t *testing.T, text, name string) float64 {
 }
 
 func TestPrometheusMixinMetrics(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file, rules := filepath.Join(dir, "c.yml"), filepath.Join(dir, "r.yml")
 	port := freePort(t)

@@ -26,6 +26,7 @@ import (
 // SIGHUP and a changed file both trigger a reload. An invalid file leaves the old configuration in
 // effect and is reported.
 func TestReload(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "c.yml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("global: {scrape_interval: 11s}")

@@ -20,6 +20,7 @@ import (
 // A node with a key stores counters as scraped even while it is alone, so that they do not jump when
 // other nodes join it and take over its targets.
 func TestSynthesisOnlyWithoutPeers(t *testing.T) {
+	t.Parallel()
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 		fmt.Fprint(w, "# TYPE hits_total counter\nhits_total 42\n")

@@ -75,6 +75,7 @@ func (c *collector) children(of ptrace.Span) (found []ptrace.Span) {
 // Each request creates a span, which joins the client's trace if there is one. The spans of the
 // query engine are its children.
 func TestTracing(t *testing.T) {
+	t.Parallel()
 	spans := &collector{}
 	s := httptest.NewServer(spans)
 	defer s.Close()

@@ -20,6 +20,7 @@ import (
 // Reverting a shorter retention brings back neither the samples that were deleted before the change,
 // although the migrated directory has them, nor those that were deleted while they were hidden.
 func TestUndoKeepsDeletes(t *testing.T) {
+	t.Parallel()
 	dir, config := t.TempDir(), filepath.Join(t.TempDir(), "prometheus.yml")
 	writePrometheusData(t, dir, "old", 9)
 	require.NoError(t, os.WriteFile(config, nil, 0o666))
