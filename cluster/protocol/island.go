@@ -34,7 +34,7 @@ type IslandStatus struct {
 	Store  bool      `json:"store,omitempty"` // Whether the node has a local store.
 	Newest time.Time `json:"newest,omitzero"` // Time of the newest sample in the local store.
 	// Covers is set if the node scrapes and alerts, in island mode or as part of a cluster that
-	// commits. See island.trigger for the effect on its peers.
+	// commits. See package trigger for the effect on its peers.
 	Covers bool `json:"covers,omitempty"`
 	// FailedScrapes counts the failed scrapes since the local store was opened.
 	FailedScrapes int64 `json:"failed_scrapes,omitempty"`

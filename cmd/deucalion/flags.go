@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/requirement"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/cli"
-	"github.com/deucaliondb/deucalion/monitor/island"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 	"github.com/deucaliondb/deucalion/server"
 )
 
@@ -327,8 +327,8 @@ func (o *options) check() error {
 	}
 	election := o.server.Cluster.Node.ElectionTimeout
 	switch after := o.server.Cluster.IslandAfter; {
-	case after != 0 && after < island.MinAfter:
-		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", island.MinAfter)
+	case after != 0 && after < trigger.MinAfter:
+		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", trigger.MinAfter)
 	case o.bootstrapExpectSet && o.server.Cluster.Node.BootstrapExpect < 1:
 		return fmt.Errorf("--cluster.bootstrap-expect must be at least 1, got %d", o.server.Cluster.Node.BootstrapExpect)
 	case o.rolesFileSet && o.server.Web.RolesFile == "": // Usually a variable that is not set.

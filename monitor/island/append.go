@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -139,7 +140,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 // harmless, because queries and the merge skip duplicates.
 func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
-		timeutil.Sleep(i.ctx, checkInterval)
+		timeutil.Sleep(i.ctx, trigger.CheckInterval)
 	}
 	app := i.localScrape(appender.WithParams(i.ctx, appender.Params{Claim: claim}))
 	if app == nil {
@@ -190,7 +191,7 @@ func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, 
 // wait of a scrape, because a reload may have to wait for that scrape.
 func (i *Island) expectsIsland() bool {
 	stall, timeout := time.Since(i.opts.Cluster.Roster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
-	overdue := min(i.opts.After, time.Minute) + electionTimeouts*timeout + MinAfter
+	overdue := min(i.opts.After, time.Minute) + trigger.ElectionTimeouts*timeout + trigger.MinAfter
 	return i.opts.After > 0 && stall >= timeout && stall < overdue
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 )
 
 // A former leader often wins the election after a quorum loss, because its log is the longest. As
@@ -45,7 +46,7 @@ func (i *Island) handOverIfBacklogged(term context.Context) {
 func awaitSuccessor(ctx context.Context, backlog func() int, members func() []cluster.Member) string {
 	ctx, cancel := context.WithTimeout(ctx, backlogWindow)
 	defer cancel()
-	for largest := 0; ctx.Err() == nil; timeutil.Sleep(ctx, checkInterval) {
+	for largest := 0; ctx.Err() == nil; timeutil.Sleep(ctx, trigger.CheckInterval) {
 		largest = max(largest, backlog())
 		for _, m := range members() {
 			status := protocol.IslandAttr.Get(m).Value

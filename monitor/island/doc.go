@@ -9,8 +9,8 @@
 // one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
 // with the replicated state. Rules need the samples of all targets, so such islands do not share the
 // work. When a majority is gone, every survivor is an island. When a majority is alive but stalled,
-// one island covers for the others, so that they have the CPU time to form a quorum (trigger.go,
-// cover.go).
+// one island covers for the others, so that they have the CPU time to form a quorum (package
+// trigger, watch.go, cover.go).
 //
 // Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the

@@ -31,11 +31,9 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
-
-// MinAfter is the smallest valid value of Options.After, other than 0.
-const MinAfter = 5 * time.Second
 
 const saveInterval = time.Second
 
@@ -114,7 +112,7 @@ type episode struct {
 	current bool // Whether scrapes were committed until then.
 	// overlap is the range of earlier samples in the store that the cluster may have scraped too.
 	overlap  writers.Range
-	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
+	lowDisks atomic.Bool // The latest result of trigger.Node.OnlyLacksSpace.
 	live     liveSeries
 	arrivals writers.Arrivals
 	cancel   context.CancelFunc
@@ -224,14 +222,14 @@ func (i *Island) ensureStore() {
 }
 
 // enter enters island mode, unless the trigger must be checked again.
-func (i *Island) enter(t *trigger) {
+func (i *Island) enter(state trigger.State) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	// The replay comes first, so that a new store does not take its deletes for later ones.
 	start := time.Now()
 	replayErr := i.opts.Cluster.ReplayApplied(i.ctx)
 	// A large node may have made no progress only because it was still replaying its log.
-	if replayErr == nil && time.Since(start) > checkInterval && i.opts.Cluster.Roster.HasQuorum() {
+	if replayErr == nil && time.Since(start) > trigger.CheckInterval && i.opts.Cluster.Roster.HasQuorum() {
 		return
 	}
 	i.releaseMemtable()
@@ -241,7 +239,7 @@ func (i *Island) enter(t *trigger) {
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
 			"err", replayErr)
 	}
-	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
+	e := &episode{store: i.store.Load(), since: state.LastContact(), entered: time.Now(), current: state.HasCurrentSamples()}
 	e.entries.Add(1)
 	e.db.SetMergedFrom(localdb.NothingMerged)
 	r, err := i.readRecord()
@@ -258,11 +256,12 @@ func (i *Island) enter(t *trigger) {
 	ctx, cancel := context.WithCancel(i.ctx)
 	e.cancel = cancel
 	ruling := rules.TermOptions{IslandMode: true, Appendable: ruleAppendable{i, e.store}}
-	if rulesCanContinue(t, inherited, min(time.Since(r.Alive), time.Since(e.newest()))) {
+	sampleAge := min(time.Since(r.Alive), time.Since(e.newest()))
+	if state.RulesCanContinue(inherited, sampleAge < maxSampleAge) {
 		ruling.HasCurrentSamples, ruling.StalledAt = true, e.since
 	}
 	e.recordArrivals(ctx, newest)
-	e.lowDisks.Store(i.onlyLacksSpace())
+	e.lowDisks.Store(i.observeNode(time.Now()).OnlyLacksSpace())
 	i.opts.Cluster.Settings.Agreement().SetSuspended(true)
 	i.active.Store(e)
 	i.untilIsland.Swap(newProgress()).cancel()
@@ -297,7 +296,7 @@ func (i *Island) leave() {
 	e.running.Wait()
 	if i.ctx.Err() == nil { // Otherwise the node is shutting down.
 		msg := "Quorum restored, leaving island mode"
-		if i.progress.Load().ctx.Err() != nil {
+		if i.progress.Load().Ended {
 			msg = "Another node scrapes and alerts, leaving island mode"
 		} else if e.lowDisks.Load() {
 			msg = "A majority has enough disk space again, leaving island mode"

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender/writers"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 )
 
 const (
@@ -36,11 +37,11 @@ var recordKey = kv.BindJSON[outageRecord](kv.IslandRecord)
 // between heartbeats that counts as an outage. That gap must not exceed Options.After, or the rule
 // results of an island would be discarded. See wasFailover for the exception.
 func (o *Options) heartbeatTiming() (every, outage time.Duration) {
-	every, outage = 5*time.Second, 10*time.Second
+	every = 5 * time.Second
 	if o.After > 0 {
-		every, outage = min(every, o.After/3), min(outage, o.After)
+		every = min(every, o.After/3)
 	}
-	return every, outage
+	return every, trigger.MinOutage(o.After)
 }
 
 // outageRecord is the replicated record of the periods without a quorum. The leader updates Alive
@@ -133,7 +134,8 @@ func (i *Island) currentRecord() (outageRecord, error) {
 
 // heartbeat records that the cluster commits samples.
 func (i *Island) heartbeat(ctx context.Context, term uint64, mode entry.Mode) (outageRecord, error) {
-	if i.observeShortage() {
+	if i.shortage() {
+		i.lastShortage.Store(time.Now().UnixMilli())
 		return outageRecord{}, errNotYet
 	}
 	_, minOutage := i.opts.heartbeatTiming()
@@ -152,7 +154,7 @@ func (i *Island) heartbeat(ctx context.Context, term uint64, mode entry.Mode) (o
 // kept evaluating. A former leader that is cut off must discard its rule results and its failed scrapes,
 // like any isolated node.
 func (i *Island) wasFailover(alive time.Time) bool {
-	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
+	stalled := i.mayHaveIslands() || i.lastStall.Load() > alive.UnixMilli()
 	wasIsland := func(s protocol.IslandStatus) bool { return s.IsIsland() || s.Newest.After(alive) }
 	return !stalled && len(peersWhere(i.opts.Cluster.Roster.Members(), wasIsland)) == 0
 }

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 )
 
 // A gap between heartbeats must count as an outage if a node can have entered island mode during
 // it, or that node's samples would be discarded. A leader failover must not count.
 func TestHeartbeatTiming(t *testing.T) {
 	const failover = 2 * time.Second
-	for _, after := range []time.Duration{0, MinAfter, 7 * time.Second, 15 * time.Second, time.Hour} {
+	for _, after := range []time.Duration{0, trigger.MinAfter, 7 * time.Second, 15 * time.Second, time.Hour} {
 		every, outage := (&Options{After: after}).heartbeatTiming()
 		require.Greater(t, outage, every+failover, after)
 		if after > 0 {

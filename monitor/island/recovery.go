@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
@@ -45,7 +46,7 @@ func (i *Island) lead(ctx context.Context, term uint64) {
 	defer background.Wait()
 	background.Go(func() { i.runHeartbeats(ctx, term) })
 	background.Go(func() { i.handOverIfBacklogged(ctx) })
-	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(checkInterval)) {
+	for ; ctx.Err() == nil; timeutil.Sleep(ctx, timeutil.Until(trigger.CheckInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
 			committing, cancel := context.WithCancel(ctx)
 			stop := context.AfterFunc(p.ctx, cancel)
@@ -88,7 +89,7 @@ func (i *Island) leadCommitting(ctx context.Context, term uint64) {
 		}
 		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot merge the samples of island mode, will retry", err)
 		if errors.Is(err, errNotYet) {
-			timeutil.Sleep(ctx, checkInterval)
+			timeutil.Sleep(ctx, trigger.CheckInterval)
 		} else {
 			timeutil.Sleep(ctx, timeutil.Until(every))
 		}
@@ -122,10 +123,10 @@ func (i *Island) awaitRuleState(ctx context.Context, term uint64) map[string]boo
 	r, err := i.heartbeat(ctx, term, entry.Mode{})
 	for ; err != nil && ctx.Err() == nil; r, err = i.heartbeat(ctx, term, entry.Mode{}) {
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
-		timeutil.Sleep(ctx, checkInterval)
+		timeutil.Sleep(ctx, trigger.CheckInterval)
 	}
 	asked := map[string]bool{}
-	for ; ; timeutil.Sleep(ctx, checkInterval) {
+	for ; ; timeutil.Sleep(ctx, trigger.CheckInterval) {
 		members := i.opts.Cluster.Roster.Members()
 		mayWait := ctx.Err() == nil && r.RulesDue && r.FirstDue.recent()
 		if mayWait && !hasLatestState(r, members, len(i.opts.Cluster.Roster.Servers())) {

@@ -4,6 +4,7 @@
 package island
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -60,4 +61,9 @@ func TestSecondOutageDuringRecovery(t *testing.T) {
 	islands := formerIslands(r, []cluster.Member{member("n2", protocol.IslandStatus{Store: true, Newest: end.Add(-time.Second)})})
 	require.Len(t, islands, 1)
 	require.Equal(t, outage{start, now}, r.latestOutages())
+}
+
+func member(id string, status protocol.IslandStatus) cluster.Member {
+	b, _ := json.Marshal(status)
+	return cluster.Member{ID: id, Told: map[string]json.RawMessage{protocol.IslandAttr.Name(): b}}
 }

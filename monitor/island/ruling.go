@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/memory"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender/writers"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 )
 
@@ -30,14 +31,6 @@ const (
 	lateEvaluationTime, arrivalsDivisor = time.Minute, 64
 )
 
-// rulesCanContinue reports whether a new island has the samples to continue the rules at once.
-// inherited is set if it has copied the alerts of another island. Samples that are older than those
-// alerts would resolve them.
-func rulesCanContinue(t *trigger, inherited bool, sampleAge time.Duration) bool {
-	othersScraped := t.covered || inherited && !t.committed
-	return t.hasCurrentSamples() || !othersScraped && sampleAge < maxSampleAge
-}
-
 // awaitQueuedScrapes returns when the scrapes that have waited for a quorum are in the local store.
 func (e *episode) awaitQueuedScrapes(ctx context.Context) {
 	if e.current {
@@ -45,7 +38,8 @@ func (e *episode) awaitQueuedScrapes(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxQueueWait)
 	defer cancel()
-	timeutil.Sleep(ctx, 2*checkInterval) // storeUncommitted notices island mode within one interval.
+	// storeUncommitted notices island mode within one interval.
+	timeutil.Sleep(ctx, 2*trigger.CheckInterval)
 	e.awaitScrapes(ctx)
 }
 
@@ -87,15 +81,15 @@ func (r RulerView) WhileRuling(fn func(context.Context, rules.TermOptions)) {
 // ConfirmLeader returns nil if this node is in island mode, or if a quorum confirms after the start
 // of the call that it is the leader. A leader that was paused must first merge the islands' state.
 func (r RulerView) ConfirmLeader(ctx context.Context) error {
-	if r.island.active.Load() != nil {
+	ruling := r.island.observeNode(time.Now()).Ruling()
+	if ruling == trigger.RulesAsIsland {
 		return nil
 	}
-	if r.island.shortage() {
-		// Old samples would resolve real alerts, and keep a dead man's switch firing.
+	if ruling == trigger.RulesLackSamples {
 		return errors.New("the cluster stores no samples because its disks are low")
 	}
 	err := r.island.opts.Cluster.Requests.ConfirmLeader(ctx)
-	if err == nil && r.island.mayHaveIslands(time.Now()) {
+	if err == nil && r.island.mayHaveIslands() {
 		return errors.New("the cluster has not recovered from a quorum loss yet")
 	}
 	return err

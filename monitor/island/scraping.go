@@ -3,8 +3,6 @@
 
 package island
 
-import "github.com/deucaliondb/deucalion/cluster/protocol"
-
 // ScraperView gives the scraper the node's role in island mode.
 type ScraperView struct{ island *Island }
 
@@ -14,11 +12,11 @@ func (i *Island) ScraperView() *ScraperView { return &ScraperView{i} }
 // IslandRole reports whether this node is an island and scrapes all targets, or leaves all of them to
 // a peer that is one.
 func (s *ScraperView) IslandRole() (isIsland, covered bool) {
-	if s.island.active.Load() != nil {
-		return s.island.scrapesAlone(), false
+	episode := s.island.observeEpisode()
+	if episode.Active() {
+		return episode.ScrapesAlone(), false
 	}
-	stalled := s.island.progress.Load().ctx.Err() != nil
-	return false, stalled && len(peersWhere(s.island.opts.Cluster.Roster.Members(), protocol.IslandStatus.IsIsland)) > 0
+	return false, s.island.progress.Load().LeavesTargets(s.island.observeMembers())
 }
 
 // SetLacksTargets records whether other nodes have discovered or reached targets that this node has

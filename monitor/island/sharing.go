@@ -27,10 +27,7 @@ func (i *Island) hasLowDisks() bool {
 }
 
 // scrapesAlone reports whether this node is an island that must scrape all targets itself.
-func (i *Island) scrapesAlone() bool {
-	e := i.active.Load()
-	return e != nil && (!e.lowDisks.Load() || !i.fetcher.Complete())
-}
+func (i *Island) scrapesAlone() bool { return i.observeEpisode().ScrapesAlone() }
 
 func (i *Island) sharingPeers() (ids []string) {
 	for _, m := range i.opts.Cluster.Roster.Members() {

@@ -11,18 +11,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
-	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
 func (i *Island) status() protocol.IslandStatus {
 	status := protocol.IslandStatus{Unopened: i.unopened.Load()}
-	if e, err := i.active.Load(), i.opts.Cluster.Ready(); e != nil {
-		status.Since, status.Covers = e.entered, !scrape.MustStopScraping(err) && !i.lacksTargets.Load()
-	} else {
-		// Readiness alone is not enough, because it may tolerate any staleness.
-		_, outage := i.opts.heartbeatTiming()
-		status.Covers = err == nil && !i.shortage() && time.Since(i.opts.Cluster.Roster.LastLeaderContact()) < outage
-	}
+	node := i.observeNode(time.Now())
+	status.Since = node.Island.Since
+	status.Covers = node.Covers()
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
 		status.FailedScrapes, status.MergeSteps = s.failedScrapes.Load(), i.mergeProgress.steps()

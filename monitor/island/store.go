@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/island/localdb"
+	"github.com/deucaliondb/deucalion/monitor/island/trigger"
 )
 
 // store is the local storage of island mode. Safe for concurrent use. Besides the files of its DB,
@@ -139,7 +140,7 @@ func (s *store) release() { s.users.Done() }
 // awaitScrapes waits until no scrape is being written, or ctx is done.
 func (s *store) awaitScrapes(ctx context.Context) {
 	for s.openScrapes.Load() > 0 && ctx.Err() == nil {
-		timeutil.Sleep(ctx, checkInterval)
+		timeutil.Sleep(ctx, trigger.CheckInterval)
 	}
 }
 
