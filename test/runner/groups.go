@@ -48,6 +48,7 @@ var groups = []group{
 		{name: "twin", packages: "fsm", only: models, build: unitBuild, inMemory: true, seeded: true, runs: "10", load: core},
 		{name: "tools", packages: "test/tools/onestep test/tools/typecheck", load: core},
 		{name: "dedup-model", packages: dedupModel, build: unitBuild, inMemory: true, runs: "40", load: core},
+		{name: "decisions", packages: "test/decisions", only: "TestExplore", build: unitBuild, seeded: true, runs: "1000", load: core},
 		{
 			name: "discovery", packages: "cmd/deucalion server", build: completeBuild, load: core,
 			only: "TestKubernetesClientLogs|TestConfigWithEverything|TestMisspelledDiscoveryDoesNotBlameTheBuild",
