@@ -3,7 +3,10 @@
 
 package assign
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Readiness says whether a node is ready to serve, or else why not.
 type Readiness int
@@ -34,8 +37,18 @@ func (v View) readinessToScrape() Readiness {
 		return Stopped
 	case v.IsIsland && lacksQuorumOrDisk: // An island needs neither.
 		return Ready
+	case v.Covered && v.Readiness == Lagging && !v.anyPeerScrapesAlone():
+		// The islands only lack disk space, so they still share the targets with the members. This
+		// node cannot store its share, and must withdraw so that the leader removes it.
+		return DiskFull
 	}
 	return v.Readiness
+}
+
+// anyPeerScrapesAlone reports whether a peer may be an island that scrapes all targets. Such an
+// island reports no state.
+func (v View) anyPeerScrapesAlone() bool {
+	return slices.ContainsFunc(v.Live, func(r Report) bool { return r.ID != v.Self && !r.HasState })
 }
 
 // Participation is a node's judgment of its own ability to scrape.
