@@ -10,15 +10,15 @@ import (
 )
 
 // startBackupSchedule returns the schedule that "deucalion backup" consults and reports to.
-func startBackupSchedule(env Env, repl *Replication, interval time.Duration, selfContained *bool) *schedule.Schedule {
+func startBackupSchedule(env environment, repl *replication, interval time.Duration, selfContained *bool) *schedule.Schedule {
 	s := schedule.New(schedule.Options{
 		NodeID: repl.Cluster.ID(), Interval: interval, SelfContained: selfContained, Cluster: repl.Cluster.Requests, State: repl.FSM,
 		Now: func() time.Time {
 			now, _ := repl.Cluster.Clock.TrustedTime()
 			return now
 		},
-		Logger: env.ComponentLogger("backup schedule"), Registerer: env.Registerer,
+		Logger: env.componentLogger("backup schedule"), Registerer: env.registerer,
 	})
-	env.Shutdown.Go(s.Run)
+	env.shutdown.Go(s.Run)
 	return s
 }

@@ -25,47 +25,47 @@ const (
 
 // releaseBallast empties the file of keepBallast if the disk is full. A start creates directories and
 // records a term, which XFS and copy-on-write file systems refuse without free space.
-func releaseBallast(env Env) {
-	free, _, err := durable.DiskSpace(env.Dir)
+func releaseBallast(env environment) {
+	free, _, err := env.diskSpace(env.dir)
 	if err != nil || free >= maxBallastBytes {
 		return
 	}
-	path := filepath.Join(env.Dir, ballastFile)
+	path := filepath.Join(env.dir, ballastFile)
 	// XFS frees a deleted file in the background, but a truncated one at once.
 	if err = os.Truncate(path, 0); err == nil {
-		env.Logger.Warn("The disk is full; released the space that was set aside for starting", "file", path)
+		env.logger.Warn("The disk is full; released the space that was set aside for starting", "file", path)
 		err = durable.SyncFile(path)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		env.Logger.Warn("Failed to release the space that was set aside for starting", "err", err)
+		env.logger.Warn("Failed to release the space that was set aside for starting", "err", err)
 	}
 }
 
 // keepBallast sets disk space aside for the next start, in the background.
-func keepBallast(env Env) {
-	env.Shutdown.Go(func(ctx context.Context) {
-		if free, _, _ := durable.DiskSpace(env.Dir); free < 2*maxBallastBytes {
+func keepBallast(env environment) {
+	env.shutdown.Go(func(ctx context.Context) {
+		if free, _, _ := env.diskSpace(env.dir); free < 2*maxBallastBytes {
 			timeutil.Sleep(ctx, ballastRetryInterval)
 		}
 		for ; ctx.Err() == nil; timeutil.Sleep(ctx, ballastRetryInterval) {
-			err := growBallast(env.Dir)
+			err := growBallast(env)
 			if durable.IsNoSpace(err) {
 				continue // The node reports its full disk anyway.
 			}
 			if err != nil {
-				env.Logger.Warn("Failed to set disk space aside; this node may not start on a full disk", "err", err)
+				env.logger.Warn("Failed to set disk space aside; this node may not start on a full disk", "err", err)
 			}
 			return
 		}
 	})
 }
 
-func growBallast(dir string) error {
-	_, total, err := durable.DiskSpace(dir)
+func growBallast(env environment) error {
+	_, total, err := env.diskSpace(env.dir)
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(filepath.Join(dir, ballastFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	f, err := os.OpenFile(filepath.Join(env.dir, ballastFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ type Config struct {
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates
-	// one.
+	// one, which also has the metrics of the process and of the Go runtime.
 	Registry *prometheus.Registry
 	// ApplyRuntime, if not nil, is called with the result of Server.RuntimeConfig whenever the
 	// configuration file is applied. These settings affect the whole process, so the server leaves
@@ -61,6 +61,8 @@ type Config struct {
 	ApplyRuntime func(config.RuntimeConfig) error
 	// Restart says how to restart the process when an operator asks for it.
 	Restart maintenance.RestartProcess
+
+	Hooks Hooks
 }
 
 // ReloadOptions returns the files that c names, and the settings that affect how they are read.

@@ -18,35 +18,35 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
 )
 
-// Activity records the in-flight work of this process on disk, so that after a crash the next
+// activity records the in-flight work of this process on disk, so that after a crash the next
 // process knows which work was running. Startup itself counts as such work.
-type Activity struct {
+type activity struct {
 	file      *quarantine.InflightFile
 	lastCrash *protocol.InflightCrash // nil unless the previous process crashed
 	endStart  func()
 }
 
-// OpenActivity opens the activity file and records that the node is starting. If the file cannot
+// openActivity opens the activity file and records that the node is starting. If the file cannot
 // be written, for example because the disk is full, the node runs without it.
-func OpenActivity(env Env) *Activity {
-	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
+func openActivity(env environment) *activity {
+	failures := promauto.With(env.registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_activity_file_failures_total",
 		Help: "Failed attempts to access work.active, the file from which the next start learns which work was running during a crash.",
 	})
-	file, lastCrash := quarantine.OpenInflight(filepath.Join(env.Dir, "work.active"), func(err error) {
+	file, lastCrash := quarantine.OpenInflight(filepath.Join(env.dir, "work.active"), func(err error) {
 		failures.Inc()
-		env.Logger.Warn("Failed to access the activity file; the next start may not report which work was running during a crash", "err", err)
+		env.logger.Warn("Failed to access the activity file; the next start may not report which work was running during a crash", "err", err)
 	})
-	env.Shutdown.Defer(file.Close)
+	env.shutdown.Defer(file.Close)
 	const kind = "start"
 	slot := file.Begin(quarantine.InflightID(kind, ""), kind, "loading the newest snapshot and replaying the log", false)
-	return &Activity{file: file, lastCrash: lastCrash, endStart: func() { file.End(slot) }}
+	return &activity{file: file, lastCrash: lastCrash, endStart: func() { file.End(slot) }}
 }
 
-// WatchStartup waits in the background until c has caught up with the cluster. It then records that
+// watchStartup waits in the background until c has caught up with the cluster. It then records that
 // startup is complete and calls done.
-func (a *Activity) WatchStartup(env Env, c *cluster.Node, done func()) {
-	env.Shutdown.Go(func(ctx context.Context) {
+func (a *activity) watchStartup(env environment, c *cluster.Node, done func()) {
+	env.shutdown.Go(func(ctx context.Context) {
 		err := runutil.Retry(200*time.Millisecond, ctx.Done(), func() error {
 			err := c.Ready()
 			if errors.Is(err, cluster.ErrDiskFull) || errors.Is(err, cluster.ErrClockOff) {
@@ -61,18 +61,18 @@ func (a *Activity) WatchStartup(env Env, c *cluster.Node, done func()) {
 	})
 }
 
-// Close closes the activity file, so that the next process does not assume a crash. It is only
+// close closes the activity file, so that the next process does not assume a crash. It is only
 // needed if the process exits without running the shutdown steps.
-func (a *Activity) Close() error { return a.file.Close() }
+func (a *activity) close() error { return a.file.Close() }
 
-// StartQuarantine starts crash-loop protection, which stops a single scrape, rule, query or write
+// startQuarantine starts crash-loop protection, which stops a single scrape, rule, query or write
 // from crashing every node in turn.
-func StartQuarantine(env Env, c *cluster.Node, a *Activity) *quarantine.Quarantine {
+func startQuarantine(env environment, c *cluster.Node, a *activity) *quarantine.Quarantine {
 	q := quarantine.New(quarantine.Options{
-		Roster: c.Roster, RPC: c.RPC, Reporter: c.Reporter, Dir: env.Dir, File: a.file, Last: a.lastCrash,
-		Logger: env.ComponentLogger("suspects"), Registerer: env.Registerer, Memory: env.Memory,
+		Roster: c.Roster, RPC: c.RPC, Reporter: c.Reporter, Dir: env.dir, File: a.file, Last: a.lastCrash,
+		Logger: env.componentLogger("suspects"), Registerer: env.registerer, Memory: env.memory,
 	})
 	q.Start()
-	env.Shutdown.Defer(q.Stop)
+	env.shutdown.Defer(q.Stop)
 	return q
 }

@@ -15,10 +15,12 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/readgate"
+	"github.com/deucaliondb/deucalion/api/web"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/cluster/config"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/internal/durable"
 	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
@@ -116,6 +118,13 @@ func (c Config) withDefaults() Config {
 
 	setDefault(&c.Rules.QueueCapacity, d.Rules.QueueCapacity)
 	setDefault(&c.Rules.MaxBatchSize, d.Rules.MaxBatchSize)
+
+	if c.Hooks.Listen == nil {
+		c.Hooks.Listen = web.BindTCP
+	}
+	if c.Cluster.Node.Hooks.Room == nil {
+		c.Cluster.Node.Hooks.Room = durable.DiskSpace
+	}
 	return c
 }
 

@@ -20,12 +20,12 @@ var scratchPatterns = []string{bucketCacheDir + "/block-*", "imports/*.upload", 
 
 // removeScratch deletes the temporary blocks of an earlier process. Their owners would do so too
 // late, because the blocks may have filled the disk so that the node cannot start.
-func removeScratch(env Env) {
+func removeScratch(env environment) {
 	for _, pattern := range scratchPatterns {
-		names, _ := fs.Glob(os.DirFS(env.Dir), pattern) // Only fails for a malformed pattern.
+		names, _ := fs.Glob(os.DirFS(env.dir), pattern) // Only fails for a malformed pattern.
 		for _, name := range names {
-			if err := os.RemoveAll(filepath.Join(env.Dir, name)); err != nil {
-				env.Logger.Warn("Failed to remove a temporary directory", "dir", name, "err", err)
+			if err := os.RemoveAll(filepath.Join(env.dir, name)); err != nil {
+				env.logger.Warn("Failed to remove a temporary directory", "dir", name, "err", err)
 			}
 		}
 	}

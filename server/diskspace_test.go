@@ -13,17 +13,17 @@ import (
 )
 
 func TestRemoveScratch(t *testing.T) {
-	env := Env{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
+	env := environment{dir: t.TempDir(), logger: slog.New(slog.DiscardHandler)}
 	kept := map[string]bool{
 		"objstore-cache/block-1": false, "imports/a.upload": false, "adopting": false,
 		"objstore-cache/headers": true, "imports/a": true,
 	}
 	for dir := range kept {
-		require.NoError(t, os.MkdirAll(filepath.Join(env.Dir, dir, "chunks"), 0o755))
+		require.NoError(t, os.MkdirAll(filepath.Join(env.dir, dir, "chunks"), 0o755))
 	}
 	removeScratch(env)
 	for dir, want := range kept {
-		_, err := os.Stat(filepath.Join(env.Dir, dir))
+		_, err := os.Stat(filepath.Join(env.dir, dir))
 		require.Equal(t, want, err == nil, dir)
 	}
 }

@@ -3,15 +3,6 @@
 
 package server
 
-// The code in node*.go builds the components of a Deucalion node that do not depend on HTTP or on
-// the configuration file: state, replication, crash-loop protection, long-term storage, scraping
-// and rules. Server and the simulation tests both use it, so the simulation runs the same
-// wiring as production.
-//
-// Each constructor takes the components that it depends on as arguments, and registers its own
-// cleanup with Env.Shutdown. The order of the calls therefore also determines the shutdown order.
-// See start.go for that order and the reasons for it.
-
 import (
 	"log/slog"
 	"time"
@@ -23,24 +14,22 @@ import (
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
-// Env holds the dependencies that all components share.
-type Env struct {
-	// Dir is the data directory.
-	Dir        string
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
-	// Memory is the node's memory policy. It may be nil.
-	Memory *memory.Policy
-	// FormatLevel is fsm.Options.Level. Only upgrade tests set it.
-	FormatLevel uint32
-	// Progress tracks the start. It may be nil.
-	Progress *progress.Tracker
-	// Shutdown collects the steps that stop the components.
-	Shutdown *shutdown.Stack
+// environment holds the dependencies that all components share.
+type environment struct {
+	dir        string // the data directory
+	logger     *slog.Logger
+	registerer prometheus.Registerer
+	memory     *memory.Policy
+	progress   *progress.Tracker // tracks the start
+	shutdown   *shutdown.Stack   // collects the steps that stop the components
+	// diskSpace returns the free and the total space of the file system that holds a directory.
+	diskSpace func(dir string) (free, total int64, err error)
 }
 
-// ComponentLogger returns a logger that adds the attribute component=name.
-func (e Env) ComponentLogger(name string) *slog.Logger { return e.Logger.With("component", name) }
+// componentLogger returns a logger that adds the attribute component=name.
+func (e environment) componentLogger(name string) *slog.Logger {
+	return e.logger.With("component", name)
+}
 
 // Timeouts of the shutdown steps. Their sum may exceed shutdown.Timeout, which then shortens the
 // last steps.
@@ -53,8 +42,8 @@ const (
 	rulesTimeout    = 3 * time.Second
 	transferTimeout = 4 * time.Second
 	scrapeTimeout   = 10 * time.Second
-	// DrainTimeout bounds the wait for in-flight HTTP requests.
-	DrainTimeout = 10 * time.Second
+	// drainTimeout bounds the wait for in-flight HTTP requests.
+	drainTimeout = 10 * time.Second
 	// clusterTimeout leaves time for the final snapshot.
 	clusterTimeout = 60 * time.Second
 )

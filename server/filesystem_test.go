@@ -16,7 +16,7 @@ import (
 
 func TestCheckFileSystem(t *testing.T) {
 	var log bytes.Buffer
-	env := Env{Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	env := environment{dir: t.TempDir(), logger: slog.New(slog.NewTextHandler(&log, nil))}
 	for _, err := range []error{nil, syscall.ENOSPC, syscall.EDQUOT} {
 		require.NoError(t, checkFileSystem(env, "EXT4_SUPER_MAGIC", err))
 	}
@@ -28,7 +28,7 @@ func TestCheckFileSystem(t *testing.T) {
 	for _, err := range []error{syscall.EPERM, syscall.ENOTSUP, syscall.ENOSYS} {
 		require.ErrorContains(t, checkFileSystem(env, "", err), "hard links")
 	}
-	require.NoError(t, os.Mkdir(filepath.Join(env.Dir, "raft"), 0o755))
+	require.NoError(t, os.Mkdir(filepath.Join(env.dir, "raft"), 0o755))
 	require.NoError(t, checkFileSystem(env, "", syscall.EPERM), "a node with data must start")
 	require.Contains(t, log.String(), "hard links")
 }

@@ -25,8 +25,8 @@ const volumeTimeout = 2 * time.Second
 
 // setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns
 // this pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
-func setUpKubernetes(env Env, cfg *ClusterConfig) (pods *kubernetes.Set, err error) {
-	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
+func setUpKubernetes(env environment, cfg *ClusterConfig) (pods *kubernetes.Set, err error) {
+	failures := promauto.With(env.registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_cluster_key_secret_failures_total",
 		Help: "Failed attempts to refresh the cluster key from the Secret of --cluster.key-secret.",
 	})
@@ -42,42 +42,42 @@ func setUpKubernetes(env Env, cfg *ClusterConfig) (pods *kubernetes.Set, err err
 		useStatefulSet(env, &cfg.Node, set)
 	}
 	if cfg.KeySecret != "" {
-		file := filepath.Join(env.Dir, "cluster.key")
+		file := filepath.Join(env.dir, "cluster.key")
 		cfg.Node.Credentials = func(id string) (*transport.Credentials, error) { return transport.KeyFileCredentials(file, id) }
-		err = syncClusterKey(env, kubernetes.NewKey(set, cfg.KeySecret, file, env.Logger), failures)
+		err = syncClusterKey(env, kubernetes.NewKey(set, cfg.KeySecret, file, env.logger), failures)
 	}
 	return pods, err
 }
 
 // useStatefulSet makes the pods of set the nodes of the cluster. The pod name is the default node
 // ID, because it is stable even if the pod loses its volume.
-func useStatefulSet(env Env, c *cluster.Config, set *kubernetes.Set) {
+func useStatefulSet(env environment, c *cluster.Config, set *kubernetes.Set) {
 	c.Siblings = set
-	if _, err := gossip.ReadID(env.Dir); err != nil && c.NodeID == "" {
+	if _, err := gossip.ReadID(env.dir); err != nil && c.NodeID == "" {
 		c.NodeID = set.Pod()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), volumeTimeout)
 	defer cancel()
-	dir, err := filepath.Abs(env.Dir)
+	dir, err := filepath.Abs(env.dir)
 	if err == nil {
 		c.EphemeralDir, err = set.Ephemeral(ctx, dir)
 	}
 	if err != nil {
-		env.Logger.Warn("Failed to determine whether the data directory is on an ephemeral volume", "err", err)
+		env.logger.Warn("Failed to determine whether the data directory is on an ephemeral volume", "err", err)
 	}
 }
 
 // syncClusterKey loads the cluster key. It refreshes the key until shutdown, so keys can be rotated
 // in a Secret in the same way as in a key file.
-func syncClusterKey(env Env, key *kubernetes.Key, failures prometheus.Counter) error {
+func syncClusterKey(env environment, key *kubernetes.Key, failures prometheus.Counter) error {
 	if err := key.Load(context.Background()); err != nil {
 		return fmt.Errorf("read the cluster key from the Secret: %w", err)
 	}
-	env.Shutdown.Go(func(ctx context.Context) {
+	env.shutdown.Go(func(ctx context.Context) {
 		for timeutil.Sleep(ctx, kubernetes.KeyRefreshInterval); ctx.Err() == nil; timeutil.Sleep(ctx, kubernetes.KeyRefreshInterval) {
 			if err := key.Refresh(ctx); err != nil && ctx.Err() == nil {
 				failures.Inc()
-				env.Logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
+				env.logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
 			}
 		}
 	})
@@ -85,10 +85,10 @@ func syncClusterKey(env Env, key *kubernetes.Key, failures prometheus.Counter) e
 }
 
 // newLastPod returns nil if pods is nil. readyPath is the path of the readiness check.
-func (s *Server) newLastPod(env Env, pods *kubernetes.Set, readyPath string) *probe.LastPod {
+func (s *Server) newLastPod(env environment, pods *kubernetes.Set, readyPath string) *probe.LastPod {
 	cfg, repl := &s.cfg, s.replication
 	return probe.NewLastPod(probe.LastPodOptions{
-		Pods: pods, Node: repl.Cluster, IslandNotice: repl.Island.Notice, Logger: env.Logger, Registerer: env.Registerer,
+		Pods: pods, Node: repl.Cluster, IslandNotice: repl.Island.Notice, Logger: env.logger, Registerer: env.registerer,
 		Ask: probe.AskQuorum(repl.Cluster.RPC, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()),
 	})
 }

@@ -19,24 +19,24 @@ import (
 	"github.com/deucaliondb/deucalion/internal/fileutil"
 )
 
-// LockDataDir locks the data directory until shutdown. It writes the process ID to the lock file,
+// lockDataDir locks the data directory until shutdown. It writes the process ID to the lock file,
 // and a graceful shutdown truncates the file, so the next start can detect an unclean shutdown.
 // It also checks that the file system is supported.
-func LockDataDir(env Env) error {
-	if err := createDataDir(env.Dir); err != nil {
+func lockDataDir(env environment) error {
+	if err := createDataDir(env.dir); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
-	lock, err := fileutil.LockDir(env.Dir)
+	lock, err := fileutil.LockDir(env.dir)
 	if err != nil {
 		return err
 	}
-	env.Shutdown.Defer(lock.Release)
-	if err := checkFileSystem(env, promruntime.FsType(env.Dir), probeHardLink(env.Dir)); err != nil {
+	env.shutdown.Defer(lock.Release)
+	if err := checkFileSystem(env, promruntime.FsType(env.dir), probeHardLink(env.dir)); err != nil {
 		return err
 	}
-	file := filepath.Join(env.Dir, fileutil.LockFile)
+	file := filepath.Join(env.dir, fileutil.LockFile)
 	previousPID, err := os.ReadFile(file)
-	clean := promauto.With(env.Registerer).NewGauge(prometheus.GaugeOpts{
+	clean := promauto.With(env.registerer).NewGauge(prometheus.GaugeOpts{
 		Name: "prometheus_tsdb_clean_start",
 		Help: "1 if the previous process shut down gracefully or this is the first start, 0 otherwise.",
 	})
@@ -45,9 +45,9 @@ func LockDataDir(env Env) error {
 	}
 	// The node must be able to start on a full disk, so a failed write is only a warning.
 	if err = errors.Join(err, os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o666)); err != nil {
-		env.Logger.Warn("Failed to update the lock file; the next start cannot detect an unclean shutdown", "err", err)
+		env.logger.Warn("Failed to update the lock file; the next start cannot detect an unclean shutdown", "err", err)
 	}
-	env.Shutdown.Defer(func() error { return os.Truncate(file, 0) })
+	env.shutdown.Defer(func() error { return os.Truncate(file, 0) })
 	return nil
 }
 

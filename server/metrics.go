@@ -17,21 +17,29 @@ import (
 	"github.com/deucaliondb/deucalion/internal/libmetrics"
 )
 
-// registerProcessMetrics registers the metrics that Prometheus also exports about itself: Go
-// runtime, process, build information, and the metrics that its libraries only register globally.
-// The build information is exported under both names, because dashboards find servers by
-// prometheus_build_info.
-func registerProcessMetrics(r prometheus.Registerer) {
+// newProcessRegistry returns a registry with the metrics of the process and of the Go runtime that
+// Prometheus also exports.
+func newProcessRegistry() *prometheus.Registry {
+	r := prometheus.NewRegistry()
 	r.MustRegister(
-		libmetrics.Global(),
-		versioncollector.NewCollector("deucalion", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": ownVersion()})),
-		versioncollector.NewCollector("prometheus", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": buildInfo().Version})),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(
 			collectors.MetricsGC,
 			collectors.MetricsScheduler,
 			collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sync/mutex/wait/total:seconds$`)},
 		)),
+	)
+	return r
+}
+
+// registerProgramMetrics registers the build information, and the metrics that Prometheus's
+// libraries only register globally. The build information is exported under both names, because
+// dashboards find servers by prometheus_build_info.
+func registerProgramMetrics(r prometheus.Registerer) {
+	r.MustRegister(
+		libmetrics.Global(),
+		versioncollector.NewCollector("deucalion", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": ownVersion()})),
+		versioncollector.NewCollector("prometheus", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": buildInfo().Version})),
 	)
 }
 

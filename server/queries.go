@@ -44,30 +44,30 @@ type queryPath struct {
 var unrecorded string
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env Env, cfg QueryConfig, q *quarantine.Quarantine) *readbudget.Budget {
+func newReadBudget(env environment, cfg QueryConfig, q *quarantine.Quarantine) *readbudget.Budget {
 	budget := readbudget.New(readbudget.Options{
-		MaxWait: cfg.Engine.Timeout, Memory: env.Memory,
+		MaxWait: cfg.Engine.Timeout, Memory: env.memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
 			return q.Begin(ctx, quarantine.Read, text)
 		},
-		Logger: env.ComponentLogger("reads"), Registerer: env.Registerer,
+		Logger: env.componentLogger("reads"), Registerer: env.registerer,
 	})
-	env.Shutdown.Defer(budget.Close)
+	env.shutdown.Defer(budget.Close)
 	return budget
 }
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *readbudget.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
-	reader := remote.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
+func newQueryPath(env environment, sh shared, cfg QueryConfig, id string, budget *readbudget.Budget, f *fsm.FSM, stored *LongTerm) (*queryPath, error) {
+	reader := remote.NewReader(f, stored.Queryable, env.componentLogger("remote"))
 	sh.reloader.Add(reload.Subscriber{Name: "remote_read", Prepare: reload.Checked(remote.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, readbudget.SeriesAPIFootprint), gaps: stored.Gaps, lookback: cfg.Engine.LookbackDelta}
 
 	o := cfg.Engine
-	o.Logger = env.ComponentLogger("query engine")
-	o.Reg = env.Registerer
+	o.Logger = env.componentLogger("query engine")
+	o.Reg = env.registerer
 	// The tracker limits concurrency, and after a crash it logs the queries that were running.
-	tracker, err := query.NewTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
+	tracker, err := query.NewTracker(env.dir, cfg.MaxConcurrency, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -87,16 +87,16 @@ func newQueryPath(env Env, sh shared, cfg QueryConfig, id string, budget *readbu
 	options := query.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
 	if unrecorded == "" {
 		q.stats, options.RecordRule = querystats.New(id), q.recordRule
-		env.Shutdown.Go(func(ctx context.Context) { cancelDeniedQueries(ctx, f, q.stats) })
+		env.shutdown.Go(func(ctx context.Context) { cancelDeniedQueries(ctx, f, q.stats) })
 	}
 	if cfg.ResultCacheBytes > 0 && !cfg.NoFastPaths {
 		options.Cache = query.NewCache(query.CacheOptions{
-			Source: stored.Changes(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.Memory, Registerer: env.Registerer,
+			Source: stored.changeSource(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.memory, Registerer: env.registerer,
 		})
-		env.Shutdown.Go(options.Cache.Run)
+		env.shutdown.Go(options.Cache.Run)
 	}
 	q.engine = query.New(o, options)
-	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
+	env.shutdown.Defer(q.engine.Close) // This also closes the tracker.
 	check := func(c *config.Config) error { return configcheck.LogFile(c.GlobalConfig.QueryLogFile) }
 	sh.reloader.Add(reload.Subscriber{Name: "query_engine", Prepare: reload.Checked(check, func(c *config.Config) error {
 		g := c.GlobalConfig
@@ -152,7 +152,7 @@ func setQueryLog(engine *query.Engine, file string) error {
 const usageFlushTimeout = time.Second
 
 // startUsage starts recording when metrics are used.
-func startUsage(env Env, repl *Replication) *usage.Tracker {
+func startUsage(env environment, repl *replication) *usage.Tracker {
 	if unrecorded != "" {
 		return nil
 	}
@@ -162,9 +162,9 @@ func startUsage(env Env, repl *Replication) *usage.Tracker {
 			now, _ := repl.Cluster.Clock.TrustedTime()
 			return now
 		},
-		Logger: env.ComponentLogger("metric usage"), Registerer: env.Registerer,
+		Logger: env.componentLogger("metric usage"), Registerer: env.registerer,
 	})
-	env.Shutdown.DeferBestEffort(usageFlushTimeout, tracker.Flush, env.Logger, "Failed to replicate the latest metric usage during shutdown")
-	env.Shutdown.Go(tracker.Run)
+	env.shutdown.DeferBestEffort(usageFlushTimeout, tracker.Flush, env.logger, "Failed to replicate the latest metric usage during shutdown")
+	env.shutdown.Go(tracker.Run)
 	return tracker
 }

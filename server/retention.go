@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/retention"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/server/reload"
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
@@ -49,7 +52,7 @@ func (s *Server) localRetentionLimits(c *reload.Config) reload.Retention {
 
 // retentionInEffect returns the cluster's retention times and size limit. This node's own values
 // stand in until the leader has replicated any.
-func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
+func (s *Server) retentionInEffect(repl *replication) (expiry.Times, int64) {
 	times := repl.FSM.RetentionState().Times
 	age, size := repl.Cluster.Settings.RetentionLimits()
 	if !times.Known() {
@@ -63,14 +66,14 @@ func (s *Server) retentionInEffect(repl *Replication) (expiry.Times, int64) {
 }
 
 // localLimits returns the limits that are in effect for local storage.
-func (s *Server) localLimits(repl *Replication) reload.Retention {
+func (s *Server) localLimits(repl *replication) reload.Retention {
 	age, size := repl.Cluster.Settings.RetentionLimits()
 	return reload.Retention{Time: age, Size: size}
 }
 
 // defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or
 // in object storage.
-func (s *Server) defaultRetention(repl *Replication) time.Duration {
+func (s *Server) defaultRetention(repl *replication) time.Duration {
 	p := repl.FSM.RetentionPolicy()
 	if p.HasDefault() {
 		return p.DefaultRetention()
@@ -89,7 +92,7 @@ func formatLimits(t expiry.Times, size int64) expiry.Limits {
 }
 
 // previewPolicy returns the effect that the rules of a policy file would have now.
-func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules expiry.Policy) (*expiry.Preview, error) {
+func (s *Server) previewPolicy(ctx context.Context, repl *replication, rules expiry.Policy) (*expiry.Preview, error) {
 	times, size := s.retentionInEffect(repl)
 	if times.Bucket != 0 {
 		if repl.FSM.RetentionPolicy().HasDefault() { // The policy that is being replaced has extended the time.
@@ -106,7 +109,7 @@ func (s *Server) previewPolicy(ctx context.Context, repl *Replication, rules exp
 }
 
 // retentionOptions returns the API's view of the retention policy.
-func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
+func (s *Server) retentionOptions(repl *replication) api.RetentionOptions {
 	votes, policy := repl.Cluster.Settings.CachedRetentionVotes, repl.FSM.RetentionPolicy
 	return api.RetentionOptions{
 		Own:      func() (string, time.Duration) { return s.reloader.Config().Policy.Vote, s.defaultRetention(repl) },
@@ -119,4 +122,20 @@ func (s *Server) retentionOptions(repl *Replication) api.RetentionOptions {
 		Choice: s.retentionChoice,
 		Hidden: s.longTerm.Retention.HiddenSamples,
 	}
+}
+
+// registerRetention makes c expire samples while it is the leader. It must be called before c
+// starts.
+func (s *Server) registerRetention(env environment, c *cluster.Node, f *fsm.FSM) {
+	limits := func() (time.Duration, int64) {
+		own := s.localRetention()
+		if own.Percentage > 0 {
+			own.Size = cmp.Or(c.Settings.Volume().Share(own.Percentage), own.Size)
+		}
+		return own.Time, own.Size
+	}
+	policy := func() expiry.Policy { return s.reloader.Config().Policy.Policy }
+	notUploaded := shipper.OldestNotUploaded(f)
+	c.Maintenance.SetOldestNotUploaded(notUploaded)
+	retention.Register(c, f, limits, policy, notUploaded, env.componentLogger("retention"), env.registerer)
 }

@@ -6,10 +6,9 @@
 // handling, and sets GOMEMLIMIT, from which the limits for series, scrapes and queries follow.
 //
 // Run one Server per process, because the Prometheus libraries keep the tracer provider and some
-// metrics in global variables.
+// metrics in global variables. Tests that configure no tracing can run several; see [Hooks].
 //
-// This package only connects the components. To see how they fit together, read start.go. The
-// simulation shares the part in node*.go.
+// This package only connects the components. To see how they fit together, read start.go.
 package server
 
 import (
@@ -18,9 +17,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"path/filepath"
 
-	"github.com/prometheus/client_golang/prometheus"
 	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
@@ -50,16 +49,17 @@ type Server struct {
 	files         *nodefiles.Reporter // nil unless the node has an argument file
 
 	// The components, in the order in which start creates them.
-	activity    *Activity
+	activity    *activity
 	web         *webServer
 	probes      *probe.Override // nil unless the nodes are discovered through Kubernetes
 	guard       *requirement.Guard
 	restartGate *maintenance.RestartGate
-	replication *Replication
+	replication *replication
 	quarantine  *quarantine.Quarantine
 	longTerm    *LongTerm
 	queries     *queryPath
 	monitoring  *monitoring
+	handler     http.Handler
 	shutdown    shutdown.Stack
 	balancers   balancer.Watch
 
@@ -75,7 +75,9 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
-	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
+	if cfg.Registry == nil {
+		cfg.Registry = newProcessRegistry()
+	}
 	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
 	if cfg.Cluster.Node.Credentials != nil || cfg.Cluster.KeySecret != "" { // Other nodes can join.
 		cfg.Features = cfg.Features.forCluster(cfg.Logger)
@@ -97,7 +99,7 @@ func New(cfg Config) (*Server, error) {
 		s.files = nodefiles.NewReporter(filepath.Dir(cfg.Web.ConfigFile))
 	}
 	cfg.Registry.MustRegister(s.files)
-	registerProcessMetrics(cfg.Registry)
+	registerProgramMetrics(cfg.Registry)
 	return s, nil
 }
 
@@ -147,7 +149,7 @@ func (s *Server) Wait(ctx context.Context) error {
 		s.failed = true
 		if errors.Is(err, fsm.ErrDiverged) {
 			// The in-flight work did not cause this exit, so it must not be quarantined.
-			_ = errors.Join(s.quarantine.Stop(), s.activity.Close())
+			_ = errors.Join(s.quarantine.Stop(), s.activity.close())
 		}
 		return fmt.Errorf("fatal error: %w", err)
 	}

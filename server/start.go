@@ -21,30 +21,32 @@ import (
 	"github.com/deucaliondb/deucalion/server/shutdown"
 )
 
-// start creates and starts the components. Each step registers its cleanup with env.Shutdown, so
+// start creates and starts the components. Each step registers its cleanup with env.shutdown, so
 // the shutdown order is this function read from bottom to top. Components that subscribe to the
 // reloader receive a new configuration in the order in which they appear here.
 func (s *Server) start() (err error) {
 	cfg := &s.cfg
-	env := Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	starting, tracker := progress.Track(context.Background())
-	env.Progress = tracker
-	env.Shutdown.Defer(env.Memory.Close)
-	env.Memory.Register(env.Registerer)
+	env := environment{
+		dir: cfg.DataDir, logger: s.logger, registerer: cfg.Registry, memory: memory.New(),
+		progress: tracker, shutdown: &s.shutdown, diskSpace: cfg.Cluster.Node.Hooks.Room,
+	}
+	env.shutdown.Defer(env.memory.Close)
+	env.memory.Register(env.registerer)
 
 	// Local state.
-	if err := LockDataDir(env); err != nil {
+	if err := lockDataDir(env); err != nil {
 		return err
 	}
 	releaseBallast(env)
-	s.activity = OpenActivity(env)
+	s.activity = openActivity(env)
 	pods, err := setUpKubernetes(env, &cfg.Cluster)
 	if err != nil {
 		return err
 	}
 	// HTTP comes before all work that grows with the data, so that probes and users see the progress.
 	// And a wrong flag must not make the node join the cluster and leave again.
-	if s.web, err = listen(env, cfg.Web); err != nil {
+	if s.web, err = listen(env, cfg.Web, cfg.Hooks.Listen); err != nil {
 		return err
 	}
 	s.probes = probe.NewOverride(pods, s.web.Addr().String(), cfg.Cluster.Node.ListenAddress)
@@ -58,11 +60,11 @@ func (s *Server) start() (err error) {
 	}
 	// A reload can block on any component below, and only returns when that component stops. So the
 	// shutdown waits for a reload after stopping those components, and before closing the state.
-	env.Shutdown.DeferTimeout(reload.WaitTimeout, s.reloader.Wait)
+	env.shutdown.DeferTimeout(reload.WaitTimeout, s.reloader.Wait)
 
 	// Replication.
 	defer progress.Begin(starting, "Opening the Raft log and joining the cluster", 0, progress.Percent).End()
-	if s.replication, err = StartReplication(env, state, s.replicationOptions(state.FSM)); err != nil {
+	if s.replication, err = s.startReplication(env, state); err != nil {
 		return err
 	}
 	s.reloader.SetCluster(s.replication.Cluster)
@@ -70,11 +72,11 @@ func (s *Server) start() (err error) {
 	if s.files != nil {
 		protocol.NodeFilesField.Publish(s.replication.Cluster.Reporter, s.files.Status)
 	}
-	s.quarantine = StartQuarantine(env, s.replication.Cluster, s.activity)
+	s.quarantine = startQuarantine(env, s.replication.Cluster, s.activity)
 
 	// Query path.
 	budget := newReadBudget(env, cfg.Query, s.quarantine)
-	if s.longTerm, err = openLongTerm(env, cfg.LongTerm, s.replication, s.reloader); err != nil {
+	if s.longTerm, err = openLongTerm(env, cfg, s.replication, s.reloader); err != nil {
 		return err
 	}
 	if s.queries, err = newQueryPath(env, s.shared(), cfg.Query, s.replication.Cluster.ID(), budget, state.FSM, s.longTerm); err != nil {
@@ -82,7 +84,7 @@ func (s *Server) start() (err error) {
 	}
 	s.queries.usage = startUsage(env, s.replication)
 	// In-flight requests are drained while the node is still a member of the cluster.
-	env.Shutdown.DeferBestEffort(DrainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
+	env.shutdown.DeferBestEffort(drainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
 
 	// Scraping and rules. Tracing comes first, because a new tracing configuration replaces the
 	// tracer provider that scrapes use.
@@ -90,13 +92,13 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	startTracing(env, s.reloader, func() { s.monitoring.scraper.Guard() })
-	if err := s.monitoring.startScraper(cfg.Scrape); err != nil {
+	if err := s.monitoring.startScraper(cfg.Scrape, cfg.Hooks); err != nil {
 		return err
 	}
 	// A stopping node serves until the load balancers have noticed. Meanwhile it scrapes only the local
 	// targets of its machine, and is no longer the leader, so a supervisor may kill it without harm.
 	var stoppedAt time.Time
-	env.Shutdown.DeferTimeout(balancer.MaxWait, func(ctx context.Context) error {
+	env.shutdown.DeferTimeout(balancer.MaxWait, func(ctx context.Context) error {
 		n := s.replication.Cluster
 		node := balancer.Node{ID: n.ID(), IsLeader: n.Roster.IsLeader, Ready: n.Ready, PollMembers: n.Reporter.PollMembers}
 		s.balancers.Wait(ctx, node, stoppedAt, s.logger)
@@ -104,17 +106,17 @@ func (s *Server) start() (err error) {
 	})
 	// Leadership is transferred after the ruler has flushed its results and alerts, and before HTTP
 	// is drained, so that rule evaluation resumes on another node right away.
-	s.replication.DeferLeadershipTransfer(env)
-	migration := StartMigration(env, s.replication)
+	s.replication.deferLeadershipTransfer(env)
+	migration := startMigration(env, s.replication)
 	if err := s.monitoring.startRuler(cfg.Rules, s.queries, migration, s.web.externalURL); err != nil {
 		return err
 	}
-	s.replication.EnableIsland(env)
+	s.replication.enableIsland(env)
 
-	if err := s.longTerm.StartUploads(env); err != nil {
+	if err := s.longTerm.startUploads(env); err != nil {
 		return fmt.Errorf("--objstore.config-file=%s: %w", cfg.LongTerm.ConfigFile, err)
 	}
-	handler, err := s.newHandler(env, pods)
+	s.handler, err = s.newHandler(env, pods)
 	if err != nil {
 		return err
 	}
@@ -132,18 +134,18 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	keepBallast(env)
-	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
-	env.Shutdown.DeferFunc(s.reloader.StartWatching(s.reloadRequests))
-	env.Shutdown.DeferFunc(s.reloader.Pushed.StartFollowing(replaceableNotification(s.notifications)))
-	front.Finish(s.balancers.ObserveRequests(handler))
+	s.activity.watchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
+	env.shutdown.DeferFunc(s.reloader.StartWatching(s.reloadRequests))
+	env.shutdown.DeferFunc(s.reloader.Pushed.StartFollowing(replaceableNotification(s.notifications)))
+	front.Finish(s.balancers.ObserveRequests(s.handler))
 	s.logger.Info("Serving the HTTP API")
-	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
+	env.shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	s.restartGate.Started()
-	env.Shutdown.Go(func(ctx context.Context) {
+	env.shutdown.Go(func(ctx context.Context) {
 		logReadiness(ctx, s.restartable(s.replication.Cluster), s.logger)
 	})
 	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
-	env.Shutdown.DeferFunc(func() {
+	env.shutdown.DeferFunc(func() {
 		s.replication.Cluster.StopServing()
 		stoppedAt = time.Now()
 	})
@@ -153,15 +155,15 @@ func (s *Server) start() (err error) {
 			Pod: pods.Pod(), ID: c.ID(), Pods: pods.Pods, Replicas: pods.Replicas,
 			Members: c.Reporter.PollMembers, Remove: c.Membership.SuspendPeer, Logger: s.logger,
 		}
-		env.Shutdown.DeferFunc(t.Wait)
+		env.shutdown.DeferFunc(t.Wait)
 	}
 	return nil
 }
 
 // checkRebuild needs the cluster key, and must precede openState. See cluster.CheckRebuild.
-func (s *Server) checkRebuild(env Env) error {
+func (s *Server) checkRebuild(env environment) error {
 	c := s.cfg.Cluster.Node
-	c.Dir, c.Logger, c.OnFatal = env.Dir, env.ComponentLogger("cluster"), s.reportFatal
+	c.Dir, c.Logger, c.OnFatal = env.dir, env.componentLogger("cluster"), s.reportFatal
 	return cluster.CheckRebuild(c)
 }
 

@@ -17,8 +17,8 @@ import (
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
 // configuration file. It calls applied after each configuration, which may have replaced the global
 // tracer provider.
-func startTracing(env Env, r *reload.Reloader, applied func()) {
-	logger := env.ComponentLogger("tracing")
+func startTracing(env environment, r *reload.Reloader, applied func()) {
+	logger := env.componentLogger("tracing")
 	m := tracing.NewManager(logger)
 	r.Add(reload.Subscriber{Name: "tracing", Partial: true, Prepare: reload.Checked(configcheck.Tracing, func(c *config.Config) error {
 		defer applied()
@@ -32,5 +32,5 @@ func startTracing(env Env, r *reload.Reloader, applied func()) {
 		return errors.Join(m.ApplyConfig(&config.Config{}), m.ApplyConfig(c))
 	})})
 	go m.Run()                     // Run returns after Stop.
-	env.Shutdown.DeferFunc(m.Stop) // Stop has its own timeout of 5 seconds.
+	env.shutdown.DeferFunc(m.Stop) // Stop has its own timeout of 5 seconds.
 }

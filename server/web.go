@@ -34,8 +34,8 @@ type webServer struct {
 }
 
 // listen binds the HTTP ports, but does not serve them yet.
-func listen(env Env, cfg WebConfig) (*webServer, error) {
-	srv, err := web.Listen(cfg.ListenAddresses, cfg.MaxConnections, cfg.ConfigFile, env.Logger, env.Registerer)
+func listen(env environment, cfg WebConfig, bind web.BindFunc) (*webServer, error) {
+	srv, err := web.Listen(bind, cfg.ListenAddresses, cfg.MaxConnections, cfg.ConfigFile, env.logger, env.registerer)
 	if err != nil {
 		return nil, err
 	}
@@ -45,30 +45,30 @@ func listen(env Env, cfg WebConfig) (*webServer, error) {
 	}
 	w := &webServer{Server: srv, externalURL: externalURL}
 	if cfg.ConfigFile != "" {
-		env.Shutdown.Go(w.followFile)
+		env.shutdown.Go(w.followFile)
 	}
 	return w, nil
 }
 
 // serveStartup serves HTTP before the components exist.
-func (s *Server) serveStartup(env Env) *startup.Handler {
+func (s *Server) serveStartup(env environment) *startup.Handler {
 	cfg := &s.cfg.Web
 	starting := &api.Starting{Site: cfg.API.Site, Access: s.accessOptions()}
 	starting.Site.ExternalURL = s.web.externalURL
 	if s.probes != nil {
 		starting.PassProbe = s.probes.PassSlowStart
 	}
-	up := startup.NewHandler(env.Progress, starting)
+	up := startup.NewHandler(env.progress, starting)
 	s.web.Serve(up, cfg.ReadTimeout, s.serveErr)
 	// This only matters if the start fails. Otherwise an earlier step has drained the requests.
-	env.Shutdown.DeferBestEffort(startup.Hold, s.web.Stop, s.logger, "Aborted in-flight HTTP requests after a failed start")
-	env.Shutdown.Go(func(ctx context.Context) { up.Watch(ctx, s.logger) })
+	env.shutdown.DeferBestEffort(startup.Hold, s.web.Stop, s.logger, "Aborted in-flight HTTP requests after a failed start")
+	env.shutdown.Go(func(ctx context.Context) { up.Watch(ctx, s.logger) })
 	return up
 }
 
 // newHandler returns the handler for the HTTP API and the web UI, which expose all components. pods
 // is nil unless the nodes are discovered through Kubernetes.
-func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error) {
+func (s *Server) newHandler(env environment, pods *kubernetes.Set) (http.Handler, error) {
 	cfg, repl := &s.cfg, s.replication
 	origin, err := relabel.NewRegexp(cfg.Web.CORSOrigin)
 	if err != nil {
@@ -79,11 +79,11 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
 	c.PrometheusConfig = func() config.Config { return *s.reloader.Config().File }
 	c.Features = s.features
-	c.Logger, c.Registerer = env.ComponentLogger("web"), env.Registerer
+	c.Logger, c.Registerer = env.componentLogger("web"), env.registerer
 	c.Gatherer = aliasGatherer{cfg.Registry}
 
 	c.Source, c.Budget, c.Engine, c.Parser = s.queries.source, s.queries.budget, s.queries.engine, s.parser
-	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.OldestStored
+	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.oldestStored
 	c.Gaps = s.longTerm.Gaps
 	c.Recent = repl.Island.Complete(repl.FSM)
 	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
@@ -117,7 +117,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
 	lastPod := s.newLastPod(env, pods, readyPath)
 	if pods != nil {
-		env.Shutdown.Go(lastPod.Run)
+		env.shutdown.Go(lastPod.Run)
 		c.Status.LastPod = lastPod.Serving
 		c.Status.PassProbe = s.probes.Pass(repl.Cluster, s.guard)
 	}
@@ -127,7 +127,7 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 	c.Admin.PushedConfig = s.reloader.Pushed.Service()
 	c.Admin.Backups = startBackupSchedule(env, repl, cfg.BackupInterval, cfg.BackupSelfContained)
 	c.Admin.ChangesFull = func() bool {
-		return (s.longTerm.HasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
+		return (s.longTerm.hasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
 	}
 	if s.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = s.longTerm.Admin
@@ -142,11 +142,11 @@ func (s *Server) newHandler(env Env, pods *kubernetes.Set) (http.Handler, error)
 }
 
 // startRoles publishes the hash of the roles, and follows changes of their file until shutdown.
-func (s *Server) startRoles(env Env) {
+func (s *Server) startRoles(env environment) {
 	if s.cfg.Web.RolesFile != "" {
 		roles := s.reloader.Roles
 		protocol.RolesHashField.Publish(s.replication.Cluster.Reporter, func() string { return roles.Policy().Hash() })
-		env.Shutdown.Go(roles.Watch)
+		env.shutdown.Go(roles.Watch)
 	}
 }
 

@@ -59,7 +59,7 @@ func TestPublishedAddressMatchesTheCertificate(t *testing.T) {
 		{&x509.Certificate{DNSNames: []string{"node1"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, "127.0.0.1"},
 	} {
 		d.write("node.pem", d.issue(c.certificate, "root"))
-		s, err := Listen([]string{"127.0.0.1:0"}, 8, filepath.Join(d.path, "web.yml"), slog.New(slog.DiscardHandler), nil)
+		s, err := Listen(BindTCP, []string{"127.0.0.1:0"}, 8, filepath.Join(d.path, "web.yml"), slog.New(slog.DiscardHandler), nil)
 		require.NoError(t, err)
 		require.Equal(t, fmt.Sprintf("%s:%d", c.want, s.Addr().(*net.TCPAddr).Port), s.PublishedAddress("node1"))
 		require.NoError(t, s.listeners[0].Close())
@@ -78,7 +78,7 @@ func TestExpiryMetricFollowsTheFiles(t *testing.T) {
 	write("web.yml", "tls_server_config: {cert_file: node.pem, key_file: key.pem, client_ca_file: ca.pem, client_auth_type: VerifyClientCertIfGiven}")
 
 	registry := prometheus.NewPedanticRegistry()
-	_, err := Listen(nil, 8, filepath.Join(d.path, "web.yml"), slog.New(slog.DiscardHandler), registry)
+	_, err := Listen(BindTCP, nil, 8, filepath.Join(d.path, "web.yml"), slog.New(slog.DiscardHandler), registry)
 	require.NoError(t, err)
 	expiries := func() map[string]float64 {
 		families, err := registry.Gather()

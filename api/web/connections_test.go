@@ -30,7 +30,7 @@ func dialAndSend(t *testing.T, address, text string) net.Conn {
 
 // The server in this test serves one connection at a time and keeps at most four open.
 func TestConnectionsBeyondTheLimit(t *testing.T) {
-	s, err := Listen([]string{"127.0.0.1:0"}, 1, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	s, err := Listen(BindTCP, []string{"127.0.0.1:0"}, 1, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	require.NoError(t, err)
 	s.limiter.maxOpen = 4
 	begun, end := make(chan struct{}), make(chan struct{})

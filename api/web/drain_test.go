@@ -41,7 +41,7 @@ func requireRefusal(t *testing.T, res *http.Response, err error) {
 }
 
 func TestRefusalIsReadable(t *testing.T) {
-	s, err := Listen([]string{"127.0.0.1:0"}, 10, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	s, err := Listen(BindTCP, []string{"127.0.0.1:0"}, 10, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	require.NoError(t, err)
 	s.Serve(http.HandlerFunc(refuse), time.Minute, make(chan error, 1))
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })

@@ -18,7 +18,7 @@ import (
 
 func serveForTest(t *testing.T, maxConnections int, h http.HandlerFunc) *Server {
 	t.Helper()
-	s, err := Listen([]string{"127.0.0.1:0"}, maxConnections, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	s, err := Listen(BindTCP, []string{"127.0.0.1:0"}, maxConnections, "", slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	require.NoError(t, err)
 	s.Serve(h, time.Minute, make(chan error, 1))
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })

@@ -35,10 +35,18 @@ type Server struct {
 	running    sync.WaitGroup
 }
 
+// BindFunc opens a listener.
+type BindFunc func(address string) (net.Listener, error)
+
+// BindTCP is the BindFunc of the operating system.
+func BindTCP(address string) (net.Listener, error) {
+	return listenConfig().Listen(context.Background(), "tcp", address)
+}
+
 // Listen binds all addresses. maxConnections limits the connections that are served concurrently,
 // across all listeners. webConfig is the path of an exporter-toolkit file for TLS and basic
 // authentication, or "".
-func Listen(addresses []string, maxConnections int, webConfig string, logger *slog.Logger, reg prometheus.Registerer) (*Server, error) {
+func Listen(bind BindFunc, addresses []string, maxConnections int, webConfig string, logger *slog.Logger, reg prometheus.Registerer) (*Server, error) {
 	s := &Server{logger: logger, limiter: newConnLimiter(maxConnections, maxConnections+spareConnections, reg)}
 	if webConfig != "" {
 		var err error
@@ -52,7 +60,7 @@ func Listen(addresses []string, maxConnections int, webConfig string, logger *sl
 		reg.MustRegister(transport.NewCertCollector("web", s.certificatePeriods))
 	}
 	for _, address := range addresses {
-		l, err := listenConfig().Listen(context.Background(), "tcp", address)
+		l, err := bind(address)
 		if err != nil {
 			return nil, err // The caller exits, which closes the other listeners.
 		}

@@ -19,12 +19,15 @@ import (
 const Timeout = 85 * time.Second
 
 // Stack is a stack of cleanup steps. Like deferred calls, the steps run in the reverse order of
-// their registration. The zero value is ready to use. Not safe for concurrent use.
+// their registration. The zero value is ready to use. Only Run is safe for concurrent use.
 type Stack struct {
 	steps []func(context.Context) error
 	// deadline is Timeout after the start of the first step that has a timeout. Earlier
 	// steps do not count, because a deleted pod waits in one of them.
 	deadline time.Time
+
+	ran sync.Once
+	err error // The result of Run.
 }
 
 // Defer registers a step without a timeout.
@@ -76,11 +79,14 @@ func (s *Stack) Go(work func(context.Context)) {
 }
 
 // Run runs all steps and returns their joined errors. Canceling ctx aborts the steps that have a
-// timeout, but skips none.
+// timeout, but skips none. Further calls wait for the first, and return its result.
 func (s *Stack) Run(ctx context.Context) error {
-	var errs []error
-	for _, step := range slices.Backward(s.steps) {
-		errs = append(errs, step(ctx))
-	}
-	return errors.Join(errs...)
+	s.ran.Do(func() {
+		var errs []error
+		for _, step := range slices.Backward(s.steps) {
+			errs = append(errs, step(ctx))
+		}
+		s.err = errors.Join(errs...)
+	})
+	return s.err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
@@ -81,18 +82,18 @@ func newAgeing(w *world) *ageing {
 	return a
 }
 
-func (a *ageing) configure(p *process, o *nodeOptions) {
+func (a *ageing) configure(p *process, o *server.Config) {
 	if a.disks[p.m] == nil {
 		a.disks[p.m] = &smallDisk{dir: p.dir}
 	}
-	o.storage.FreezeSamples = samplesPerDay
-	o.storage.ScrubInterval = 5 * oneDay
-	o.replication.DigestInterval = time.Hour
-	o.replication.Cluster.LogSegmentBytes = 128 << 10
-	o.replication.MaxSeries = capacity.Auto
-	o.replication.Cluster.MinFree = ageingMinFree
-	o.replication.Cluster.Hooks.Room = a.disks[p.m].space
-	o.longTerm.OpenBucket = func() (objstore.Bucket, error) { return a.objects, nil }
+	o.Storage.Options.FreezeSamples = samplesPerDay
+	o.Storage.Options.ScrubInterval = 5 * oneDay
+	o.Cluster.DigestInterval = time.Hour
+	o.Cluster.Node.LogSegmentBytes = 128 << 10
+	o.Storage.MaxSeries = capacity.Auto
+	o.Cluster.Node.MinFree = ageingMinFree
+	o.Cluster.Node.Hooks.Room = a.disks[p.m].space
+	o.Hooks.OpenBucket = func() (objstore.Bucket, error) { return a.objects, nil }
 }
 
 func (a *ageing) run(months int) {

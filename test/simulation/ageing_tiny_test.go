@@ -85,7 +85,7 @@ func (s *tinyServer) startEmpty(nodes int) {
 	if s.settings.bucket > 0 {
 		flags.bucket = newFlakyBucket(s.rng(5, s.nodeCount))
 	}
-	s.replaceCluster(nodes, flags, s.settings.inPolicyFile())
+	s.replaceCluster(nodes, flags, s.settings.policy)
 }
 
 func (s *tinyServer) run() {

@@ -47,11 +47,8 @@ func (w *world) restoreTo(p *process, x backup.Restore) {
 // replaceCluster stops all nodes, and starts an empty cluster on new machines. policy may be nil.
 func (w *world) replaceCluster(nodes int, flags storageFlags, policy *expiry.Policy) {
 	w.stopAll()
-	w.machines, w.storageFlags = nil, flags
+	w.machines, w.storageFlags, w.firstPolicy = nil, flags, policy
 	w.startNodes(nodes)
-	for _, m := range w.machines {
-		m.policy.Store(policy)
-	}
 	w.awaitHealthy()
 	time.Sleep(settlingTime)
 }

@@ -159,11 +159,11 @@ func TestBucketUnmarkedInputRevivesNothing(t *testing.T) {
 func TestBucketAdoptPlanNamesRetentions(t *testing.T) {
 	scenario(t, func(w *world, _ []sample) {
 		w.stopAll()
-		next := w.neighbor("replacement", storageFlags{bucketRetention: 2 * day})
+		next := w.neighbor("replacement", storageFlags{retention: day, bucketRetention: 2 * day})
 		next.startNodes(1)
 		defer next.stopAll()
 		planWith := func(retention string) *shipper.AdoptPlan {
-			next.machines[0].loadPolicy(`rules: [{match: refunds, retention: 3y}, {match: debug, retention: `+retention+`}]`, 2*day)
+			next.machines[0].setPolicy(`rules: [{match: refunds, retention: 3y}, {match: debug, retention: ` + retention + `}]`)
 			next.restart(0)
 			return next.adopt(shipper.AdoptRequest{DryRun: true})
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
+	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -36,7 +37,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		defer w.serveLargeTargets()()
 		var slow atomic.Pointer[machine]
-		w.editOptions = func(p *process, o *nodeOptions) { chargeForNewSeries(p, o, &slow) }
+		w.editOptions = func(p *process, o *server.Config) { chargeForNewSeries(p, o, &slow) }
 		require.NoError(w, os.WriteFile(w.rulePath(), []byte("groups: [{name: g, rules: [{record: beat, expr: vector(1)}]}]"), 0o644))
 		w.config = fmt.Sprintf("global: {scrape_interval: 15s, evaluation_interval: 15s}\nrule_files: [%s]\n", w.rulePath())
 		w.startCluster()
@@ -49,8 +50,10 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		slow.Store(slowest)
 		w.config += largeTargetsConfig()
 		for _, m := range w.machines {
-			m.running.Load().scrapes.Guard() // As in package server. Only guarded scrapes take turns.
-			require.NoError(w, m.running.Load().loadConfig())
+			// A SIGHUP does not wait. Targets would move if one node got the job later than the others.
+			p := m.running.Load()
+			p.writeFiles()
+			p.server.Reload()
 		}
 		begin, term, waiting := time.Now(), w.machines[0].node().Roster.CurrentTerm(), 0.0
 		var warnings []string
@@ -84,9 +87,9 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 func TestOverloadKeepsTheLeader(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		var stuck atomic.Pointer[machine]
-		w.editOptions = func(p *process, o *nodeOptions) {
-			o.replication.Cluster.QuotaExhausted = func() bool { return true }
-			o.replication.Cluster.Hooks.AfterApply = func() {
+		w.editOptions = func(p *process, o *server.Config) {
+			o.Cluster.Node.QuotaExhausted = func() bool { return true }
+			o.Cluster.Node.Hooks.AfterApply = func() {
 				for stuck.Load() == p.m {
 					time.Sleep(100 * time.Millisecond)
 				}
@@ -125,8 +128,8 @@ func TestOverloadKeepsTheLeader(t *testing.T) {
 func TestSlowReplayIsNoOutage(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		var replaying atomic.Bool
-		w.editOptions = func(_ *process, o *nodeOptions) {
-			o.replication.Cluster.Hooks.AfterApply = func() {
+		w.editOptions = func(_ *process, o *server.Config) {
+			o.Cluster.Node.Hooks.AfterApply = func() {
 				if replaying.CompareAndSwap(true, false) {
 					time.Sleep(time.Minute)
 				}
@@ -149,10 +152,10 @@ func TestSlowReplayIsNoOutage(t *testing.T) {
 }
 
 // chargeForNewSeries makes applying an entry take time, because computing takes no simulated time.
-func chargeForNewSeries(p *process, o *nodeOptions, slow *atomic.Pointer[machine]) {
+func chargeForNewSeries(p *process, o *server.Config, slow *atomic.Pointer[machine]) {
 	var charged int64
-	o.storage.FreezeSamples = 0
-	o.replication.Cluster.Hooks.AfterApply = func() {
+	o.Storage.Options.FreezeSamples = 0
+	o.Cluster.Node.Hooks.AfterApply = func() {
 		if p.m.running.Load() == p {
 			series, cost := p.fsm.SeriesCount(), seriesCost
 			if p.m == slow.Load() {

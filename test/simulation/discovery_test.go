@@ -7,7 +7,8 @@ package simulation_test
 
 import (
 	"context"
-	"sync/atomic"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,12 +25,19 @@ func init() { discovery.RegisterConfig(&simDiscovery{}) }
 type simDiscovery struct {
 	Addresses []string `yaml:"addresses"`
 
-	empty *atomic.Bool // while true, no address is discovered
+	// EmptyIf names a file in the directory of the configuration. While it exists, no address is
+	// discovered.
+	EmptyIf string `yaml:"empty_if"`
+
+	dir string
 }
 
-// bindDiscovery connects the only mechanism in configs to the switch that empties it.
-func bindDiscovery(configs discovery.Configs, empty *atomic.Bool) {
-	configs[0].(*simDiscovery).empty = empty
+// SetDirectory implements config.DirectorySetter.
+func (d *simDiscovery) SetDirectory(dir string) { d.dir = dir }
+
+func (d *simDiscovery) isEmpty() bool {
+	_, err := os.Stat(filepath.Join(d.dir, d.EmptyIf))
+	return err == nil
 }
 
 // Name implements discovery.Config.
@@ -48,7 +56,7 @@ func (*simDiscovery) NewDiscovererMetrics(prometheus.Registerer, discovery.Refre
 // Run implements discovery.Discoverer.
 func (d *simDiscovery) Run(ctx context.Context, updates chan<- []*targetgroup.Group) {
 	for ctx.Err() == nil {
-		group, empty := &targetgroup.Group{Source: "sim"}, d.empty.Load()
+		group, empty := &targetgroup.Group{Source: "sim"}, d.isEmpty()
 		if !empty {
 			for _, a := range d.Addresses {
 				group.Targets = append(group.Targets, prommodel.LabelSet{prommodel.AddressLabel: prommodel.LabelValue(a)})
@@ -58,7 +66,7 @@ func (d *simDiscovery) Run(ctx context.Context, updates chan<- []*targetgroup.Gr
 		case updates <- []*targetgroup.Group{group}:
 		case <-ctx.Done():
 		}
-		for ctx.Err() == nil && d.empty.Load() == empty {
+		for ctx.Err() == nil && d.isEmpty() == empty {
 			pause(ctx, time.Second)
 		}
 	}

@@ -146,23 +146,24 @@
 //
 // # Real and simulated parts
 //
-// Each node is built with the constructors in server/node*.go, in the same order as in
-// server/start.go, and shuts down in the same order and with the same timeouts. That covers the
-// data directory lock, the state machine, Raft, imports, consistency checks, retention, series
-// limits, crash-loop protection, the appender, island mode (the degraded mode without quorum),
-// migration, long-term storage, scraping, rules and remote write.
+// Each node is a server.Server, which starts, reloads and stops as in the deucalion command. It
+// reads a prometheus.yml and a retention policy file from the disk, serves HTTP on the simulated
+// network, and evaluates rules and queries with its own engine. process.serverConfig has the
+// differences from the defaults of the flags.
 //
 // The network, the files of the Raft log, the free disk space, the wall clock, service discovery
 // and the object storage are replaced, so that faults can be injected into them. A node without
 // CPU time is simulated by pausing its network I/O; computing takes no simulated time.
 //
-// These parts of the server are left out:
+// These parts are not real:
 //
-//   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
-//     Clients call the components directly. Backups, restores, the admin calls of TestRandomWalk,
-//     and the fleet's sender and readers go through the API's handler. The TestOperations tests
-//     serve that handler on the simulated network.
-//   - Query admission and tracing, because they depend on the memory and the global variables of the
-//     process, which all simulated nodes share. Rules and queries use a plain PromQL engine.
-//   - Flags and remote_read endpoints, because no run uses them. A reload calls the components directly.
+//   - Only the TestOperations tests connect to the HTTP server. Other clients call the API's handler
+//     or the components directly, so the faults of the network do not reach them.
+//   - Alerts and remote write use an HTTP client without keep-alives, and not the configured one.
+//   - A killed node shuts down in the background, without a network, while its successor uses a copy
+//     of its files. A node with a fatal error keeps running until the scenario restarts it.
+//   - All nodes share one process. So there is no memory limit, CPU quota or tracing, the runtime
+//     section of the configuration has no effect, and the metrics of the process are missing.
+//   - No run uses the parsing of flags, signals, TLS, roles, Kubernetes, a pushed configuration, the
+//     bucket's configuration file, or remote_read endpoints.
 package simulation

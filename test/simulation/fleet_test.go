@@ -212,7 +212,7 @@ func (f *fleet) addTo(c *config.Config) {
 	for _, other := range c.AlertingConfig.AlertmanagerConfigs {
 		other.AlertRelabelConfigs = append(other.AlertRelabelConfigs, &drop)
 		if d, ok := other.ServiceDiscoveryConfigs[0].(*simDiscovery); ok { // The two fail together.
-			alertmanager.ServiceDiscoveryConfigs = discovery.Configs{&simDiscovery{[]string{fleetIP + ":80"}, d.empty}}
+			alertmanager.ServiceDiscoveryConfigs = discovery.Configs{&simDiscovery{Addresses: []string{fleetIP + ":80"}, EmptyIf: d.EmptyIf}}
 		}
 	}
 	c.AlertingConfig.AlertmanagerConfigs = append(c.AlertingConfig.AlertmanagerConfigs, alertmanager)

@@ -7,7 +7,10 @@ package simulation_test
 
 import (
 	"fmt"
+	"os"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
@@ -67,11 +70,11 @@ var grayFaults = []grayFault{
 	},
 	{
 		name: "no targets discovered", scopes: oneNode, reason: health.DiscoveryDiffers,
-		inject: func(p *phase, m *machine) { p.setups[m].noTargets.Store(true) },
+		inject: func(p *phase, m *machine) { require.NoError(p, os.WriteFile(noTargetsFile(m), nil, 0o644)) },
 	},
 	{
 		name: "no Alertmanager discovered", scopes: oneOrAll, blocks: alertmanager, reason: health.CannotNotify,
-		inject: func(p *phase, m *machine) { p.setups[m].noAlertmanagers.Store(true) },
+		inject: func(p *phase, m *machine) { require.NoError(p, os.WriteFile(noAlertmanagersFile(m), nil, 0o644)) },
 	},
 	{
 		name: "missing rules", scopes: oneNode, reason: health.RulesDiffer,

@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -82,12 +81,16 @@ type grayRun struct {
 	elections []election
 }
 
-// nodeSetup holds the parts of the configuration and discovery that can differ between nodes.
+// nodeSetup holds the parts of the configuration that can differ between nodes.
 type nodeSetup struct {
-	rules                      string
-	missingCA, noRemoteWrite   bool
-	noTargets, noAlertmanagers atomic.Bool
+	rules                    string
+	missingCA, noRemoteWrite bool
 }
+
+// noTargetsFile and noAlertmanagersFile return the files that empty the discovery of m.
+func noTargetsFile(m *machine) string { return filepath.Join(m.configDir(), "no-targets") }
+
+func noAlertmanagersFile(m *machine) string { return filepath.Join(m.configDir(), "no-alertmanagers") }
 
 // election records that a node became the leader.
 type election struct {
@@ -145,8 +148,6 @@ func (g *grayRun) applySetup(m *machine, c *config.Config) {
 	}
 	s := g.setups[m]
 	require.NoError(g, os.WriteFile(g.rulePath(), []byte(s.rules), 0o644))
-	bindDiscovery(c.ScrapeConfigs[0].ServiceDiscoveryConfigs, &s.noTargets)
-	bindDiscovery(c.AlertingConfig.AlertmanagerConfigs[0].ServiceDiscoveryConfigs, &s.noAlertmanagers)
 	if s.noRemoteWrite {
 		c.RemoteWriteConfigs = nil
 	}
@@ -278,8 +279,8 @@ func (g *grayRun) repair() {
 	for _, m := range g.machines {
 		s := g.setups[m]
 		m.running.Load().bucketDenied.Store(false)
-		s.noTargets.Store(false)
-		s.noAlertmanagers.Store(false)
+		require.NoError(g, os.RemoveAll(noTargetsFile(m)))
+		require.NoError(g, os.RemoveAll(noAlertmanagersFile(m)))
 		if s.missingCA || s.noRemoteWrite || s.rules != g.rules {
 			s.missingCA, s.noRemoteWrite = false, false
 			g.reloadRules(m, g.rules)

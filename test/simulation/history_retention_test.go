@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 const (
@@ -82,18 +81,12 @@ func (w *world) runRetentionChanges(withBucket bool) {
 
 	// A rule that is longer than the retention time changes how the other series expire.
 	if r.rng.IntN(2) == 0 {
-		chosen.policy = r.parse(`rules: [{match: '{i="1"}', retention: 3y}, {match: '{i="2"}', retention: 20d}]`)
+		chosen.policy = parsePolicy(r.w, `rules: [{match: '{i="1"}', retention: 3y}, {match: '{i="2"}', retention: 20d}]`)
 		r.rollOut(chosen)
 	}
 	r.revertInTime(r.mistakes()...)
 	r.revertOnNewDisks()
 	r.revertTooLate()
-}
-
-func (r *retentionRun) parse(text string) *expiry.Policy {
-	policy, err := expiry.Parse([]byte(text))
-	require.NoError(r.w, err)
-	return &policy
 }
 
 // mistake shortens one kind of retention.
@@ -110,7 +103,7 @@ func (r *retentionRun) mistakes() []mistake {
 		func(s retentionSettings) retentionSettings {
 			selectors := []string{`{i="1"}`, `{i!="1"}`, `{i=~"[0-2]"}`}
 			selector := selectors[r.rng.IntN(len(selectors))]
-			s.policy = r.parse(fmt.Sprintf(`rules: [{match: '%s', retention: %dd}]`, selector, 1+r.rng.IntN(12)))
+			s.policy = parsePolicy(r.w, fmt.Sprintf(`rules: [{match: '%s', retention: %dd}]`, selector, 1+r.rng.IntN(12)))
 			return s
 		},
 	}
@@ -236,15 +229,7 @@ func (r *retentionRun) wipeMajority() {
 // rollOut changes the settings node by node. Flags need a restart, and a policy only a reload.
 func (r *retentionRun) rollOut(s retentionSettings) {
 	if s.policy == nil && r.retention.current.policy != nil {
-		s.policy = r.parse("rules: []") // This is the documented way to remove a policy.
-	}
-	var policy *expiry.Policy
-	switch {
-	case s.policy == nil:
-	case r.w.bucket == nil:
-		policy = new(s.policy.WithDefault(s.local))
-	default:
-		policy = new(s.policy.WithBucketDefault(s.local, s.bucket))
+		s.policy = parsePolicy(r.w, "rules: []") // This is the documented way to remove a policy.
 	}
 	began := time.Now()
 	r.w.retention, r.w.bucketRetention = s.local, s.bucket
@@ -254,7 +239,7 @@ func (r *retentionRun) rollOut(s retentionSettings) {
 			m.stop()
 		}
 		m.flagOverride = nil
-		m.policy.Store(policy)
+		m.loadPolicy(s.policy)
 		r.w.awaitHealthy()
 		sleepUpTo(r.rng, 2*time.Second)
 	}

@@ -230,7 +230,7 @@ func TestImportRefusesTheDefaultRetention(t *testing.T) {
 		w.requireSamples(orders, recent)
 
 		// The rule extends the retention time, but the other series are still left to the default.
-		w.machines[0].loadPolicy("rules: [{match: refunds, retention: 1y}]", imports.DefaultRetention)
+		w.machines[0].setPolicy("rules: [{match: refunds, retention: 1y}]")
 		w.restart(0)
 		old := hourly(40*day, 40*day-time.Hour)
 		_, err = w.importByAPI(apiclient.ImportOptions{AcceptGaps: true}, w.blockOf(orders, old))

@@ -51,7 +51,7 @@ func (r *listResponse) isComplete(path string) bool {
 // checkList requests a list from p, and returns its warnings.
 func (w *world) checkList(p *process, path string) []string {
 	response := httptest.NewRecorder()
-	p.api().ServeHTTP(response, httptest.NewRequestWithContext(w.Context(), http.MethodGet, "/api/v1/"+path, nil))
+	p.handler.ServeHTTP(response, httptest.NewRequestWithContext(w.Context(), http.MethodGet, "/api/v1/"+path, nil))
 	var list listResponse
 	switch err := json.Unmarshal(response.Body.Bytes(), &list); {
 	case err != nil || response.Code != http.StatusOK:
@@ -92,12 +92,6 @@ func TestListsDuringFailover(t *testing.T) {
 		w.config = strings.Replace(configuration(rules), "scrape_interval: 15s", "scrape_interval: 1m", 1)
 		w.startCluster()
 		defer w.stopAll()
-		serveAPIs := func() {
-			for _, m := range w.machines {
-				m.running.Load().api()
-			}
-		}
-		serveAPIs()
 		w.awaitHealthy()
 		x.toggle()
 		time.Sleep(3 * time.Minute)
@@ -122,7 +116,6 @@ func TestListsDuringFailover(t *testing.T) {
 				time.Sleep(25 * time.Second)
 				requireNoWarnings()
 				w.repair()
-				serveAPIs()
 				w.awaitHealthy()
 				time.Sleep(15 * time.Second)
 			})

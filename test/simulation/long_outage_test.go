@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/durable"
+	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
@@ -82,12 +83,12 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
-func (l *longOutage) configure(p *process, o *nodeOptions) {
+func (l *longOutage) configure(p *process, o *server.Config) {
 	if l.disks[p.m] == nil {
 		l.disks[p.m] = &tightDisk{smallDisk: smallDisk{dir: p.dir}}
 	}
-	o.storage.FreezeSamples = int64(longOutageJob.filler) * int64(mergeWindow/longOutageJob.interval)
-	o.replication.Cluster.Hooks.Room = l.disks[p.m].space
+	o.Storage.Options.FreezeSamples = int64(longOutageJob.filler) * int64(mergeWindow/longOutageJob.interval)
+	o.Cluster.Node.Hooks.Room = l.disks[p.m].space
 }
 
 // fillToLimit writes the days before the test, and waits until the size limit has dropped the first.

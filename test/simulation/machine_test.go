@@ -7,13 +7,13 @@ package simulation_test
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing/synctest"
@@ -46,12 +46,16 @@ type machine struct {
 
 	freeBytes atomic.Pointer[int64] // free disk space; nil if there is plenty
 
-	policy atomic.Pointer[expiry.Policy] // retention policy file; nil if the node has none
+	policy atomic.Pointer[expiry.Policy] // rules of the retention policy file; nil if the node has none
 
-	running atomic.Pointer[process] // nil while the node is down
+	// starting is held during a start, so that the node misses no change of its policy.
+	starting sync.Mutex
+	running  atomic.Pointer[process] // nil while the node is down
 }
 
 func (m *machine) address() string { return m.ip + ":9190" }
+
+func (m *machine) httpAddress() string { return m.ip + ":9090" }
 
 func (m *machine) fillDisk() { m.freeBytes.Store(new(int64(1000))) }
 
@@ -69,10 +73,13 @@ func (m *machine) use(f func(p *process) error) error {
 // start starts a new process on the data in m.dir.
 func (m *machine) start() {
 	m.w.Helper()
+	m.starting.Lock()
+	defer m.starting.Unlock()
 	m.starts++
 	m.disk = simdisk.New()
 	p := &process{m: m, dir: m.dir, incarnation: m.starts, registry: prometheus.NewRegistry(), host: m.w.net.Host(m.id, m.ip)}
 	p.storageFlags = *cmp.Or(m.flagOverride, &m.w.storageFlags)
+	p.hasPolicyFile = m.policy.Load() != nil
 	if err := p.start(m.w.logger.With("node", m.id, "life", m.starts)); err != nil {
 		m.w.Fatalf("start %d of node %s failed: %v", m.starts, m.id, err)
 	}
@@ -90,10 +97,14 @@ func (m *machine) announceExit(p *process) {
 func (m *machine) stop() {
 	p := m.running.Swap(nil)
 	defer m.announceExit(p) // The shutdown still sends samples.
-	if err := p.shutdown.Run(context.Background()); err != nil && p.fatal.Load() == nil {
+	p.stopWaiting()
+	err := p.server.Stop()
+	isFatal := err != nil && strings.HasPrefix(err.Error(), "while stopping")
+	if err != nil && !isFatal {
 		m.w.Errorf("shutdown of %s: %v", m.id, err)
 	}
 	p.host.Kill()
+	p.server.Abort() // After a fatal error, Stop leaves the rest to the exit of the process.
 }
 
 // kill simulates a crash of the process. With powerLoss, the Raft log also loses all writes that
@@ -120,9 +131,8 @@ func (m *machine) kill(powerLoss bool) {
 	// Goroutines cannot be killed, so the old process keeps running until it has shut down. It has
 	// no network, and the next process uses a copy of its files.
 	m.w.killed.Go(func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		_ = p.shutdown.Run(ctx)
+		p.stopWaiting()
+		p.server.Abort()
 		if err := os.RemoveAll(p.dir); err != nil {
 			m.w.Error(err)
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/scrape"
@@ -130,4 +131,9 @@ func (s *stockServer) push(ctx context.Context, body []byte) int {
 // Send implements rules.Sender.
 func (s *stockServer) Send(alerts ...*notifier.Alert) {
 	time.AfterFunc(s.latency, func() { s.pager.receive(alerts) })
+}
+
+// newEngine returns the query engine of a stock Prometheus.
+func newEngine(parse parser.Parser) *promql.Engine {
+	return promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: lookbackDelta, Parser: parse})
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/failpoint"
+	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -68,7 +69,6 @@ type trial struct {
 	victim     *machine        // the node that does the work, and that commands call
 	digests    time.Duration   // the interval of scheduled checks for nodes that start from now on
 	live       atomic.Pointer[[]string]
-	served     *process
 }
 
 // command is one run of a command of deucalion.
@@ -111,13 +111,13 @@ func (x *trial) newBucket(name string) objstore.Bucket {
 	return b
 }
 
-func (x *trial) editNode(p *process, o *nodeOptions) {
-	o.storage.MaxBlockSpan, o.storage.FreezeSamples = 2*time.Hour, 0
-	o.replication.DigestInterval = x.digests
-	o.replication.Cluster.SnapshotAge = x.op.snapshotAge
+func (x *trial) editNode(p *process, o *server.Config) {
+	o.Storage.Options.MaxBlockSpan, o.Storage.Options.FreezeSamples = 2*time.Hour, 0
+	o.Cluster.DigestInterval = x.digests
+	o.Cluster.Node.SnapshotAge = x.op.snapshotAge
 	if x.longTerm != nil {
-		o.longTerm.CacheBytes = 64 << 20
-		o.longTerm.OpenBucket = func() (objstore.Bucket, error) {
+		o.LongTerm.CacheBytes = 64 << 20
+		o.Hooks.OpenBucket = func() (objstore.Bucket, error) {
 			return bucket.TimeoutBucket{Bucket: meteredBucket{x.longTerm, &x.meter, p.bucketDenied.Load}}, nil
 		}
 	}
@@ -177,25 +177,6 @@ func (x *trial) writeBlock(start int64) string {
 	return dir
 }
 
-// serveAPI serves the API of the victim on the simulated network, until its process ends.
-func (x *trial) serveAPI() *url.URL {
-	p, address := x.victim.running.Load(), x.victim.ip+":9090"
-	if p != x.served {
-		l, err := p.host.Listen(address)
-		require.NoError(x, err)
-		handler := p.api()
-		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if p.enter() {
-				defer p.users.Done()
-				handler.ServeHTTP(w, r)
-			}
-		})}
-		go func() { _ = s.Serve(l) }() // It returns when the host is killed.
-		x.served = p
-	}
-	return &url.URL{Scheme: "http", Host: address}
-}
-
 // attempt starts the nodes that are down, and calls run as a new command. It kills the command, or
 // the victim, when kill is closed.
 func (x *trial) attempt(run func(command) error, kill <-chan struct{}, limit time.Duration) error {
@@ -206,7 +187,7 @@ func (x *trial) attempt(run func(command) error, kill <-chan struct{}, limit tim
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) },
 	}}
 	ctx, cancel := context.WithCancel(x.Context())
-	c := command{x, ctx, apiclient.Endpoint{URL: x.serveAPI(), Client: client}}
+	c := command{x, ctx, apiclient.Endpoint{URL: &url.URL{Scheme: "http", Host: x.victim.httpAddress()}, Client: client}}
 	var err error
 	done := make(chan struct{})
 	go func() {

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/history/shipper"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
@@ -33,14 +32,7 @@ func runBacklog(t *testing.T, nodes int, window time.Duration, play func(r *back
 	inWorld(t, 1, 1, func(w *world) {
 		x := &weather{w: w}
 		defer x.serve()()
-		w.editOptions = func(_ *process, o *nodeOptions) {
-			settings := o.replication.Cluster.Settings
-			o.replication.Cluster.Settings = func() entry.Settings {
-				s := settings()
-				s.OutOfOrderWindow = window
-				return s
-			}
-		}
+		w.outOfOrderWindow = window
 		w.startNodes(nodes)
 		defer w.stopAll()
 		w.awaitHealthy()

@@ -8,11 +8,9 @@ package simulation_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,13 +18,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	commonconfig "github.com/prometheus/common/config"
-	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
-	promscrape "github.com/prometheus/prometheus/scrape"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
@@ -34,19 +27,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/consistency"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
-	"github.com/deucaliondb/deucalion/cluster/settings"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/island"
-	"github.com/deucaliondb/deucalion/monitor/remote"
 	"github.com/deucaliondb/deucalion/monitor/rules"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
 	"github.com/deucaliondb/deucalion/server"
-	"github.com/deucaliondb/deucalion/server/shutdown"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/expiry"
-	"github.com/deucaliondb/deucalion/storage/readbudget"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
@@ -79,7 +66,10 @@ type process struct {
 	dir         string
 	incarnation int
 	storageFlags
+	hasPolicyFile bool
 
+	server   *server.Server
+	registry *prometheus.Registry
 	fsm      *fsm.FSM
 	cluster  *cluster.Node
 	imports  *imports.Importer
@@ -89,89 +79,91 @@ type process struct {
 	longTerm *server.LongTerm
 	scrapes  *scrape.Scraper
 	rules    *rules.Ruler
-	shutdown shutdown.Stack
-	registry *prometheus.Registry
-	fatal    atomic.Pointer[error]
+	handler  http.Handler
 
-	apiOnce sync.Once // sets the next two fields; see api
-	handler http.Handler
-	budget  *readbudget.Budget
-
-	configUsers  []func(*config.Config) error // the components that apply a configuration, in order
-	bucketDenied atomic.Bool                  // whether all requests to the object storage fail
+	fatal        atomic.Pointer[error]
+	stopWaiting  func()      // ends server.Wait, as a signal does
+	bucketDenied atomic.Bool // whether all requests to the object storage fail
 
 	mu     sync.Mutex // protects closed
 	closed bool
 	users  sync.WaitGroup
 }
 
-// start builds the node with the constructors that package server uses, in the same order. The
-// package comment lists the components that are left out.
-func (p *process) start(logger *slog.Logger) error {
-	env := server.Env{Dir: p.dir, Logger: logger, Registerer: p.registry, FormatLevel: p.m.formatLevel, Shutdown: &p.shutdown}
-	if err := server.LockDataDir(env); err != nil {
-		return err
-	}
-	activity := server.OpenActivity(env)
-	opts := p.options()
-	state, err := server.OpenState(env, opts.storage, false)
+// start writes the files of the node, and starts the server as the deucalion command does.
+func (p *process) start(logger *slog.Logger) (err error) {
+	p.writeFiles()
+	p.server, err = server.New(p.serverConfig(logger))
 	if err != nil {
 		return err
 	}
-	env.Shutdown.DeferFunc(p.drainUsers)
-	repl, err := server.StartReplication(env, state, opts.replication)
-	if err != nil {
+	if err := p.server.Start(); err != nil {
 		return err
 	}
-	p.fsm, p.cluster, p.imports, p.digests = repl.FSM, repl.Cluster, repl.Imports, repl.Digests
-	p.island = repl.Island
-	p.suspects = server.StartQuarantine(env, p.cluster, activity)
+	c := p.server.Components()
+	p.fsm, p.cluster, p.imports, p.digests = c.FSM, c.Cluster, c.Imports, c.Digests
+	p.island, p.suspects, p.longTerm = c.Island, c.Quarantine, c.LongTerm
+	p.scrapes, p.rules, p.handler = c.Scraper, c.Ruler, c.Handler
 
-	if p.longTerm, err = server.OpenLongTerm(env, repl, opts.longTerm); err != nil {
-		return err
+	ctx, cancel := context.WithCancel(context.Background())
+	var waiting sync.WaitGroup
+	waiting.Go(func() { p.awaitFatal(ctx) })
+	p.stopWaiting = func() {
+		cancel()
+		waiting.Wait()
 	}
-	if err := p.startMonitoring(env, repl); err != nil {
-		return err
-	}
-	if err := p.longTerm.StartUploads(env); err != nil {
-		return err
-	}
-	shipper, err := server.StartRemoteWrite(env, repl, remote.ShipperOptions{Transport: p.transport()})
-	if err != nil {
-		return err
-	}
-	p.configUsers = append(p.configUsers, shipper.ApplyConfig)
-	if err := p.loadConfig(); err != nil {
-		return err
-	}
-	activity.WatchStartup(env, p.cluster, func() {})
-	env.Shutdown.DeferFunc(p.cluster.StopServing)
 	return nil
 }
 
-// nodeOptions configure the components of a process.
-type nodeOptions struct {
-	storage     storage.Options
-	replication server.ReplicationOptions
-	longTerm    server.LongTermOptions
+// awaitFatal records a fatal error of the server, unless ctx is done first.
+func (p *process) awaitFatal(ctx context.Context) {
+	err := p.server.Wait(ctx)
+	if err == nil {
+		return
+	}
+	p.fatal.Store(&err)
+	if p.m.w.exitOnFatal {
+		p.host.Kill()
+	}
 }
 
-func (p *process) options() nodeOptions {
-	o := nodeOptions{
-		storage: storage.Options{FreezeSamples: 2000},
-		replication: server.ReplicationOptions{
-			Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute,
-			IslandAfter: islandAfter, IslandChanged: func(string) {}, RetentionPolicy: p.retentionPolicy,
-		},
-		longTerm: server.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels},
+// serverConfig returns the defaults of the flags, adapted to the machine and the scenario.
+func (p *process) serverConfig(logger *slog.Logger) server.Config {
+	c := server.DefaultConfig()
+	c.DataDir, c.File.Path = p.dir, p.configPath()
+	c.Logger, c.Registry = logger, p.registry
+	c.Web.ListenAddresses, c.Web.ExternalURL = []string{p.m.httpAddress()}, apiURL.String()
+	c.Web.API.Write.EnableRemoteWrite, c.Web.API.Admin.Enable = true, true
+	c.Web.API.RuleGroups.Enable, c.Web.API.Lifecycle.Enable = true, true
+	c.Web.API.Site.Documented = []string{"/query"} // The whole OpenAPI document would slow down each start.
+	c.Storage.Options, c.Storage.MaxSeries = storage.Options{FreezeSamples: 2000}, 0
+	isDefault := p.retention == imports.DefaultRetention && p.retentionSize == 0
+	if !isDefault { // Imports treat a chosen retention differently.
+		c.Storage.RetentionTime, c.Storage.RetentionSize = p.retention, p.retentionSize
+	}
+	if p.hasPolicyFile {
+		c.Storage.RetentionPolicyFile = p.policyPath()
 	}
 	if p.bucket != nil {
-		o.longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.bucketDenied}, nil }
+		c.LongTerm = server.LongTermConfig{ConfigFile: "bucket.yml", CacheBytes: cacheBytes, Retention: p.bucketRetention}
 	}
-	if edit := p.m.w.editOptions; edit != nil {
-		edit(p, &o)
+	c.Cluster = server.ClusterConfig{Node: p.clusterConfig(), DigestInterval: 5 * time.Minute, IslandAfter: islandAfter}
+
+	c.Scrape.Mode = cmp.Or(p.m.w.shardMode, c.Scrape.Mode)
+	c.Scrape.Scrape.HTTPClientOptions = []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(transport.DropAbandoned(p.dial))}
+	c.Rules.ResendDelay = resendDelay
+	c.Rules.Transport, c.RemoteWrite.Transport = p.transport(), p.transport()
+	c.Hooks = server.Hooks{
+		Listen: p.host.Listen, FormatLevel: p.m.formatLevel, BeforeClose: p.drainUsers,
+		OpenBucket: func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.bucketDenied}, nil },
+		WrapScrapes: func(next promstorage.AppendableV2) promstorage.AppendableV2 {
+			return delayedAppendable{next, int64(3 * p.incarnation % 10)}
+		},
 	}
-	return o
+	if p.m.w.editOptions != nil {
+		p.m.w.editOptions(p, &c)
+	}
+	return c
 }
 
 // clusterConfig connects the node to the simulated network, disk and clock of its machine. The
@@ -182,16 +174,8 @@ func (p *process) clusterConfig() cluster.Config {
 		NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.bootstrapExpect,
 		Credentials:     transport.InsecureCredentials,
 		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: minFree,
-		Now:     func() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) },
-		OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
-		Settings: func() entry.Settings {
-			s := entry.Settings{ExternalLabels: p.externalLabels()}
-			if p.bucket != nil {
-				s.Bucket, s.BucketRetention = true, p.retentionPolicy().Extend(p.bucketRetention)
-			}
-			return s
-		},
-		Retention: p.retentionVote,
+		Now:            func() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) },
+		QuotaExhausted: func() bool { return false },
 		Hooks: cluster.Hooks{
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
 			BeforeWrite: m.awaitDisk,
@@ -206,64 +190,6 @@ func (p *process) clusterConfig() cluster.Config {
 	}
 }
 
-func (p *process) retentionPolicy() expiry.Policy {
-	if policy := p.m.policy.Load(); policy != nil {
-		return *policy
-	}
-	return nil
-}
-
-// retentionVote combines the retention time with the policy file, as package server does.
-func (p *process) retentionVote() settings.Retention {
-	vote := settings.Retention{Time: p.retention, Size: p.retentionSize}
-	if policy := p.m.policy.Load(); policy != nil {
-		if vote.Policy = expiry.Name(policy.Hash()); p.bucket == nil {
-			vote.Time = policy.Extend(vote.Time)
-		}
-	}
-	return vote
-}
-
-// startMonitoring starts scraping, rules and island mode on the simulated network.
-func (p *process) startMonitoring(env server.Env, repl *server.Replication) error {
-	sd, err := discovery.CreateAndRegisterSDMetrics(p.registry)
-	if err != nil {
-		return err
-	}
-	scrapes, err := server.StartScraper(env, repl, p.suspects, scrape.Options{
-		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd, Mode: p.m.w.shardMode,
-		Scrape: promscrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(transport.DropAbandoned(p.dial))}},
-	})
-	if err != nil {
-		return err
-	}
-	repl.DeferLeadershipTransfer(env)
-	parse := parser.NewParser(parser.Options{})
-	rules, err := server.StartRuler(env, repl, p.suspects, server.StartMigration(env, repl), rules.Options{
-		Source: p.longTerm.Queryable, Gaps: p.longTerm.Gaps, LookbackDelta: lookbackDelta, Parser: parse, SDMetrics: sd,
-		Engine:          newEngine(parse),
-		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: resendDelay,
-		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true, Transport: p.transport(),
-	})
-	if err != nil {
-		return err
-	}
-	p.scrapes, p.rules = scrapes, rules
-	repl.EnableIsland(env)
-	p.configUsers = append(p.configUsers, scrapes.ApplyConfig, func(c *config.Config) error {
-		apply, err := rules.PrepareConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})
-		if err != nil {
-			return err
-		}
-		return apply(c)
-	})
-	return nil
-}
-
-func newEngine(parse parser.Parser) *promql.Engine {
-	return promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: lookbackDelta, Parser: parse})
-}
-
 func (p *process) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return p.host.Dial(ctx, address)
 }
@@ -273,34 +199,12 @@ func (p *process) transport() http.RoundTripper {
 	return &http.Transport{DialContext: p.dial, DisableKeepAlives: true}
 }
 
-// loadConfig applies the configuration of the machine, at startup or as a reload.
-func (p *process) loadConfig() error {
-	conf, err := config.Load(p.m.w.config, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
-	if edit := p.m.w.editConfig; edit != nil {
-		edit(p.m, conf)
-	}
-	if f := p.m.w.fleet; f != nil {
-		f.addTo(conf)
-	}
-	defer p.cluster.Settings.Agreement().Hold()()
-	for _, apply := range p.configUsers {
-		err = errors.Join(err, apply(conf))
-	}
-	return err
-}
-
-// drainUsers rejects new calls of machine.use, waits for the running ones, and closes the API.
+// drainUsers rejects new calls of machine.use, and waits for the running ones.
 func (p *process) drainUsers() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
 	p.users.Wait()
-	if p.budget != nil {
-		_ = p.budget.Close() // It never fails.
-	}
 }
 
 func (p *process) enter() bool {

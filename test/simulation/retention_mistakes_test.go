@@ -103,6 +103,7 @@ func (r *mistakeRun) newCluster(nodes int, b *flakyBucket) {
 	if r.w.machines, r.w.storageFlags = nil, (storageFlags{retention: intendedRetention}); b != nil {
 		r.w.storageFlags = storageFlags{bucket: b, retention: 2 * localRetention, bucketRetention: intendedRetention}
 	}
+	r.w.firstPolicy = parsePolicy(r.w, intendedPolicy)
 	r.w.startNodes(nodes)
 	r.load(intendedPolicy)
 	r.intended = r.loaded
@@ -113,10 +114,11 @@ func (r *mistakeRun) node() *process { return r.w.machines[0].running.Load() }
 // load gives all nodes a policy file, and waits for its effects.
 func (r *mistakeRun) load(text string) {
 	r.w.Logf("%s loading %s", time.Now().Format(time.DateTime), text)
+	policy := parsePolicy(r.w, text)
 	for _, m := range r.w.machines {
-		m.loadPolicy(text, intendedRetention)
-		r.loaded = *m.policy.Load()
+		m.loadPolicy(policy)
 	}
+	r.loaded = policy.WithDefault(intendedRetention)
 	r.w.awaitHealthy()
 	time.Sleep(time.Minute)
 }

@@ -42,12 +42,8 @@ var policyFiles = []string{
 	`rules: [{match: '{i="5"}', retention: forever}, {match: m, retention: 7h}]`,
 }
 
-// loadPolicy replaces the policy file of a machine, which keeps other series for usual.
-func (m *machine) loadPolicy(text string, usual time.Duration) {
-	p, err := expiry.Parse([]byte(text))
-	require.NoError(m.w, err)
-	m.policy.Store(new(p.WithDefault(usual)))
-}
+// setPolicy gives a machine a policy file for its next start.
+func (m *machine) setPolicy(text string) { m.policy.Store(parsePolicy(m.w, text)) }
 
 // TestRetentionPolicy changes the policy files of some or all nodes during faults and quorum losses.
 // No sample may disappear before a policy with a majority says so, and none may come back after its
@@ -73,8 +69,8 @@ type policyRun struct {
 	gone map[string]int64
 }
 
-// startPolicyRun starts a cluster without policy files, and clients that check all the time that no
-// sample is lost. stop stops both.
+// startPolicyRun starts a cluster, and clients that check all the time that no sample is lost.
+// stop stops both.
 func (w *world) startPolicyRun() (r *policyRun, stop func()) {
 	w.retention, w.config = usualRetention, "global: {external_labels: {cluster: sim}}"
 	w.startCluster()
@@ -100,12 +96,10 @@ func (w *world) startPolicyRun() (r *policyRun, stop func()) {
 }
 
 func (w *world) runPolicies() {
+	w.firstPolicy = parsePolicy(w, policyFiles[0])
 	r, stop := w.startPolicyRun()
 	defer stop()
 	w.awaitHealthy()
-	for _, m := range w.machines {
-		m.loadPolicy(policyFiles[0], usualRetention)
-	}
 	for round := 0; round < policyRounds && !w.Failed(); round++ {
 		rng := w.rng(8, round)
 		var operator sync.WaitGroup
@@ -139,7 +133,7 @@ func (r *policyRun) changePolicies(rng *rand.Rand) {
 		time.Sleep(3*time.Second + upTo(rng, 10*time.Second))
 		r.w.Logf("%s machine %d loads %s", time.Now().Format(time.DateTime), i, text)
 		r.mu.Lock()
-		r.w.machines[i].loadPolicy(text, usualRetention)
+		r.w.machines[i].loadPolicy(parsePolicy(r.w, text))
 		if p, ok := r.majority(); ok {
 			r.possible = append(r.possible, p)
 		}
@@ -155,17 +149,17 @@ func (r *policyRun) changeWithoutQuorum(rng *rand.Rand) {
 	r.w.machines[order[2]].kill(true)
 	alone := r.w.machines[order[0]]
 	old := alone.policy.Load()
-	alone.loadPolicy(`rules: [{match: m, retention: 1h}]`, usualRetention)
+	alone.loadPolicy(parsePolicy(r.w, `rules: [{match: m, retention: 1h}]`))
 	time.Sleep(2 * time.Minute)
 	r.w.awaitHealthy()
 	time.Sleep(time.Minute)
-	alone.policy.Store(old)
+	alone.loadPolicy(old)
 }
 
 func (r *policyRun) majority() (expiry.Policy, bool) {
 	votes := map[string]int{}
 	for _, m := range r.w.machines {
-		p := *m.policy.Load()
+		p := m.policy.Load().WithDefault(usualRetention)
 		if votes[p.Hash()]++; votes[p.Hash()] == 2 {
 			return p, true
 		}
@@ -292,7 +286,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 			return nil
 		})
 		w.bucketRetention = 10 * day
-		w.machines[0].loadPolicy(policy, 10*day)
+		w.machines[0].setPolicy(policy)
 		w.restart(0)
 		cutoff := written[len(written)-1].t - (3 * day).Milliseconds()
 		w.requireSamples(orders, since(written, cutoff))
@@ -320,11 +314,11 @@ func TestBucketRetentionPolicy(t *testing.T) {
 
 		// Only the blocks that were not rewritten serve their samples again.
 		w.bucketRetention = 0
-		w.machines[0].loadPolicy("rules: []", 0)
+		w.machines[0].setPolicy("rules: []")
 		w.restart(0)
 		w.requireSamples(orders, slices.Concat(foreign, since(written, stored[0].t)))
 
-		w.machines[0].loadPolicy(policy, 0)
+		w.machines[0].setPolicy(policy)
 		w.restart(0)
 		w.restart(expiry.DefaultUndoWindow)
 		require.Equal(w, "rewrite", w.adopt(shipper.AdoptRequest{}).Blocks[0].Effect)
@@ -339,7 +333,7 @@ func TestBucketDefaultRuleHasAnUndoWindow(t *testing.T) {
 		w.dropLocal()
 		setRetention := func(d, pause time.Duration) {
 			w.bucketRetention = d
-			w.machines[0].loadPolicy("rules: [{match: refunds, retention: 3y}]", d)
+			w.machines[0].setPolicy("rules: [{match: refunds, retention: 3y}]")
 			w.restart(pause)
 		}
 		setRetention(365*day, 0)

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/health"
+	"github.com/deucaliondb/deucalion/server"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
@@ -235,14 +236,14 @@ func (w *world) startSelfMonitoring(alerts string, maxSeries int64, receiver htt
 			fmt.Fprintf(out, "grown{i=\"%d\"} 1\n", i)
 		}
 	})
-	w.editOptions = func(p *process, o *nodeOptions) {
-		o.replication.MaxSeries = maxSeries
-		o.storage.FreezeSamples = 100_000
-		serve(p.host, p.m.ip+":9090", p.m.metricsHandler(alerts))
+	w.editOptions = func(p *process, o *server.Config) {
+		o.Storage.MaxSeries = maxSeries
+		o.Storage.Options.FreezeSamples = 100_000
+		serve(p.host, p.m.ip+":9091", p.m.metricsHandler(alerts))
 	}
 	jobs := ", {job_name: grown, static_configs: [{targets: ['" + targetIP + ":7000']}]}, {job_name: deucalion, static_configs: ["
 	for i := range 3 {
-		jobs += fmt.Sprintf("{targets: ['10.0.0.%d:9090'], labels: {instance: n%[1]d}},", i+1)
+		jobs += fmt.Sprintf("{targets: ['10.0.0.%d:9091'], labels: {instance: n%[1]d}},", i+1)
 	}
 	w.config = strings.NewReplacer(":9093", ":9094", "]\nalerting:", jobs+"]}]\nalerting:").Replace(grayConfig(w.rulePath(), shippedInterval))
 	w.bucket, w.editConfig = newFlakyBucket(w.rng(5, 0)), g.applySetup
@@ -258,17 +259,12 @@ func (w *world) startSelfMonitoring(alerts string, maxSeries int64, receiver htt
 	}
 }
 
-// metricsHandler serves those metrics of the node that the alerts mention. It adds prometheus_ready,
-// because the simulated API has its own registry.
+// metricsHandler serves those metrics of the node that the alerts mention. Scraping all of
+// /metrics would take most of the test's time.
 func (m *machine) metricsHandler(alerts string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var text strings.Builder
 		err := m.use(func(p *process) error {
-			ready := 0
-			if p.cluster.Ready() == nil {
-				ready = 1
-			}
-			fmt.Fprintln(&text, "prometheus_ready", ready)
 			families, err := p.registry.Gather()
 			for _, f := range families {
 				if err == nil && strings.Contains(alerts, f.GetName()) {

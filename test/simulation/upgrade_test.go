@@ -54,10 +54,10 @@ func (w *world) runUpgrade() {
 		m := w.machines[i]
 		m.stop()
 		m.formatLevel = nextLevel
-		m.loadPolicy(policy, usualRetention)
+		m.setPolicy(policy)
 		if step == 1 { // A majority has the policy.
 			r.mu.Lock()
-			r.possible = append(r.possible, *m.policy.Load())
+			r.possible = append(r.possible, m.policy.Load().WithDefault(usualRetention))
 			r.mu.Unlock()
 		}
 		m.start()

@@ -8,30 +8,9 @@ package simulation_test
 import (
 	"fmt"
 	"time"
-
-	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
 // This file has the steps of TestRandomWalk that change the settings, and that stop nodes.
-
-func parsePolicy(w *world, text string) *expiry.Policy {
-	policy, err := expiry.Parse([]byte(text))
-	require.NoError(w, err)
-	return &policy
-}
-
-// inPolicyFile returns the policy as a node with these settings loads it, or nil.
-func (s retentionSettings) inPolicyFile() *expiry.Policy {
-	switch {
-	case s.policy == nil:
-		return nil
-	case s.bucket == 0:
-		return new(s.policy.WithDefault(s.local))
-	}
-	return new(s.policy.WithBucketDefault(s.local, s.bucket))
-}
 
 // flags returns the flags for the current retention. b may be nil.
 func (r *walk) flags(b *flakyBucket) storageFlags {
@@ -69,7 +48,7 @@ func (r *walk) rollOut(s retentionSettings) {
 		if m.running.Load().storageFlags != r.storageFlags {
 			m.stop()
 		}
-		m.policy.Store(s.inPolicyFile())
+		m.loadPolicy(s.policy)
 		r.awaitHealthy()
 	}
 	time.Sleep(retentionDelay)

@@ -158,7 +158,7 @@ func (r *walk) restoreIntoNewCluster() bool {
 	}
 	keepsBucket := old != nil && next == old
 	r.announce("restore into a new cluster (with the old bucket: %t)", keepsBucket)
-	r.replaceCluster(3, r.flags(next), r.model.settings.inPolicyFile())
+	r.replaceCluster(3, r.flags(next), r.model.settings.policy)
 	r.forwarding.term = 0
 	r.restoreTo(pick(r.random, r.runningNodes()...), x)
 	if keepsBucket {

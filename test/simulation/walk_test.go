@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/server"
 )
 
 const (
@@ -114,24 +114,16 @@ func newWalk(w *world, withBucket bool) *walk {
 	r.model = newWalkModel(r.usual)
 	w.config = "global: {external_labels: {cluster: sim}}\n" + walkRemoteWrite
 	w.beforeExit = r.forwarding.countLosses
-	w.editOptions = func(p *process, o *nodeOptions) {
-		o.storage.FreezeSamples = 200
-		o.replication.Cluster.SnapshotEntries = 75
+	w.outOfOrderWindow = walkOutOfOrderWindow
+	w.exitOnFatal = true // Only a step can restart the node.
+	w.editOptions = func(p *process, o *server.Config) {
+		o.Storage.Options.FreezeSamples = 200
+		o.Cluster.Node.SnapshotEntries = 75
 		// Otherwise most catch-ups would be followed by a snapshot, because the walk skips hours.
-		o.replication.Cluster.SnapshotAge = 2 * day
-		o.replication.Cluster.Hooks.BeforeRestore = func() { r.loadsOf(p.m).begin(p) }
-		o.replication.Cluster.OnFatal = func(err error) {
-			p.fatal.CompareAndSwap(nil, &err)
-			p.host.Kill() // The process exits at once, but only a step can restart it.
-		}
+		o.Cluster.Node.SnapshotAge = 2 * day
+		o.Cluster.Node.Hooks.BeforeRestore = func() { r.loadsOf(p.m).begin(p) }
 		r.damagedAtStart[p.m] = damagedSnapshots(p)
-		r.attachDisk(p, &o.replication.Cluster)
-		settings := o.replication.Cluster.Settings
-		o.replication.Cluster.Settings = func() entry.Settings {
-			s := settings()
-			s.OutOfOrderWindow = walkOutOfOrderWindow
-			return s
-		}
+		r.attachDisk(p, &o.Cluster.Node)
 	}
 	return r
 }
@@ -139,7 +131,7 @@ func newWalk(w *world, withBucket bool) *walk {
 // start starts the first cluster, and writes a day of samples.
 func (r *walk) start(nodes int) {
 	r.chooseDisks(nodes)
-	r.replaceCluster(nodes, r.flags(r.bucket), r.usual.inPolicyFile())
+	r.replaceCluster(nodes, r.flags(r.bucket), r.usual.policy)
 	r.writeFor(day)
 }
 

@@ -29,6 +29,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
+	"github.com/deucaliondb/deucalion/server"
+	"github.com/deucaliondb/deucalion/storage/expiry"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
 )
 
@@ -53,7 +55,7 @@ type world struct {
 	net    *simnet.Net
 	dir    string
 	config string // Prometheus configuration of all nodes
-	// editConfig, if not nil, changes config before the node of a machine applies it.
+	// editConfig, if not nil, changes config before it is written to the file of a machine.
 	editConfig func(*machine, *config.Config)
 	logger     *slog.Logger
 	machines   []*machine
@@ -66,15 +68,19 @@ type world struct {
 	// allDisksFull holds the times at which all disks were full. Rule results are lost then, as
 	// they are on a single Prometheus server.
 	allDisksFull []time.Time
-	downtimes    []time.Time // when all nodes went down; rules skip the time without scrapes
-	quorumLosses []time.Time // start and end times of quorum losses
-	slowFaults   bool        // whether injectFault adds slow faults, and checks for progress after long pauses
-	rollbacks    bool        // whether disks are rolled back to earlier states
-	firstLevel   uint32      // machine.formatLevel of new machines
+	downtimes    []time.Time    // when all nodes went down; rules skip the time without scrapes
+	quorumLosses []time.Time    // start and end times of quorum losses
+	slowFaults   bool           // whether injectFault adds slow faults, and checks for progress after long pauses
+	rollbacks    bool           // whether disks are rolled back to earlier states
+	firstLevel   uint32         // machine.formatLevel of new machines
+	firstPolicy  *expiry.Policy // machine.policy of new machines
+	exitOnFatal  bool           // whether a fatal error cuts a process off at once, and not only at its restart
 	shardMode    scrape.ShardMode
+	// outOfOrderWindow is 0 unless a scenario sets it, which is stricter than the default.
+	outOfOrderWindow time.Duration
 	storageFlags
 	// editOptions, if not nil, changes the options with which a process starts.
-	editOptions func(*process, *nodeOptions)
+	editOptions func(*process, *server.Config)
 	// beforeExit, if not nil, is called when a process is killed, or has shut down.
 	beforeExit func(*process)
 }
@@ -225,6 +231,7 @@ func (w *world) startNodes(nodes int) {
 		if err := os.Mkdir(m.dir, 0o755); err != nil {
 			w.Fatal(err)
 		}
+		m.policy.Store(w.firstPolicy)
 		m.start()
 	}
 }

@@ -43,7 +43,7 @@ var disposableWriters = map[string]string{
 	"monitor/appender/writers.writeAt":       "Log.Save syncs what it appends, and readers ignore a torn end",
 	"monitor/island/localdb.writeLastDelete": "an empty file whose directory the store syncs with its samples",
 	"server.growBallast":                     "only occupies space",
-	"server.LockDataDir":                     "the process ID only feeds a metric",
+	"server.lockDataDir":                     "the process ID only feeds a metric",
 }
 
 func TestFilesAreWrittenDurably(t *testing.T) {
