@@ -9,6 +9,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -19,21 +21,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshotstore"
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/test/testkit/testnode"
+	"github.com/deucaliondb/deucalion/server"
 )
+
+// keepEverything is the configuration file, because the tests write samples from 1970.
+const keepEverything = "storage: {tsdb: {out_of_order_time_window: 100y, retention: {time: 100y}}}"
 
 // node adapts a cluster node to storage.Storage. The cluster accepts samples of any age.
 type node struct {
 	*appender.Appendable
-	cfg     cluster.Config
+	cfg     server.Config
+	server  *server.Server
 	cluster *cluster.Node
 	fsm     *fsm.FSM
-	metrics *prometheus.Registry
 }
 
 var _ storage.Storage = (*node)(nil)
@@ -44,18 +48,26 @@ func (*node) Appender(context.Context) storage.Appender { panic("not reached") }
 // startCluster starts a three-node cluster.
 func startCluster(t *testing.T) (nodes []*node) {
 	t.Helper()
+	configFile := filepath.Join(t.TempDir(), "prometheus.yml")
+	require.NoError(t, os.WriteFile(configFile, []byte(keepEverything), 0o644))
+	logger := slog.New(slog.DiscardHandler)
+	features, err := server.ParseFeatures([]string{"st-storage"}, logger)
+	require.NoError(t, err)
 	for i := range 3 {
-		n := &node{cfg: cluster.Config{
-			Dir: t.TempDir(), NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3,
+		c := server.DefaultConfig()
+		c.DataDir, c.File.Path = t.TempDir(), configFile
+		c.Features, c.Logger = features, logger
+		c.Web.ListenAddresses = []string{"127.0.0.1:0"}
+		c.Cluster.Node = cluster.Config{
+			NodeID: fmt.Sprintf("n%d", i), BootstrapExpect: 3,
 			ListenAddress:   "127.0.0.1:0",
 			Credentials:     transport.InsecureCredentials,
-			Settings:        func() entry.Settings { return entry.Settings{OutOfOrderWindow: 100 * 365 * 24 * time.Hour} },
 			SnapshotEntries: 500, TrailingLogBytes: 1, LogSegmentBytes: 64 << 10,
-			OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
-		}}
-		for _, other := range nodes {
-			n.cfg.Peers = append(n.cfg.Peers, other.cluster.Roster.Address())
 		}
+		for _, other := range nodes {
+			c.Cluster.Node.Peers = append(c.Cluster.Node.Peers, other.cluster.Roster.Address())
+		}
+		n := &node{cfg: c}
 		n.start(t)
 		t.Cleanup(func() { n.stop(t) })
 		nodes = append(nodes, n)
@@ -65,25 +77,19 @@ func startCluster(t *testing.T) (nodes []*node) {
 
 func (n *node) start(t *testing.T) {
 	t.Helper()
-	n.metrics = prometheus.NewRegistry()
-	n.cfg.Registerer = n.metrics
-	kept, err := snapshotstore.Open(n.cfg.Dir, slog.New(slog.DiscardHandler))
+	n.cfg.Registry = prometheus.NewRegistry()
+	var err error
+	n.server, err = server.New(n.cfg)
 	require.NoError(t, err)
-	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Registerer: n.metrics, StartTimestamps: true}, "")
-	require.NoError(t, err)
-	require.NoError(t, kept.Restore(n.fsm))
-	n.cluster, err = cluster.Open(n.cfg, n.fsm, kept)
-	require.NoError(t, err)
-	require.NoError(t, n.cluster.Start())
-	n.Appendable = appender.New(appender.Options{FSM: n.fsm, Clock: testnode.Lone("n1"), Proposer: n.cluster.Requests, Registerer: prometheus.NewRegistry()})
+	require.NoError(t, n.server.Start())
+	c := n.server.Components()
+	n.Appendable, n.cluster, n.fsm = c.Appender, c.Cluster, c.FSM
 }
 
+// stop also fails the test if the node has had a fatal error.
 func (n *node) stop(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	require.NoError(t, n.cluster.Shutdown(ctx))
-	require.NoError(t, n.fsm.Close())
+	require.NoError(t, n.server.Stop())
 }
 
 // startFollower waits until a follower is ready and has the cluster settings and the latest log
@@ -104,7 +110,7 @@ func startFollower(t *testing.T, nodes []*node) (chosen *node) {
 
 // metric returns the value of a counter or gauge without labels.
 func (n *node) metric(t require.TestingT, name string) float64 {
-	all, err := n.metrics.Gather()
+	all, err := n.cfg.Registry.Gather()
 	require.NoError(t, err)
 	for _, f := range all {
 		if f.GetName() == name {

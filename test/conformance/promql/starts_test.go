@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -29,7 +28,6 @@ import (
 func TestStartTimestamps(t *testing.T) {
 	nodes := startCluster(t)
 	n := startFollower(t, nodes)
-	n.fsm.Storage().SetFloatEncoding(chunkenc.EncXOR2)
 	engine := promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery)
 	text, err := os.ReadFile(filepath.Join(moduleDir(t), "promql", "promqltest", "testdata", "start_timestamps.test"))
 	require.NoError(t, err)
@@ -65,7 +63,7 @@ func TestStartTimestamps(t *testing.T) {
 		})
 	}
 	n.stop(t)
-	require.NoError(t, os.RemoveAll(n.cfg.Dir))
+	require.NoError(t, os.RemoveAll(n.cfg.DataDir))
 	n.start(t)
 	await("a snapshot catch-up", func() bool { return n.cluster.Ready() == nil })
 	require.Positive(t, n.metric(t, "deucalion_raft_snapshot_installs_total"))
