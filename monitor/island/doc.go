@@ -72,6 +72,8 @@
 //     islands have different samples of a series. Queries for label names and values always get a
 //     warning until the merge ends.
 //   - Remote write does not wait for a node that was cut off if the node restarts instead of leaving
-//     island mode, or if it had been back for less than minStableTime.
+//     island mode, or if it had been back for less than minStableTime. It also does not wait if the
+//     cluster has continued all of the node's targets. A scrape that began in island mode delays the
+//     merge, so one that takes longer than recoveryTimeout outlasts the wait.
 //   - A node that has not returned causes a warning only after an outage of at least maxFailover.
 package island

@@ -5,6 +5,7 @@ package island
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -13,14 +14,19 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/kv"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/appender/writers"
 )
 
 // A node that was cut off has the only samples of its localhost targets, and most endpoints accept
 // them only before the node's next live scrape. So an island marks its return in the log, and remote
 // write waits for the merge there. The node's status would not do, because a scrape can overtake it.
+//
+// The wait delays all live samples, and the merge can take as long as the island's slowest scrape. So
+// there is no mark if the cluster has continued all targets, because the endpoints then already have
+// later samples.
 
 const (
-	// markTimeout limits how long the mark prolongs island mode.
+	// markTimeout limits how long the mark, and the check for it, each prolong island mode.
 	markTimeout = 2 * time.Second
 	// minStableTime is how long a node must have been back for its next return to be marked. All live
 	// samples wait at a mark, so a flapping link gets only one.
@@ -32,7 +38,7 @@ const (
 func (i *Island) markReturn(e *episode) {
 	isFlapping := e.entered.Sub(i.lastReturn) < minStableTime
 	hasEndpoints := len(i.opts.FSM.SendPositions()) > 0
-	if hasEndpoints && !isFlapping {
+	if hasEndpoints && !isFlapping && i.mayBeAhead(e.store) {
 		var mark kv.Changes
 		kv.IslandReturns.Delete(&mark, i.opts.Cluster.Roster.ID())
 		writer := fsm.KVWriter{Proposer: i.opts.Cluster.Requests, Timeout: markTimeout, Mode: entry.Mode{Urgent: true}}
@@ -42,6 +48,24 @@ func (i *Island) markReturn(e *episode) {
 		}
 	}
 	i.lastReturn = time.Now()
+}
+
+// mayBeAhead reports whether s has a target that the cluster has not continued. It also returns true
+// if it cannot tell in time, because a needless wait loses no samples.
+func (i *Island) mayBeAhead(s *store) bool {
+	ctx, cancel := context.WithTimeout(i.ctx, markTimeout)
+	defer cancel()
+	if err := i.catchUp(ctx); err != nil {
+		return true
+	}
+	now := time.Now().UnixMilli()
+	filter, err := i.newFilter(s, writers.FilterOptions{Mint: now, Maxt: now})
+	if err != nil {
+		return true
+	}
+	isAhead, err := filter.HasTargetAhead(ctx)
+	err = errors.Join(err, filter.Close())
+	return isAhead || err != nil
 }
 
 // AwaitReturn waits until a node has merged its samples, but only until recoveryTimeout after it has

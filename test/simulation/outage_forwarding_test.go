@@ -234,6 +234,8 @@ func TestEndpointGetsTheOutage(t *testing.T) {
 // The live samples wait only when the node returns, and only once for a flapping link.
 func TestCutOffNodeDelaysLiveSamplesOnce(t *testing.T) {
 	runRelay(t, 3, func(r *relayRun) {
+		defer r.serve("exporter", "127.0.0.1", 9100, servePods).Close()
+		r.scrapeLocalhost()
 		for _, pick := range []func(*injection) *machine{
 			func(s *injection) *machine { return s.followers[0] },
 			func(s *injection) *machine { return s.leader },
@@ -268,6 +270,8 @@ func (r *relayRun) requireLag(during, wait time.Duration) {
 
 func TestReturnWithStuckMergeDelaysLiveSamplesBriefly(t *testing.T) {
 	runRelay(t, 3, func(r *relayRun) {
+		defer r.serve("exporter", "127.0.0.1", 9100, servePods).Close()
+		r.scrapeLocalhost()
 		r.net.Cut(false, r.flowsAround(r.third)...)
 		time.Sleep(relayOutage)
 		r.net.Cut(false)

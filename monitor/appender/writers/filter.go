@@ -169,6 +169,26 @@ func (f *Filter) KeepsAll(ctx context.Context) (bool, error) {
 	return hasScrapes, nil
 }
 
+// HasTargetAhead reports whether the island has a recent successful scrape of a target that the
+// cluster has not scraped successfully since, such as a localhost target. Recent means near f.Maxt.
+func (f *Filter) HasTargetAhead(ctx context.Context) (bool, error) {
+	for _, w := range f.log.all() {
+		if !w.isTarget() {
+			continue
+		}
+		mint, maxt := f.Maxt-w.reach(), f.Maxt+w.reach()
+		up, localErr := ReadSeries(ctx, f.local, w.Up, mint, maxt)
+		known, err := ReadSeries(ctx, f.cluster, w.Up, mint, maxt)
+		if err = errors.Join(localErr, err, ctx.Err()); err != nil {
+			return false, err
+		}
+		if w.isAhead(scrapesOf(up, nil), scrapesOf(known, nil)) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // Select returns the matching series, of which some may be empty. Their samples can be read only if
 // sorted is set, and only in the order of the series.
 func (f *Filter) Select(ctx context.Context, sorted bool, matchers ...*labels.Matcher) storage.SeriesSet {

@@ -63,6 +63,20 @@ func (w Writer) bestIn(all []scrape, slot int64) (best result) {
 	return best
 }
 
+// isAhead reports whether the local scrapes have a success in a later interval than the cluster's
+// last one. The last local scrape does not count while the cluster has no scrape of its interval,
+// because that scrape may still be running.
+func (w Writer) isAhead(local, cluster []scrape) bool {
+	for n, s := range slices.Backward(local) {
+		rivals := scrapesFrom(cluster, w.slot(s.at))
+		mayBeRunning := n == len(local)-1 && len(rivals) == 0
+		if s.result == succeeded && !mayBeRunning {
+			return !slices.ContainsFunc(rivals, func(r scrape) bool { return r.result == succeeded })
+		}
+	}
+	return false
+}
+
 // fate says what becomes of a local scrape.
 type fate int
 
