@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A node with the flags that docs/how-to/test-cluster.md gives "make cluster" takes that page's
+// A node with the flags that docs/how-to/compose.md gives "make cluster" takes that page's
 // fixture.
 func TestFixturesWithoutDocker(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/how-to/test-cluster.md")
+	page, err := os.ReadFile("../../docs/how-to/compose.md")
 	require.NoError(t, err)
 	find := func(pattern string) string {
 		match := regexp.MustCompile(pattern).FindSubmatch(page)

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 
 # An empty cluster for tests: three nodes and HAProxy, on free ports of 127.0.0.1. Use this file
-# alone, without compose.yaml. docs/how-to/test-cluster.md has the commands.
+# alone, without compose.yaml. docs/how-to/compose.md has the commands.
 #
 #   DEUCALION_FLAGS       further flags for all nodes
 #   DEUCALION_CONFIG_DIR  absolute path of a directory with prometheus.yml and rule files

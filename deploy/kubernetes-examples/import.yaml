@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 
 # Imports the volume of the chart prometheus-community/prometheus, after Prometheus has stopped. See
-# docs/how-to/helm.md.
+# docs/how-to/kubernetes.md.
 #
 # If the nodes need a password, mount a credentials file, and add --http.config.file to the command.
 # On GKE Autopilot, request enough ephemeral-storage for the temporary copies in /tmp.

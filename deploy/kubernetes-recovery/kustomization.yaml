@@ -1,7 +1,7 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# A component for the forced recovery that docs/how-to/quorum-loss.md describes. The overlay names
+# A component for the forced recovery that docs/how-to/recovery.md describes. The overlay names
 # the surviving pod's ordinal in the key "survivor" of a ConfigMap deucalion-recovery.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

@@ -28,7 +28,7 @@ groups:
       #> on their disks.
       description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
       #> The other alerts about the cluster resolve, because they have no data. If data directories
-      #> are lost, see [disaster recovery](disaster-recovery.md).
+      #> are lost, see [disaster recovery](recovery.md).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
   # A node that is cut off cannot tell that it is not the last survivor, so it fires this alert about
   # itself. The majority's DeucalionNodeDown for the same instance inhibits the alert, and must
@@ -45,7 +45,7 @@ groups:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
       description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
       #> **Do not wipe a node**, because an empty node cannot vote. If nodes are down, follow
-      #> [Recover from quorum loss](quorum-loss.md). If they are running:
+      #> [Recover from quorum loss](recovery.md). If they are running:
       #>
       #> - Without a leader, check that the nodes reach each other on port 9190, and have the same
       #> cluster key.
@@ -73,7 +73,7 @@ groups:
       summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}A node{{ end }} of cluster {{ $labels.job }} is down or cut off.'
       #> Run `deucalion peers`. If it shows the node as healthy, only the scrape is failing, so
       #> check port 9090. Otherwise read the node's log, check its network and port 9190, and start
-      #> or [replace it](membership.md#replace-a-node).
+      #> or [replace it](nodes.md#replace-a-node).
       description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
       #> The cluster keeps working while it has a quorum, but another failure may stop it. The alert
       #> ends five minutes after the node's return.
@@ -136,7 +136,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
       description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
-      #> For a copy, see [clones](data-directory.md#if-a-node-refuses-to-start-as-a-clone).
+      #> For a copy, see [clones](nodes.md#if-a-node-refuses-to-start-as-a-clone).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -247,7 +247,7 @@ groups:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
       description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
       #> If `deucalion peers` says that the node [repairs
-      #> itself](../background/failures.md#snapshot-catch-up), it needs no rebuild. After a
+      #> itself](../background/how-it-works.md#snapshot-catch-up), it needs no rebuild. After a
       #> [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
@@ -258,7 +258,7 @@ groups:
       summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
       description: 'Fix any other unhealthy node first. Once all others are healthy, this node exits so that its supervisor restarts it, and repairs the block from its peers. Until then, its reads of the block fail instead of returning wrong results. Its log names the file. Check the disk, because it has altered or lost data. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones.'
       #> Keep the `*.damaged` files until all nodes are ready and `deucalion digest` finds no
-      #> difference. For a single node, see [salvaging](quorum-loss.md#salvage-corrupt-data).
+      #> difference. For a single node, see [salvaging](recovery.md#salvage-corrupt-data).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
   - alert: DeucalionBlocksUnreadable
     expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
@@ -281,7 +281,7 @@ groups:
       summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
       #> Search the logs for `island`, and check the free disk space and the permissions of
       #> `island/` on each former island. The leader also reports the failures of other nodes. The
-      #> [merge](../background/failures.md#the-island-merge) is retried by itself, and until then,
+      #> [merge](../background/how-it-works.md#the-island-merge) is retried by itself, and until then,
       #> queries of the outage may be incomplete.
       description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
       #> **Do not wipe or remove a former island before it has merged its samples**, because it may
@@ -324,7 +324,7 @@ groups:
       #>
       #> | `reason` | Remedy |
       #> |---|---|
-      #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](ha-deduplication.md). |
+      #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](senders.md). |
       #> | `out_of_order`, `too_old` | Samples arrive late. Raise `out_of_order_time_window`. |
       #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count [harmless retries](senders.md#rejected-deltas). |
       #> | `out_of_bounds` | Correct the sender's clock. |
@@ -342,8 +342,8 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
       description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
-      #> See how to [find the label](reduce-cardinality.md), [delete series](delete-series.md) or
-      #> [shard](sharding.md). [The limit](size.md#memory-based-limits) also applies to the size of
+      #> See how to [find the label](load.md), [delete series](samples.md) or
+      #> [shard](load.md). [The limit](size.md#memory-based-limits) also applies to the size of
       #> the labels.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
@@ -454,7 +454,7 @@ groups:
       summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
       description: 'Fix the cause that the TSDB status page and the log of the leader give, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block. Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before a shortage of space drops them.'
       #> If only the leader is affected, as with `disk is full`, run `deucalion transfer-leader`. An
-      #> inconclusive [check after a catch-up](../background/failures.md#snapshot-catch-up) also
+      #> inconclusive [check after a catch-up](../background/how-it-works.md#snapshot-catch-up) also
       #> stalls the uploads. Meanwhile, deleted samples may stay in the bucket.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
   # A shortage of disk space waits for one hour of stalled uploads.
@@ -562,7 +562,7 @@ groups:
       #> in `external_labels`, then reload or restart them. Until then, results and permissions can
       #> depend on which node does the work.
       description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
-      #> With a [pushed configuration](change-configuration.md), check that every node has
+      #> With a [pushed configuration](configure.md), check that every node has
       #> `--config.source=cluster`, and read the log of the node that differs.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
@@ -617,7 +617,7 @@ groups:
     annotations:
       summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
       #> Wait while `deucalion peers` shows progress. Otherwise see [If the migration is
-      #> incomplete](../start/migrate-from-prometheus.md#if-the-migration-is-incomplete). **Keep the
+      #> incomplete](../start/migrate.md#if-the-migration-is-incomplete). **Keep the
       #> old blocks or snapshot, because they may be the only copy of these samples.**
       description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
@@ -664,5 +664,5 @@ groups:
       description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
       #> After island mode, read the log of the former island too. The endpoint needs an
       #> out-of-order window for [samples that are merged
-      #> late](../background/failures.md#merged-samples). The cluster still has the samples.
+      #> late](../background/how-it-works.md#merged-samples). The cluster still has the samples.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing

@@ -64,7 +64,7 @@ groups:
     annotations:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
       #> Compare all clocks with an external source, because two wrong ones
-      #> [outvote](../background/failures.md#clock-skew) the correct one. Correct the wrong clocks,
+      #> [outvote](../background/how-it-works.md#clock-skew) the correct one. Correct the wrong clocks,
       #> and make sure that NTP is running. The node then resumes by itself.
       description: 'Correct the clock and make sure that NTP is running. The node then resumes automatically. Until then, it is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. The offset is relative to the clocks of the other nodes.'
       #> Until then, it is not ready, and hands over the leadership and all but its `localhost`
@@ -100,7 +100,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
-      #> The node's log names the [groups](rules-api.md) and the reason. Usually its
+      #> The node's log names the [groups](configure.md) and the reason. Usually its
       #> `--enable-feature` or `metric_name_validation_scheme` differs from that of the other nodes,
       #> or a namespace equals the path of a rule file. Configure the node like the others, or
       #> change the group.
@@ -139,10 +139,10 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
-      #> The node [repairs itself](../background/failures.md#corruption) without a loss of data, but
+      #> The node [repairs itself](../background/how-it-works.md#corruption) without a loss of data, but
       #> its disk has altered or lost a write. Check that the disk has no errors and honors fsync.
       #> Keep the `*.damaged` files until the node is ready and its `deucalion_cluster_recovering`
-      #> is 0. If a majority is affected, [salvage their data](quorum-loss.md#salvage-corrupt-data).
+      #> is 0. If a majority is affected, [salvage their data](recovery.md#salvage-corrupt-data).
       description: 'The node moved the corrupt files aside, and its log gives their old and new location. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. No data is lost, but the disk has altered or lost a write. The corrupt files are deleted one undo window after the repair.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
   - alert: DeucalionWritesNearLimit
@@ -222,7 +222,7 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
       description: 'For "too_large", select fewer series, a shorter range or a longer step, because a single query needs more memory than a node has. For "busy" or "memory", run fewer queries at once, for example with recording rules for frequent dashboard queries.'
-      #> [Find the expensive queries](find-expensive-queries.md), or add memory.
+      #> [Find the expensive queries](load.md), or add memory.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -334,7 +334,7 @@ groups:
       description: 'Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node. The node is too far behind to replay the log, and needs a snapshot from the leader.'
       #> The node needs [free space](full-disk.md) for `deucalion_raft_catchup_missing_bytes`, in
       #> addition to `--storage.min-free`. Start with the user snapshots that you do not need. The
-      #> node [deletes its outdated data itself](../background/failures.md#snapshot-catch-up) once
+      #> node [deletes its outdated data itself](../background/how-it-works.md#snapshot-catch-up) once
       #> all other nodes are healthy.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
   - alert: DeucalionCatchUpFailing
@@ -354,7 +354,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
-      #> The node has [lost its Raft state](../background/failures.md#lost-raft-state), and cannot
+      #> The node has [lost its Raft state](../background/how-it-works.md#lost-raft-state), and cannot
       #> vote until it has caught up, so **do not restart other nodes**. Wait while
       #> `deucalion_raft_catchup_fetched_bytes_total` increases, at up to
       #> `--cluster.snapshot-max-rate`. Otherwise see
@@ -395,7 +395,7 @@ groups:
       summary: '{{ $labels.instance }} cannot load its roles file.'
       description: 'Fix the file named by --web.roles.file. The log of the node has the error. The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart.'
       #> If the file is missing, [apply the cluster
-      #> directory](operations.md#change-flags-users-or-certificates) again. The file reloads
+      #> directory](configure.md#change-flags-users-or-certificates) again. The file reloads
       #> automatically.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
   - alert: DeucalionImportWaiting
@@ -436,7 +436,7 @@ groups:
       #> - For 401, 403 or 404, correct the credentials or the URL.
       #> - For 429, set `retry_on_http_429`.
       #> - If the alert follows a failover or island mode, give the endpoint an [out-of-order
-      #> window](../background/failures.md#merged-samples).
+      #> window](../background/how-it-works.md#merged-samples).
       #> - If the log has no response, see the reason in `prometheus_remote_storage_samples_dropped_total`
       #> and `prometheus_remote_storage_histograms_dropped_total`. Samples may exceed
       #> `sample_age_limit`, and histograms with custom buckets need remote write 2.0.

@@ -4,7 +4,7 @@
 // Package dedup implements HA deduplication. It builds one copy of each series from the samples of
 // several replicas that observe the same targets. This comment describes the rules from log format
 // level 11 on. The rules of the levels 8 to 10 are in pairs*.go, and
-// docs/how-to/ha-deduplication.md has the promises.
+// docs/how-to/senders.md has the promises.
 //
 // Replicas scrape a target at different moments. If their samples were interleaved, counters could
 // appear to decrease, and the buckets of a histogram would not add up. One replica at a time is

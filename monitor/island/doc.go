@@ -28,7 +28,7 @@
 //
 // # Corner cases
 //
-// The limits that matter to operators are in docs/background/failures.md. These are the details:
+// The limits that matter to operators are in docs/background/how-it-works.md. These are the details:
 //
 //   - A majority that is alive but stalled delays island mode to at least three election timeouts.
 //     The island that covers for it takes 90 seconds to notice targets that it has not discovered.

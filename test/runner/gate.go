@@ -62,7 +62,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	{
 		name: "test-cluster", packages: "test/deploy/compose", only: "TestClusterForTests", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 60,
-		inputs: startInputs + "deploy/compose/ deploy/docker/ deploy/release/ docs/how-to/test-cluster.md",
+		inputs: startInputs + "deploy/compose/ deploy/docker/ deploy/release/ docs/how-to/compose.md",
 	},
 	{
 		name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40,
@@ -93,7 +93,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
 		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
 	},
-	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40, inputs: diskInputs + "history/ docs/how-to/delete-series.md"},
+	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40, inputs: diskInputs + "history/ docs/how-to/samples.md"},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60, inputs: diskInputs + "cluster/ history/ monitor/island/"},
 	{
 		name: "guides", packages: "test/deploy/guides", programs: serverWith(), load: 30,
@@ -116,7 +116,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
 	{name: "differential", packages: "test/conformance/differential", inMemory: true, runs: "1", load: core},
-	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/helm.md docs/how-to/kubernetes.md docs/reference/helm-values.md"),
+	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/kubernetes.md docs/how-to/kubernetes.md docs/reference/helm-values.md"),
 	goInstall.withInputs("cmd/deucalion/ ui/embed"),
 	{
 		name: "race-unit", packages: "fsm storage storage/memtable", only: ".*Races.*|.*Concurrent.*",

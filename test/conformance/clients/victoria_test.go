@@ -66,7 +66,7 @@ func TestMigrateFromVictoriaMetrics(t *testing.T) {
 		return string(out)
 	}
 	shell("curl --fail -X POST " + victoria.Addr + "/internal/force_flush")
-	page, err := os.ReadFile("../../../docs/start/migrate-from-victoriametrics.md")
+	page, err := os.ReadFile("../../../docs/start/migrate.md")
 	require.NoError(t, err)
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		shell(strings.ReplaceAll(block[1], "victoria:8428", victoria.Addr))

@@ -5,7 +5,7 @@
 // pauses, disconnects and upgrades the nodes under writes, scrapes and alerts.
 //
 // A second Compose project must be refused on the volumes of the first. The commands of
-// docs/how-to/test-cluster.md run as they are printed, on compose.test.yaml.
+// docs/how-to/compose.md run as they are printed, on compose.test.yaml.
 //
 // Run "make image-root", and then the tests through test/tools/scripts/containers.sh; a plain
 // "go test" skips them. The images of HAProxy, Alertmanager and node_exporter hold this machine's

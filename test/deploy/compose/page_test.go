@@ -18,10 +18,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// codeBlocks returns the code blocks of a language in docs/how-to/test-cluster.md, by heading.
+// codeBlocks returns the code blocks of a language in docs/how-to/compose.md, by heading.
 func codeBlocks(t *testing.T, language string) map[string][]string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/how-to/test-cluster.md")
+	page, err := os.ReadFile("../../../docs/how-to/compose.md")
 	require.NoError(t, err)
 	block := regexp.MustCompile("(?ms)^ *```" + language + "\n(.*?)^ *```$")
 	blocks := map[string][]string{}

@@ -25,7 +25,7 @@ const (
 // get returns the command that requests a path below /api/v1 from HAProxy.
 func get(path string) string { return curl + `"$PROMETHEUS_URL/api/v1/` + path + `"` }
 
-// TestClusterForTests runs every command of docs/how-to/test-cluster.md as it is printed, with the
+// TestClusterForTests runs every command of docs/how-to/compose.md as it is printed, with the
 // page's workflow as a second project. No request is retried unless the page leaves its time open.
 func TestClusterForTests(t *testing.T) {
 	requireEngine(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-// TestContainerUpgrade follows docs/how-to/docker-compose.md from the last release: it updates the
+// TestContainerUpgrade follows docs/how-to/compose.md from the last release: it updates the
 // files, and replaces the image of one node at a time. Finally, it undoes the upgrade.
 func TestContainerUpgrade(t *testing.T) {
 	requireEngine(t)

@@ -40,7 +40,7 @@ func newFullCluster(t *testing.T, low ...string) (s *site, snapshot string) {
 	s.run(startNodes, pushConfig)
 	s.importHistory(samplesPerDay)
 	s.awaitValue("sum(count_over_time(history[30d]))", historyDays*samplesPerDay, nodeNames...)
-	snapshot = snapshotName.FindString(s.run(s.procedure("how-to/snapshots.md", "## Take a snapshot").command("tsdb/snapshot")))
+	snapshot = snapshotName.FindString(s.run(s.procedure("how-to/backup.md", "## Take a snapshot").command("tsdb/snapshot")))
 	for _, node := range low {
 		s.on(node, fillVolume)
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	migrationPage = "start/migrate-from-prometheus.md"
-	moveBackPage  = "how-to/move-back-to-prometheus.md"
+	migrationPage = "start/migrate.md"
+	moveBackPage  = "start/migrate.md"
 )
 
 // startPrometheus starts the server to migrate from, with the user and the data directory of Debian's

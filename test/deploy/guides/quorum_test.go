@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	quorumPage     = "how-to/quorum-loss.md"
-	membershipPage = "how-to/membership.md"
-	directoryPage  = "how-to/data-directory.md"
-	recoveryPage   = "how-to/disaster-recovery.md"
+	quorumPage     = "how-to/recovery.md"
+	membershipPage = "how-to/nodes.md"
+	directoryPage  = "how-to/nodes.md"
+	recoveryPage   = "how-to/recovery.md"
 )
 
 // withBackupDir replaces the bucket file in a command with a directory on the workstation.

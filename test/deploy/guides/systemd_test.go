@@ -56,7 +56,7 @@ func TestFlagsExist(t *testing.T) {
 	}
 	for _, file := range []string{
 		unitFile, argsFile, kubernetesDir + "/statefulset.yaml", kubernetesDir + "-secure/statefulset-patch.yaml",
-		"../../../deploy/docker/Dockerfile", "../../../docs/how-to/high-availability.md",
+		"../../../deploy/docker/Dockerfile", "../../../docs/how-to/install.md",
 		"../../../docs/how-to/load-balancers.md",
 	} {
 		text, err := os.ReadFile(file)

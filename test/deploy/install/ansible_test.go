@@ -21,7 +21,7 @@ const (
 func testAnsible(t *testing.T, image string) {
 	const valid, invalid = "global: {scrape_interval: 23s}", "global: {scrape_intervall: 30s}"
 	s := newPlainSite(t, image)
-	rollOut := blocks(t, "change-configuration.md", "With Ansible")[0]
+	rollOut := blocks(t, "configure.md", "With Ansible")[0]
 	s.workstation.upload(t, "../../../deploy/ansible/rollout.yml", "rollout.yml")
 	s.run(t, `printf '%s\n' '[deucalion]' node1 node2 node3 >hosts`)
 	requireValidFile := func() {

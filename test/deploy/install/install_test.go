@@ -151,7 +151,7 @@ func (s *site) pushJob(t *testing.T) {
 	rule := func(expr string) string {
 		return "echo 'groups: [{name: new, rules: [{record: added, expr: " + expr + "}]}]' >operator/config/rules/new.yml"
 	}
-	push := strings.Join(blocks(t, "change-configuration.md", "Push a change"), "")
+	push := strings.Join(blocks(t, "configure.md", "Push a change"), "")
 	logins := func() int { return s.nodes[0].logged(t, "--unit=ssh", "Accepted publickey") }
 	before := logins()
 	require.Positive(t, before)
@@ -161,7 +161,7 @@ func (s *site) pushJob(t *testing.T) {
 	s.fails(t, rule("vector(")+"\n"+push, "rules/new.yml")
 	s.run(t, rule("vector(8)"), push)
 	s.requireRule(t, "vector(8)")
-	s.run(t, blocks(t, "change-configuration.md", "Undo a change")...)
+	s.run(t, blocks(t, "configure.md", "Undo a change")...)
 	s.requireRule(t, "vector(7)")
 	require.Equal(t, before, logins(), "a change of the configuration needs no ssh")
 }
@@ -283,7 +283,7 @@ func (s *site) replaceMachine(t *testing.T) {
 		node.replace(t)
 		s.grantSSH(t, []*machine{node})
 		s.run(t, "ssh-keygen -R node3")
-		s.run(t, blocks(t, "membership.md", "Replace a node")...)
+		s.run(t, blocks(t, "nodes.md", "Replace a node")...)
 		s.awaitHealthy(t)
 	})
 	require.Equal(t, s.timestamps(t, s.nodes[0], "crash"), s.timestamps(t, node, "crash"))

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	installGuide    = "high-availability.md"
-	operationsGuide = "operations.md"
+	installGuide    = "install.md"
+	operationsGuide = "configure.md"
 	// clusterShell is how the guides tell the reader to begin in each new shell.
 	clusterShell = "cd ~/deucalion-cluster\nsource operator/env\n"
 )

@@ -86,7 +86,7 @@ func TestAdditions(t *testing.T) {
 	})
 	var forwarded atomic.Bool
 	archive := s.serve(func(http.ResponseWriter, *http.Request) { forwarded.Store(true) })
-	s.save("helm.md", "additions.yaml",
+	s.save("kubernetes.md", "additions.yaml",
 		"shop.example.com:8080", shop, "alertmanager.example.com:9093", s.alertAddress, "archive.example.com", archive)
 	s.write("secret.yaml", "extraObjects: [{apiVersion: v1, kind: Secret, metadata: {name: shop}, stringData: {password: "+password+"}}]")
 	s.write("invalid.yaml", "ruleFiles: {a.yml: {groups: [{name: a, rules: [{alert: A, expr: 'up =='}]}]}}")

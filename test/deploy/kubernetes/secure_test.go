@@ -52,7 +52,7 @@ func TestBackupAndRestoreWithTLS(t *testing.T) {
 	s.save("security.md", "cluster-tls.yaml",
 		"extraArgs: [", "extraArgs: [--web.enable-admin-api, --web.route-prefix=/metrics, ")
 	for _, name := range []string{"ingress.yaml", "backup.yaml", "restore.yaml"} {
-		s.save("helm.md", name)
+		s.save("kubernetes.md", name)
 	}
 	s.prefix = "/metrics"
 	deploy := func(file string) {
@@ -65,11 +65,11 @@ func TestBackupAndRestoreWithTLS(t *testing.T) {
 	deploy("backup.yaml") // This upgrade runs the check with all Secrets.
 	s.requireRoles()
 	s.store("before")
-	s.run(s.block("helm.md", "Back up now."))
+	s.run(s.block("kubernetes.md", "Back up now."))
 
 	s.run("helm uninstall other && kubectl delete pvc data-deucalion-{0,1,2}")
 	deploy("restore.yaml")
 	s.awaitValue("absent_over_time(before[1h])", 1)
-	s.run(s.block("helm.md", "Restore the newest backup."))
+	s.run(s.block("kubernetes.md", "Restore the newest backup."))
 	s.awaitCluster(3)
 }

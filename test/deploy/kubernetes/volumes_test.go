@@ -29,10 +29,10 @@ func TestForcedRecovery(t *testing.T) {
 	s.upgrade("--set replicas=0")
 	s.requireRefusal(helmUpgrade+"--set replicas=1", "is no quorum")
 
-	s.save("quorum-loss.md", "recover.yaml")
+	s.save("recovery.md", "recover.yaml")
 	s.upgrade("--values recover.yaml")
-	require.Contains(t, s.run(s.block("quorum-loss.md", "Recover the survivor.")), "is now a single-node cluster")
-	s.run(s.block("quorum-loss.md", "Delete the other claims."))
+	require.Contains(t, s.run(s.block("recovery.md", "Recover the survivor.")), "is now a single-node cluster")
+	s.run(s.block("recovery.md", "Delete the other claims."))
 	s.upgrade("--values recover.yaml --values prefer.yaml --set replicas=1")
 	require.Equal(t, "deucalion-2", s.run("kubectl get pods -l app.kubernetes.io/name=deucalion -o jsonpath={.items[*].metadata.name}"))
 	const survivor = "kubectl get pod deucalion-2 -o jsonpath={.metadata.uid}"
@@ -51,7 +51,7 @@ func TestLargerVolumes(t *testing.T) {
 	s.withoutFailedRequest(func() {
 		s.upgrade("--set storage.size=51200Mi")
 		s.requireRefusal(helmUpgrade+"--set storage.size=100Gi,config=#", "--cascade=orphan")
-		s.run(s.block("helm.md", "Expand the volumes."))
+		s.run(s.block("kubernetes.md", "Expand the volumes."))
 		s.awaitRollout()
 		require.Equal(t, before, s.run(pods))
 		s.requireRefusal("helm rollback deucalion", "another storage.size")

@@ -157,7 +157,7 @@ func TestChartMatchesManifests(t *testing.T) {
 // TestGuide checks that the "helm install" command in the Helm guide names the file that
 // "helm package" writes, and selects the image that the Kubernetes guide pushes.
 func TestGuide(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/how-to/helm.md")
+	text, err := os.ReadFile("../../../docs/how-to/kubernetes.md")
 	require.NoError(t, err)
 	m := regexp.MustCompile(`(?s)helm install (\S+) (\S+\.tgz) .*? --set (\S+)`).FindStringSubmatch(string(text))
 	require.NotNil(t, m)

@@ -33,7 +33,7 @@ import (
 )
 
 const (
-	erasePage = "delete-series.md"
+	erasePage = "samples.md"
 	// leaked has characters that JSON and URLs escape.
 	leaked        = "<jane.doe@example.org>"
 	warningHeader = "X-Deucalion-Warning"

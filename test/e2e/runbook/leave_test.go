@@ -25,7 +25,7 @@ func TestMoveBucketBackToPrometheus(t *testing.T) {
 	const window = "storage: {tsdb: {out_of_order_time_window: 2h}}"
 	s := newSite(t)
 	s.useBucket()
-	page := section(t, "move-back-to-prometheus.md", "with-long-term-storage")
+	page := section(t, "../start/migrate.md", "with-long-term-storage")
 	page.says("run the command again", window, "--storage.tsdb.path=/srv/export/backup", "--storage.tsdb.retention.time")
 	n := s.clusterWithHistory(1)[0]
 

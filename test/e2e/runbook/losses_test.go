@@ -48,7 +48,7 @@ func (s *site) afterRecovery(nodes ...*node) {
 
 func TestQuorumSurvives(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "A quorum of the nodes").says("Restart", "membership.md#replace-a-node")
+	recoveryRow(t, "A quorum of the nodes").says("Restart", "nodes.md#replace-a-node")
 	membershipSection(t, "Replace a node").says("empty data directory", "its old `--node.id`", "/-/ready")
 	nodes := s.clusterWithHistory(3)
 	leader := s.awaitVoters(nodes...)
@@ -125,7 +125,7 @@ func TestOnlyCorruptDirectoriesSurvive(t *testing.T) {
 	}
 
 	survivor := nodes[0]
-	out := s.run(section(t, "quorum-loss.md", "permanent-loss-forced-recovery").command("recover", survivor.Dir)...)
+	out := s.run(section(t, "recovery.md", "permanent-loss-forced-recovery").command("recover", survivor.Dir)...)
 	var lost tombstones.Intervals
 	for _, m := range regexp.MustCompile(`lost +samples from (\S+Z) to (\S+Z)`).FindAllStringSubmatch(out, -1) {
 		from, err := time.Parse(time.RFC3339, m[1])

@@ -3,7 +3,7 @@
 
 //go:build e2e
 
-// Package runbook_test follows docs/how-to/disaster-recovery.md and docs/how-to/membership.md with
+// Package runbook_test follows docs/how-to/recovery.md and docs/how-to/nodes.md with
 // real processes. Each test takes its commands from the page, and compares every sample afterward.
 // The history is older than the default retention, and new or wiped nodes get no settings, so a
 // default that takes effect costs samples.

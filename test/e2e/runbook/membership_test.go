@@ -115,7 +115,7 @@ func (s *site) forward(target string) string {
 
 // removal returns the command that asks via to remove n.
 func (s *site) removal(via, n *node) []string {
-	return section(s.T, "membership.md", "remove-a-node").command("remove-peer", via.url(), "--id="+n.Name)
+	return section(s.T, "nodes.md", "remove-a-node").command("remove-peer", via.url(), "--id="+n.Name)
 }
 
 // TestReplaceNodes replaces every machine. The defaults take effect only if the removal of the last

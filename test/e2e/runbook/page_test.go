@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const recoveryPage = "disaster-recovery.md"
+const recoveryPage = "recovery.md"
 
 // procedure is the part of the manual that a test follows.
 type procedure struct {
@@ -39,7 +39,7 @@ func recoveryRow(t *testing.T, title string) procedure {
 
 func membershipSection(t *testing.T, title string) procedure {
 	t.Helper()
-	return section(t, "membership.md", anchorOf(title))
+	return section(t, "nodes.md", anchorOf(title))
 }
 
 // section returns the text from a heading to the next one. page is relative to docs/how-to.

@@ -24,11 +24,11 @@ func TestEveryProcedureHasTest(t *testing.T) {
 		source.WriteString(read(t, name))
 	}
 	tableHeader := regexp.MustCompile(`(?m)^\|.*\n\|[-:| ]+$`)
-	recovery := tableHeader.ReplaceAllString(read(t, "docs/how-to/disaster-recovery.md"), "")
+	recovery := tableHeader.ReplaceAllString(read(t, "docs/how-to/recovery.md"), "")
 
 	for call, documented := range map[string][]string{
 		"recoveryRow":       captures(`(?m)^\| *(.+?) *\|`, recovery),
-		"membershipSection": captures(`(?m)^##+ (.+)$`, read(t, "docs/how-to/membership.md")),
+		"membershipSection": captures(`(?m)^##+ (.+)$`, read(t, "docs/how-to/nodes.md")),
 	} {
 		require.NotEmpty(t, documented, call)
 		tested := captures(call+`\(t, "(.+?)"\)`, source.String())

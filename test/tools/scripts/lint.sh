@@ -72,8 +72,8 @@ check_actions() {
   require shellcheck
   actionlint=$(tool actionlint)
   files '.github/workflows/*.yml' '.github/workflows/*.yaml' | on_files "$actionlint" -pyflakes= || result=1
-  awk '/^```/ {inside = $0 == "```yaml"; next} inside' docs/how-to/test-cluster.md |
-    "$actionlint" -pyflakes= -stdin-filename 'the workflow in docs/how-to/test-cluster.md' - || result=1
+  awk '/^```/ {inside = $0 == "```yaml"; next} inside' docs/how-to/compose.md |
+    "$actionlint" -pyflakes= -stdin-filename 'the workflow in docs/how-to/compose.md' - || result=1
 }
 
 check_calls() {

@@ -4,7 +4,7 @@
 # The variant of ../../prometheus/prometheus.yml for compose.secure.yaml.
 #
 # Shared by all three nodes. To apply a change, POST /-/reload to each node (see
-# docs/how-to/docker-compose.md). Do not send signals through the container engine: it treats any
+# docs/how-to/compose.md). Do not send signals through the container engine: it treats any
 # signal as a manual stop, and no longer restarts the node when it exits.
 global:
   scrape_interval: 15s
