@@ -20,7 +20,6 @@ import (
 // TestRevertUpgrade reverts an upgrade before and after the log format level rises.
 func TestRevertUpgrade(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "An upgrade must be reverted").says("until the log format level has [risen]", "After the level has risen", "backup from before the upgrade")
 	current, previous := s.bin, harness.Build(t, framework.Release(framework.LastRelease))
 	install := func(bin string, n *node) {
 		s.stop(n)

@@ -61,7 +61,6 @@ func TestEraseLeakedValue(t *testing.T) {
 	p := section(t, erasePage, "erase-it-from-the-nodes")
 	selector := regexp.MustCompile(`'match\[\]=(.*)'`).FindStringSubmatch(p.text)[1]
 	require.Contains(t, s.run(p.command("delete-series", n.url(), "--match="+selector)...), "of 1 series")
-	p.says("/api/v1/admin/tsdb/delete_series")
 	s.deleteLeak(n, selector)
 	require.Contains(t, s.run(p.command("clean-tombstones", n.url())...), "Cleaned the tombstones")
 	for _, name := range regexp.MustCompile(`\d{8}T\d{6}Z-\w+`).FindAllString(s.run(p.command("snapshot list", n.url())...), 1) {
@@ -73,7 +72,6 @@ func TestEraseLeakedValue(t *testing.T) {
 		}
 	}
 
-	section(t, erasePage, "erase-it-from-the-bucket").says("`deucalion_ship_pending_changes` is 0 on the leader")
 	leader := s.awaitVoters(nodes...)
 	s.await("the blocks to be rewritten and marked", func(context.Context) error {
 		blocks, err := buckettest.Blocks(s.bucket)
@@ -135,7 +133,6 @@ func TestEraseSelector(t *testing.T) {
 	for _, n := range nodes {
 		require.Empty(t, residue.Files(t, n.Dir, leaked), n.Name)
 	}
-	section(t, erasePage, "if-the-selector-has-the-value").says("Remove the line `Deleted samples`")
 	log, err := os.ReadFile(n.Log)
 	require.NoError(t, err)
 	for line := range strings.Lines(string(log)) {

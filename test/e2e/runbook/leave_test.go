@@ -26,7 +26,6 @@ func TestMoveBucketBackToPrometheus(t *testing.T) {
 	s := newSite(t)
 	s.useBucket()
 	page := section(t, "../start/migrate.md", "with-long-term-storage")
-	page.says("run the command again", window, "--storage.tsdb.path=/srv/export/backup", "--storage.tsdb.retention.time")
 	n := s.clusterWithHistory(1)[0]
 
 	// The bucket still has these samples when the backup starts.

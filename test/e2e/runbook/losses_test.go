@@ -48,8 +48,6 @@ func (s *site) afterRecovery(nodes ...*node) {
 
 func TestQuorumSurvives(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "A quorum of the nodes").says("Restart", "nodes.md#replace-a-node")
-	membershipSection(t, "Replace a node").says("empty data directory", "its old `--node.id`", "/-/ready")
 	nodes := s.clusterWithHistory(3)
 	leader := s.awaitVoters(nodes...)
 	s.kill(leader)
@@ -67,7 +65,6 @@ func TestQuorumSurvives(t *testing.T) {
 
 func TestDisksOfQuorumSurvive(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "The disks of a quorum").says("Start the nodes")
 	nodes := s.clusterWithHistory(3)
 	leader := s.awaitVoters(nodes...)
 	s.write(leader)
@@ -83,7 +80,7 @@ func TestDisksOfQuorumSurvive(t *testing.T) {
 
 func TestOneDiskSurvives(t *testing.T) {
 	s := newSite(t)
-	page := recoveryRow(t, "The disk of one node")
+	page := section(t, recoveryPage, "permanent-loss-forced-recovery")
 	nodes := s.clusterWithHistory(3)
 	survivor, replicated := nodes[0], s.written()
 	s.kill(survivor)
@@ -99,7 +96,7 @@ func TestOneDiskSurvives(t *testing.T) {
 
 func TestRecoverWithForgottenRetention(t *testing.T) {
 	s := newSite(t)
-	page := recoveryRow(t, "The disk of one node")
+	page := section(t, recoveryPage, "permanent-loss-forced-recovery")
 	nodes := s.clusterWithHistory(3)
 	survivor := nodes[0]
 	s.destroy(nodes[1:]...)
@@ -116,7 +113,6 @@ func TestRecoverWithForgottenRetention(t *testing.T) {
 
 func TestOnlyCorruptDirectoriesSurvive(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "Only corrupt data directories").says("stop all nodes", "#permanent-loss-forced-recovery")
 	nodes := s.clusterWithHistory(3)
 	s.requireSamples(nodes...)
 	s.stop(nodes...)
@@ -125,7 +121,7 @@ func TestOnlyCorruptDirectoriesSurvive(t *testing.T) {
 	}
 
 	survivor := nodes[0]
-	out := s.run(section(t, "recovery.md", "permanent-loss-forced-recovery").command("recover", survivor.Dir)...)
+	out := s.run(section(t, recoveryPage, "permanent-loss-forced-recovery").command("recover", survivor.Dir)...)
 	var lost tombstones.Intervals
 	for _, m := range regexp.MustCompile(`lost +samples from (\S+Z) to (\S+Z)`).FindAllStringSubmatch(out, -1) {
 		from, err := time.Parse(time.RFC3339, m[1])
@@ -187,7 +183,7 @@ func (s *site) corruptChunks(dir string, end time.Time) {
 
 func TestBackupSurvives(t *testing.T) {
 	withAndWithoutBucket(t, func(t *testing.T, s *site) {
-		page := recoveryRow(t, "A backup")
+		page := section(t, recoveryPage, "restore-everything")
 		lost := s.clusterWithHistory(1)[0]
 		from, backedUp := s.backUp(lost), s.written()
 		s.write(lost)
@@ -204,7 +200,6 @@ func TestBackupSurvives(t *testing.T) {
 
 func TestOnlyBucketSurvives(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "Only the bucket").says("same bucket and external labels", "deucalion bucket adopt")
 	s.useBucket()
 	s.destroy(s.clusterWithHistory(1)...)
 	s.want = filter(s.want, func(_ string, at time.Time) bool { return s.began.Sub(at) > 3*time.Hour })

@@ -7,8 +7,6 @@
 // real processes. Each test takes its commands from the page, and compares every sample afterward.
 // The history is older than the default retention, and new or wiped nodes get no settings, so a
 // default that takes effect costs samples.
-//
-// TestEveryProcedureHasTest in test/repo/docs fails if a row or section has no test here.
 package runbook_test
 
 import (

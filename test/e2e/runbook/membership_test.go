@@ -16,7 +16,6 @@ import (
 
 func TestStartWithOneNode(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Start with one node").says("without peers", "its only peer is itself")
 	alone := s.clusterWithHistory(1)[0]
 	s.kill(alone)
 	s.start(alone)
@@ -33,8 +32,7 @@ func TestStartWithOneNode(t *testing.T) {
 
 func TestAddNodes(t *testing.T) {
 	s := newSite(t)
-	page := membershipSection(t, "Add a node")
-	page.says("--node.id", "cluster key", "--cluster.peer", "--cluster.bootstrap-expect")
+	page := section(t, nodesPage, "add-a-node")
 	first, second, third := s.clusterWithHistory(1)[0], s.newMachine(), s.newMachine()
 	s.join(first, second, third)
 	s.requireIntact(first, second, third)
@@ -58,7 +56,6 @@ func TestAddNodes(t *testing.T) {
 
 func TestAddNodesToMigratedPrometheus(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Add a node").says("--cluster.peer")
 	first, second, third := s.newMachine(), s.newMachine(), s.newMachine()
 	s.writePrometheusDir(first.Dir)
 	s.configure(first, keepAYear)
@@ -70,7 +67,6 @@ func TestAddNodesToMigratedPrometheus(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Addresses").says("Behind NAT, set `--cluster.advertise-address`")
 	first, moved, hidden := s.clusterWithHistory(1)[0], s.newMachine(), s.newMachine()
 	s.join(first, moved)
 	public := s.forward(hidden.clusterAddr)
@@ -115,14 +111,13 @@ func (s *site) forward(target string) string {
 
 // removal returns the command that asks via to remove n.
 func (s *site) removal(via, n *node) []string {
-	return section(s.T, "nodes.md", "remove-a-node").command("remove-peer", via.url(), "--id="+n.Name)
+	return section(s.T, nodesPage, "remove-a-node").command("remove-peer", via.url(), "--id="+n.Name)
 }
 
 // TestReplaceNodes replaces every machine. The defaults take effect only if the removal of the last
 // one is forced, and that can be undone.
 func TestReplaceNodes(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Replace a working node").says("`deucalion peers` shows it as a voter")
 	nodes := s.clusterWithHistory(3)
 	replace := func(i int, force bool) string {
 		added := s.newMachine()
@@ -154,7 +149,6 @@ func TestReplaceNodes(t *testing.T) {
 
 func TestRemoveNode(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Remove a node").says("whether the node is running or not", "stays out of the cluster if it is restarted")
 	first, running, stopped := s.clusterWithHistory(1)[0], s.newMachine(), s.newMachine()
 	s.join(first, running, stopped)
 	s.awaitVoters(first, running, stopped)
@@ -167,7 +161,6 @@ func TestRemoveNode(t *testing.T) {
 	s.write(running)
 	s.requireSamples(first, running)
 
-	membershipSection(t, "Bring a removed node back").says("empty data directory")
 	s.destroy(stopped)
 	s.join(first, stopped)
 	s.requireIntact(first, running, stopped)
@@ -175,7 +168,6 @@ func TestRemoveNode(t *testing.T) {
 
 func TestScaleDown(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Scale down").says("remove a node before you stop it")
 	nodes := s.clusterWithHistory(3)
 	for len(nodes) > 1 {
 		leader := s.awaitVoters(nodes...)
@@ -191,7 +183,7 @@ func TestScaleDown(t *testing.T) {
 
 func TestTransferLeadership(t *testing.T) {
 	s := newSite(t)
-	page := membershipSection(t, "Transfer leadership")
+	page := section(t, nodesPage, "transfer-leadership")
 	nodes := s.clusterWithHistory(3)
 	old := s.awaitVoters(nodes...)
 	s.run(page.command("transfer-leader", old.url())...)

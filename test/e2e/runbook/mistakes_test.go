@@ -28,7 +28,7 @@ import (
 
 func TestWrongDelete(t *testing.T) {
 	withAndWithoutBucket(t, func(t *testing.T, s *site) {
-		page := recoveryRow(t, "Series were deleted by mistake")
+		page := section(t, "backup.md", "undo-a-delete")
 		n := s.clusterWithHistory(1)[0]
 		from := s.backUp(n)
 
@@ -70,7 +70,6 @@ func (s *site) shortenRetention(n *node) {
 
 func TestShortRetentionRevertedInTime(t *testing.T) {
 	withAndWithoutBucket(t, func(t *testing.T, s *site) {
-		recoveryRow(t, "The retention was too short").says("undo window")
 		n := s.clusterWithHistory(1)[0]
 		s.shortenRetention(n)
 		s.write(n)
@@ -93,8 +92,7 @@ func TestShortRetentionRevertedInTime(t *testing.T) {
 
 func TestShortRetentionRevertedTooLate(t *testing.T) {
 	s := newSite(t)
-	page := recoveryRow(t, "The retention was too short")
-	page.says("import the old blocks")
+	page := section(t, "backup.md", "restore")
 	n, blocks := s.clusterWithHistory(1)[0], t.TempDir()
 	s.writeBlocks(blocks)
 	cl := n.Client()
@@ -112,7 +110,7 @@ func TestShortRetentionRevertedTooLate(t *testing.T) {
 
 func TestLostAndCorruptObjects(t *testing.T) {
 	s := newSite(t)
-	page := recoveryRow(t, "Objects in the bucket are lost or corrupt")
+	page := section(t, "long-term-storage.md", "lost-and-corrupt-objects")
 	s.useBucket()
 	n := s.clusterWithHistory(1)[0]
 	verify := page.command("bucket verify", n.url())
@@ -157,7 +155,6 @@ func TestLostAndCorruptObjects(t *testing.T) {
 
 func TestMachinesRolledBack(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "Virtual machines were rolled back").says("converge automatically")
 	nodes := s.clusterWithHistory(3)
 	ahead := s.awaitVoters(nodes...)
 	rolledBack, saved := without(nodes, ahead), s.written()

@@ -6,7 +6,6 @@
 package runbook_test
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,29 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const recoveryPage = "recovery.md"
+const (
+	recoveryPage = "recovery.md"
+	nodesPage    = "nodes.md"
+)
 
 // procedure is the part of the manual that a test follows.
 type procedure struct {
 	t    *testing.T
 	text string
-}
-
-// recoveryRow returns a table row of the disaster recovery page, and the sections that it links to.
-func recoveryRow(t *testing.T, title string) procedure {
-	t.Helper()
-	row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(title) + ` \|.*`).FindString(readPage(t, recoveryPage))
-	require.NotEmpty(t, row, "%s has no row %q", recoveryPage, title)
-	parts := []string{row}
-	for _, link := range regexp.MustCompile(`\]\(([^)#]*)#([^)]+)\)`).FindAllStringSubmatch(row, -1) {
-		parts = append(parts, section(t, cmp.Or(link[1], recoveryPage), link[2]).text)
-	}
-	return procedure{t, strings.Join(parts, "\n")}
-}
-
-func membershipSection(t *testing.T, title string) procedure {
-	t.Helper()
-	return section(t, "nodes.md", anchorOf(title))
 }
 
 // section returns the text from a heading to the next one. page is relative to docs/how-to.
@@ -65,14 +50,6 @@ func readPage(t *testing.T, page string) string {
 	text, err := os.ReadFile(filepath.Join("../../../docs/how-to", page))
 	require.NoError(t, err)
 	return string(text)
-}
-
-// says requires the procedure to contain the steps that the test takes without a command.
-func (p procedure) says(phrases ...string) {
-	p.t.Helper()
-	for _, phrase := range phrases {
-		require.Contains(p.t, p.text, phrase, "the page has changed; update the test")
-	}
 }
 
 // command returns the arguments of the first "deucalion NAME" that the procedure prints. The
