@@ -1,9 +1,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The benchmarks of docs/background/performance.md. The Makefile includes this file.
+# The benchmarks, which README.md in this directory describes. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-day bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
+.PHONY: bench bench-all bench-shapes bench-day bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
         bench-logstores bench-recording bench-failover bench-catchup bench-operations bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
@@ -12,14 +12,19 @@ STOCK      := $(GO) build -C test/tools/stock -ldflags '-X $(INFO).Version=3.16.
 VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
-bench: bench-shapes bench-day bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours
+bench: build ## measure the figures of the performance page into bin/bench.md; about 20 minutes, as root
+	$(STOCK)
+	$(VICTORIA)
+	test/bench/figures.sh
+
+bench-all: bench-shapes bench-day bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## run the longer benchmarks; several hours
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
 	bin/deucalion-bench reads --stock=bin/prometheus --series=1000000 --range=10m --match=status/tsdb
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
-# Only the scrape, rule and push workloads of "bench"; 40 minutes; SHAPE_FLAGS replaces the flags. Measuring disk writes needs root.
+# Only the scrape, rule and push workloads of "bench-all"; 40 minutes; SHAPE_FLAGS replaces the flags. Measuring disk writes needs root.
 # A million series take longer to settle, and the shared discovery directory saturates the machine.
 bench-shapes: build
 	$(STOCK)
@@ -31,7 +36,7 @@ else
 	bin/deucalion-bench shapes --stock=bin/prometheus --shape=files --warm-up=30s --duration=30s
 endif
 
-# Only the part of "bench" that runs a simulated day; an hour; BENCH_FLAGS adds flags.
+# Only the part of "bench-all" that runs a simulated day; an hour; BENCH_FLAGS adds flags.
 # The benchmark builds its own servers, with a fast clock.
 bench-day:
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion-bench
@@ -42,12 +47,12 @@ bench-senders: build
 	$(STOCK)
 	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late $(or $(SHAPE_FLAGS),--parallel=5 --duration=1m)
 
-# Only the part of "bench" that measures the highest rate of remote_write to a slow endpoint; 12 minutes; FORWARD_FLAGS adds flags.
+# Only the part of "bench-all" that measures the highest rate of remote_write to a slow endpoint; 12 minutes; FORWARD_FLAGS adds flags.
 bench-forward: build
 	$(STOCK)
 	bin/deucalion-bench forward --stock=bin/prometheus $(FORWARD_FLAGS)
 
-# Only the part of "bench" that measures every kind of write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
+# Only the part of "bench-all" that measures every kind of write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
 bench-writes: build
 	$(STOCK)
 	$(VICTORIA)
@@ -56,7 +61,7 @@ bench-writes: build
 	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=5000 --batch=100
 	bin/deucalion-bench writes --stock=bin/prometheus --victoria=bin/victoria-metrics
 
-# Only the reads of "bench"; 15 minutes.
+# Only the reads of "bench-all"; 15 minutes.
 bench-queries: build
 	$(STOCK)
 	$(VICTORIA)
@@ -65,29 +70,29 @@ bench-queries: build
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
 	bin/deucalion-bench reads --stock=bin/prometheus --victoria=bin/victoria-metrics
 
-# Only the part of "bench" that starts and restarts a million series; 30 minutes; COLDSTART_FLAGS adds flags, such as --series and --cores.
+# Only the part of "bench-all" that starts and restarts a million series; 30 minutes; COLDSTART_FLAGS adds flags, such as --series and --cores.
 bench-coldstart: build
 	$(STOCK)
 	bin/deucalion-bench coldstart --stock=bin/prometheus $(COLDSTART_FLAGS)
 
-# Only the part of "bench" that runs one node with 1, 4 and 10 million series; 40 minutes and 16 GiB; CAPACITY_FLAGS adds flags, such as --memory.
+# Only the part of "bench-all" that runs one node with 1, 4 and 10 million series; 40 minutes and 16 GiB; CAPACITY_FLAGS adds flags, such as --memory.
 bench-capacity: build
 	bin/deucalion-bench capacity $(CAPACITY_FLAGS)
 
-# Only the part of "bench" that measures churn and long histories.
+# Only the part of "bench-all" that measures churn and long histories.
 bench-ageing: build
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/store ./history/shipper
 
-# Only the part of "bench" that compares raft-wal with raft-boltdb as the log store.
+# Only the part of "bench-all" that compares raft-wal with raft-boltdb as the log store.
 bench-logstores: build
 	bin/deucalion-bench logstores --duration=5s
 
-# Only the part of "bench" that measures the overhead of recording query costs and metric usage.
+# Only the part of "bench-all" that measures the overhead of recording query costs and metric usage.
 bench-recording: build
 	$(GO) build -ldflags '$(LDFLAGS) -X github.com/deucaliondb/deucalion/server.unrecorded=true' -o bin/deucalion-unrecorded ./cmd/deucalion
 	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=16
 
-# Only the failovers of "bench"; 4 minutes; BENCH_FLAGS adds flags.
+# Only the failovers of "bench-all"; 4 minutes; BENCH_FLAGS adds flags.
 bench-failover: build
 	bin/deucalion-bench failover $(BENCH_FLAGS)
 

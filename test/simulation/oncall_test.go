@@ -36,7 +36,7 @@ import (
 // alerts. The Prometheus servers (stockServer) scrape and evaluate at the same times as the
 // cluster, and need no time to replay a WAL.
 //
-// It logs each differing notification, and the tables for performance.md.
+// It logs each differing notification, and the tables for test/bench/README.md.
 func TestOnCall(t *testing.T) {
 	events := onCallEvents
 	if testing.Short() {

@@ -6,6 +6,7 @@ package compare
 import (
 	"context"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 	"net/url"
@@ -33,18 +34,18 @@ type DashboardOptions struct {
 const dashboardInterval = 30 * time.Second
 
 var dashboardQueries = []struct{ name, expr string }{
-	{"sum of rates", `sum by (job) (rate(http_requests_total[5m]))`},
-	{"error ratio", `sum by (path) (rate(http_requests_total{code=~"5.."}[5m])) / sum by (path) (rate(http_requests_total[5m]))`},
-	{"p99", `histogram_quantile(0.99, sum by (le, job) (rate(http_duration_seconds_bucket[5m])))`},
-	{"sum of gauges", `sum by (container) (memory_bytes)`},
-	{"top 10", `topk(10, max_over_time(memory_bytes[10m]))`},
-	{"one host", `rate(http_requests_total{instance="host-7"}[5m])`},
-	{"join", `memory_bytes / on (instance) group_left sum by (instance) (memory_bytes)`},
+	{"Sum of rates", `sum by (job) (rate(http_requests_total[5m]))`},
+	{"Error ratio", `sum by (path) (rate(http_requests_total{code=~"5.."}[5m])) / sum by (path) (rate(http_requests_total[5m]))`},
+	{"99th percentile", `histogram_quantile(0.99, sum by (le, job) (rate(http_duration_seconds_bucket[5m])))`},
+	{"Sum of gauges", `sum by (container) (memory_bytes)`},
+	{"Top 10", `topk(10, max_over_time(memory_bytes[10m]))`},
+	{"One host", `rate(http_requests_total{instance="host-7"}[5m])`},
+	{"Join", `memory_bytes / on (instance) group_left sum by (instance) (memory_bytes)`},
 }
 
 // Dashboards prints the latency and CPU time of typical range queries on one node, a stock
-// Prometheus and, if configured, a VictoriaMetrics. First evaluations and refreshes have a table
-// each. It fails if Deucalion and Prometheus disagree.
+// Prometheus and, if configured, a VictoriaMetrics. First evaluations and refreshes have their
+// own tables. It fails if Deucalion and Prometheus disagree.
 func Dashboards(ctx context.Context, o DashboardOptions) error {
 	if o.Range < 2*time.Hour || o.Instances < 1 || o.Rounds < 1 {
 		return fmt.Errorf("%w: the range must be at least 2h, and instances and repeat must be positive", bench.ErrOptions)
@@ -105,19 +106,12 @@ func dashboardData(o DashboardOptions, end time.Time) backlog {
 	}}
 }
 
-// timeDashboards prints one table. With refresh, each round moves the range by one step, and the
-// servers may use their result caches. CPU time is shown beside latency, because Deucalion and
-// VictoriaMetrics use several cores for one query, which shortens it only on an idle machine.
+// timeDashboards prints a table of latencies and one of CPU times. With refresh, each round moves
+// the range by one step, and the servers may use their result caches. CPU time matters too, because
+// Deucalion and VictoriaMetrics use several cores for one query, which shortens it only on an idle
+// machine.
 func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server, end time.Time, refresh bool) error {
-	title := "first evaluation"
-	if refresh {
-		title = "refresh"
-	}
-	fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s (ms), median of %d", title, o.Rounds))
-	for _, name := range productNames[:len(servers)] {
-		fmt.Fprintf(o.Out, "%16s%8s", name, "CPU")
-	}
-	logSums := make([]struct{ latency, cpu float64 }, len(servers))
+	var latencies, cpuTimes []dashboardRow
 	for _, span := range []time.Duration{time.Hour, o.Range - 10*time.Minute} {
 		step := max(15*time.Second, (span / 700).Truncate(dashboardInterval))
 		for _, q := range dashboardQueries {
@@ -138,21 +132,50 @@ func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Se
 			if err != nil {
 				return fmt.Errorf("%s: %w", q.name, err)
 			}
-			fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s, %.0f h", q.name, span.Hours()))
-			for i := range servers {
-				fmt.Fprintf(o.Out, "%16.1f%8.1f", latency[i], cpu[i])
-				logSums[i].latency += math.Log(latency[deucalionIndex] / latency[i])
-				logSums[i].cpu += math.Log(cpu[deucalionIndex] / cpu[i])
-			}
+			name := fmt.Sprintf("%s, %.0f h", q.name, span.Hours())
+			latencies = append(latencies, dashboardRow{name, latency})
+			cpuTimes = append(cpuTimes, dashboardRow{name, cpu})
 		}
 	}
-	fmt.Fprintf(o.Out, "\n%-36s", "Deucalion to it, geometric mean")
-	rows := float64(2 * len(dashboardQueries))
-	for _, sum := range logSums {
-		fmt.Fprintf(o.Out, "%16.2f%8.2f", math.Exp(sum.latency/rows), math.Exp(sum.cpu/rows))
+	title := "First evaluation"
+	if refresh {
+		title = "Refresh"
 	}
-	fmt.Fprintln(o.Out, "\nAll results agree with Prometheus.")
+	printDashboardTable(o.Out, title+", latency in ms", latencies)
+	printDashboardTable(o.Out, title+", CPU ms", cpuTimes)
+	fmt.Fprintf(o.Out, "\nThese are medians of %d rounds. All results agree with Prometheus.\n", o.Rounds)
 	return nil
+}
+
+// dashboardRow has the milliseconds of one query, in the order of productNames.
+type dashboardRow struct {
+	name   string
+	millis []float64
+}
+
+// printDashboardTable prints the rows and their geometric mean as Markdown, with the ratio of
+// Deucalion to each peer.
+func printDashboardTable(w io.Writer, title string, rows []dashboardRow) {
+	products := productNames[:len(rows[0].millis)]
+	ratioHeadings := values(products[stockIndex:], func(peer string) string { return "To " + peer })
+	printHeadings(w, slices.Concat([]string{title}, products, ratioHeadings)...)
+
+	mean := dashboardRow{name: "Geometric mean"}
+	for i := range products {
+		mean.millis = append(mean.millis, geometricMean(values(rows, func(r dashboardRow) float64 { return r.millis[i] })))
+	}
+	for _, r := range append(slices.Clip(rows), mean) {
+		ratios := values(r.millis[stockIndex:], func(peer float64) float64 { return r.millis[deucalionIndex] / peer })
+		printFigures(w, r.name, slices.Concat(r.millis, ratios))
+	}
+}
+
+func geometricMean(xs []float64) float64 {
+	logSum := 0.0
+	for _, x := range xs {
+		logSum += math.Log(x)
+	}
+	return math.Exp(logSum / float64(len(xs)))
 }
 
 // timeRangeQueries sends each query to the servers in turn, and returns their median latencies and

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -37,8 +38,8 @@ var leaderFaults = []struct {
 	name   string
 	inject func(*local.Server) error
 }{
-	{"KILL", (*local.Server).Kill},
-	{"STOP", (*local.Server).Pause},
+	{"Leader killed", (*local.Server).Kill},
+	{"Leader paused", (*local.Server).Pause},
 }
 
 // failover is the outcome of one loss of the leader.
@@ -84,15 +85,13 @@ func Failover(ctx context.Context, o Options) error {
 }
 
 func printFailovers(o Options, results [][]failover) {
-	fmt.Fprintf(o.Out, "\n%-56s", fmt.Sprintf("%d failovers each, %d targets every %s", o.Rounds, failoverTargets, failoverScrapeInterval))
+	headings := []string{fmt.Sprintf("%d failovers each", o.Rounds)}
 	for _, fault := range leaderFaults {
-		fmt.Fprintf(o.Out, "%22s", fault.name)
+		headings = append(headings, fault.name)
 	}
+	printHeadings(o.Out, headings...)
 	row := func(name string, cell func([]failover) string) {
-		fmt.Fprintf(o.Out, "\n%-56s", name)
-		for _, all := range results {
-			fmt.Fprintf(o.Out, "%22s", cell(all))
-		}
+		fmt.Fprintf(o.Out, "| %s | %s |\n", name, strings.Join(values(results, cell), " | "))
 	}
 	share := func(name string, of func(failover) (part, total int)) {
 		row(name, func(all []failover) string {
@@ -104,16 +103,16 @@ func printFailovers(o Options, results [][]failover) {
 			return fmt.Sprintf("%d of %d", part, total)
 		})
 	}
-	row("next acknowledged write (s), median [min..max]", func(all []failover) string {
-		return spread(values(all, func(f failover) float64 { return f.took.Seconds() }), "%.2f")
+	row("Seconds until the next write, median and range", func(all []failover) string {
+		seconds := values(all, func(f failover) float64 { return f.took.Seconds() })
+		return fmt.Sprintf("%.2f (%.2f to %.2f)", median(seconds), slices.Min(seconds), slices.Max(seconds))
 	})
-	share("lost scrapes of the survivors' targets", func(f failover) (int, int) { return f.survivors.lost, f.survivors.due })
-	share("lost scrapes of the leader's targets", func(f failover) (int, int) { return f.moved.lost, f.moved.due })
-	share(fmt.Sprintf("default reads that fail or take over %s", readTimeout), func(f failover) (int, int) { return f.reads.failed, f.reads.total })
-	row("slowest default read (s)", func(all []failover) string {
+	share("Lost scrapes of the survivors' targets", func(f failover) (int, int) { return f.survivors.lost, f.survivors.due })
+	share("Lost scrapes of the leader's targets", func(f failover) (int, int) { return f.moved.lost, f.moved.due })
+	share(fmt.Sprintf("Reads that fail or take over %s", readTimeout), func(f failover) (int, int) { return f.reads.failed, f.reads.total })
+	row("Seconds of the slowest read", func(all []failover) string {
 		return fmt.Sprintf("%.2f", slices.Max(values(all, func(f failover) float64 { return f.reads.slowest.Seconds() })))
 	})
-	fmt.Fprintln(o.Out)
 }
 
 // failOver completes the cluster, injects a fault into its leader, and leaves that node stopped.

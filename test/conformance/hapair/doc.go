@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package hapair gives the same faults to three nodes and to an HA pair of stock Prometheus
-// servers, and prints the table of docs/background/performance.md. It asserts for the cluster that:
+// servers, and prints the table of test/bench/README.md. It asserts for the cluster that:
 //
 //   - A target gets one request per interval. Only an island, or the replacement of an interrupted
 //     scrape, adds one.

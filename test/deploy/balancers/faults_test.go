@@ -81,7 +81,7 @@ var faults = []fault{
 	{name: "Machines replaced", bounds: forAll(promptly), run: (*site).replaceAll},
 }
 
-// TestFaults injects each fault, and prints a table for docs/background/performance.md.
+// TestFaults injects each fault, and prints a table for test/bench/README.md.
 // It does not run in parallel, because it measures time.
 func TestFaults(t *testing.T) {
 	s := startSite(t)
