@@ -25,7 +25,8 @@
 // # Dead connections
 //
 // A connection on which TCP cannot deliver data is closed within 2 s at the default election
-// timeout, whatever its protocol. See watchdog.
+// timeout, whatever its protocol. See watchdog. It relies on Linux's record of the peer's
+// acknowledgments, so behind a TCP proxy, or on other systems, a reconnect takes about 20 s.
 //
 // # Testing
 //

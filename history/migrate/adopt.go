@@ -4,16 +4,23 @@
 // Package migrate migrates a Prometheus data directory. A node that starts on such a directory
 // imports its samples into the cluster: first the write-ahead log, then the blocks, newest first.
 // The write-ahead log and each block are called sources. Several nodes may each migrate a directory
-// of their own. If those are from an HA pair, the samples are deduplicated; see replicas.go.
+// of their own. If those are from an HA pair, the samples are deduplicated; see replicas.go. The
+// server whose samples arrive first takes precedence, even where its "up" is 0.
 //
 // The old files are only read, so Prometheus can be started on them again. After importing a
 // source, the node compares it with the cluster. It logs that the files can be deleted only if
 // every sample is present, or has expired as usual (expired.go). As long as the files exist, the
 // node monitors the retention, and imports the older samples if the retention is raised.
 //
+// The old blocks are hard-linked, so they need no extra space, and are not compacted until the old
+// files are deleted. Blocks of another user or on another mount are copied instead (space.go). The
+// replay of the write-ahead log takes as much memory and time as a start of Prometheus. If it may
+// need more than a third of the memory limit, the node does it before it scrapes (memory.go).
+//
 // A source that keeps failing is skipped and retried later (retry.go). While the cluster lacks
 // samples of a source, the state has their time range (missing.go), and the readers of all nodes
-// learn of them as gaps (gaps.go).
+// learn of them as gaps (gaps.go). Rules that read a gap are held, unless the migration has failed
+// or stalls.
 //
 // Blocks that are put into the directory of a running node are migrated in the same way (watch.go).
 // No source undoes a delete: the samples that match the cluster's deletes are left out, and so is a

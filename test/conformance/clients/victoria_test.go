@@ -68,7 +68,10 @@ func TestMigrateFromVictoriaMetrics(t *testing.T) {
 	shell("curl --fail -X POST " + victoria.Addr + "/internal/force_flush")
 	page, err := os.ReadFile("../../../docs/start/migrate.md")
 	require.NoError(t, err)
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	_, section, found := strings.Cut(string(page), "\n## Migrate from VictoriaMetrics\n")
+	require.True(t, found)
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		shell(strings.ReplaceAll(block[1], "victoria:8428", victoria.Addr))
 	}
 

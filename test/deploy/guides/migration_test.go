@@ -14,10 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-const (
-	migrationPage = "start/migrate.md"
-	moveBackPage  = "start/migrate.md"
-)
+const migrationPage = "start/migrate.md"
 
 // startPrometheus starts the server to migrate from, with the user and the data directory of Debian's
 // package. It returns a query for samples that only this server has.
@@ -37,13 +34,22 @@ func (s *site) startPrometheus(machine string) (query string) {
 	return `max(max_over_time(up{job="old"}[1h]))`
 }
 
+// prepareMigration gives the cluster directory the retention of the guide's example.
+func (s *site) prepareMigration() {
+	s.Helper()
+	p := s.procedure(migrationPage, "### Prepare the cluster")
+	s.run("echo "+p.command("retention.time=")+" >>operator/extra.args", p.command("check config"))
+}
+
 func TestPageMigrateSideBySide(t *testing.T) {
 	harness.Installed(t, "prometheus")
 	s := newCluster(t, "old")
 	query := s.startPrometheus("old")
 
-	p := s.procedure(migrationPage, "## Run side by side")
-	s.run(p.command("scp"))
+	s.prepareMigration()
+	p := s.procedure(migrationPage, "### Run side by side")
+	s.run(p.command("deucalion apply"), p.command("scp"))
+	require.Contains(t, s.run("deucalion retention show"), "90d")
 	snapshot, transfer, found := strings.Cut(p.command("deucalion import"), "\n")
 	require.True(t, found)
 	name := snapshotName.FindString(s.on("old", snapshot))
@@ -52,9 +58,10 @@ func TestPageMigrateSideBySide(t *testing.T) {
 		s.on("old", strings.ReplaceAll(transfer, "/NAME", "/"+name))
 		s.awaitValue(query, 1, nodeNames...)
 	}
+	s.run(p.command("offset 1d"))
 
-	s.run(s.procedure(moveBackPage, "## From a snapshot").command("tsdb/snapshot"))
-	export := s.procedure(moveBackPage, "## With long-term storage").command("deucalion backup")
+	s.run("curl -K operator/curlrc -fsS -X POST https://node1:9090/api/v1/admin/tsdb/snapshot")
+	export := s.procedure(migrationPage, "## Move back to Prometheus").command("deucalion backup")
 	s.on("old", "sudo mount -t tmpfs tmpfs /srv", export)
 }
 
@@ -62,11 +69,10 @@ func TestPageMigrateInPlace(t *testing.T) {
 	harness.Installed(t, "prometheus")
 	s := newSite(t)
 	query := s.startPrometheus("node1")
-	require.Contains(t, s.on("node1", s.procedure(migrationPage, "## Before you begin").command("status/flags")), "metrics2")
-	prepare := s.procedure(migrationPage, "## Prepare the cluster")
-	s.run("echo "+prepare.command("retention.time=")+" >>operator/extra.args", prepare.command("check config"))
+	require.Contains(t, s.on("node1", s.procedure(migrationPage, "### Before you begin").command("status/flags")), "metrics2")
+	s.prepareMigration()
 
-	p := s.procedure(migrationPage, "## Migrate in place")
+	p := s.procedure(migrationPage, "### Migrate in place")
 	s.run("mkdir -p ~/deucalion/dist", "cp deucalion.deb ~/deucalion/dist/deucalion_1.deb", p.command("deucalion apply"))
 	s.on("node1", p.command("disable --now prometheus"), p.command("move-data"))
 	s.run(p.command("config push"))
@@ -76,7 +82,7 @@ func TestPageMigrateInPlace(t *testing.T) {
 	s.awaitValue(`count(up{job="deucalion"} == 1)`, 3, "node2")
 	require.Contains(t, s.run("deucalion retention show"), "90d")
 
-	rollBack := s.procedure(migrationPage, "## Roll back")
+	rollBack := s.procedure(migrationPage, "### Roll back")
 	for _, node := range nodeNames {
 		s.on(node, rollBack.command("disable --now deucalion"))
 	}

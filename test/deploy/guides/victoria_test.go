@@ -112,7 +112,7 @@ func TestPageVictoriaMetrics(t *testing.T) {
 	victoria, agent := harness.Build(t, framework.VictoriaMetrics), harness.BuildVMAgent(t)
 	s := newSite(t)
 	s.run(installNodes, startNodes, pushConfig)
-	p := s.procedure("start/migrate.md", "## Steps")
+	p := s.procedure(migrationPage, "## Migrate from VictoriaMetrics")
 	local := strings.NewReplacer("victoria:8428", victoriaAddr).Replace
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait) // The end of the test's context kills the programs.

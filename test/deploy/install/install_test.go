@@ -105,7 +105,7 @@ func (s *site) install(t *testing.T) {
 	const clone = "cd clone\nmake() { [ $1 = release ]; }\n"
 	peers := s.workstation.must(t, clone+script)
 	require.Contains(t, peers, "all nodes agree")
-	query := s.workstation.must(t, clone+strings.Join(blocks(t, installGuide, "The cluster directory"), ""))
+	query := s.workstation.must(t, clone+strings.Join(blocks(t, "../README.md", "The cluster directory"), ""))
 	require.Contains(t, query, `"status":"success"`)
 	require.Contains(t, s.balancer.must(t, "ps -o user= -C haproxy"), "haproxy", "the workers must not run as root")
 	for _, n := range s.nodes {

@@ -25,7 +25,7 @@ func TestMoveBucketBackToPrometheus(t *testing.T) {
 	const window = "storage: {tsdb: {out_of_order_time_window: 2h}}"
 	s := newSite(t)
 	s.useBucket()
-	page := section(t, "../start/migrate.md", "with-long-term-storage")
+	page := section(t, "../start/migrate.md", "move-back-to-prometheus")
 	n := s.clusterWithHistory(1)[0]
 
 	// The bucket still has these samples when the backup starts.
