@@ -36,7 +36,9 @@
 // A sum restarts if its series was idle and was dropped from memory, or if its newest sample is
 // deleted, stale or not finite. A native histogram also restarts if its explicit bounds change.
 //
-// If the explicit bounds of a classic histogram change, only the new buckets start at zero.
+// If the explicit bounds of a classic histogram change, only the new buckets start at zero. The sum
+// of an exponential histogram keeps the lowest scale and the widest zero bucket that it has
+// received, until it restarts.
 //
 // If the senders have a replica label, a delta that starts before the newest stored sample is
 // skipped, because a delta that overlaps the stored ones cannot be split. A replica's second

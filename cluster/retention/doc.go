@@ -47,6 +47,30 @@
 // that were not yet deleted or rewritten serve their samples again once that time range has left
 // the nodes. The files of a migrated Prometheus are imported again if they still exist.
 //
+// A window that has begun keeps its end if the flag changes. Shortening the retention time of the
+// nodes opens no window if the bucket keeps samples for at least the previous time. Raising
+// --objstore.retention does not upload samples again that the bucket has already deleted. A low
+// disk or the size limit removes hidden samples only from the nodes, and not from the bucket.
+//
+// # Policies
+//
+// Series that match no rule keep the usual retention time. That is the time of the nodes, or
+// --objstore.retention if the bucket keeps samples for longer. A long rule is one that exceeds the
+// usual time. A node raises its retention time to match such a rule, or with a bucket, the bucket's
+// retention. If the nodes have only a size limit, the bucket keeps the other series for as long as
+// the longest rule.
+//
+// Nodes agree on a policy with a long rule only if they also have the same usual time. Without a
+// majority, the policy is paused and expires no more samples. If it has a long rule, all other
+// series stop expiring too. If a majority has lost the flag, the policy is removed, or paused if it
+// has a long rule.
+//
+// A block is rewritten without its expired series once the undo window has ended and a rule has
+// expired the block's whole time range. The nodes do so within a day if their disk budget allows
+// it. A policy only hides the samples of foreign blocks, and of those with a no-compact mark. So a
+// new cluster on the same bucket that lacks the policy serves the expired samples of all blocks
+// that were not rewritten. A policy does not apply to exemplars or metadata.
+//
 // # Where the other parts of retention are
 //
 // This package only decides, and proposes log entries. From the settings to the freed space:

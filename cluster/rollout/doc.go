@@ -16,6 +16,24 @@
 // files. Package cluster/settings decides the settings whose values are replicated, such as the
 // retention and the external labels.
 //
+// # Whose value applies
+//
+// While the nodes' files differ, each setting comes from one of these sources:
+//
+//   - The majority decides a job's static targets, URL, interval, relabeling and limits, the rule
+//     files, alert_relabel_configs, and the set of remote_write endpoints with their
+//     write_relabel_configs. An added job, static target or endpoint can start earlier.
+//   - The leader supplies the other remote_write settings, such as credentials, queues, and the URL
+//     of a section that has a name.
+//   - The scraping node supplies a job's other service discovery, credentials, TLS, proxy,
+//     scrape_timeout and body_size_limit.
+//   - Alerts go to the Alertmanagers of all nodes together.
+//   - Each node applies its own remote_read, otlp, tracing, runtime, query log and web.yml.
+//
+// Only the first group counts as a difference between nodes. External labels that identify a node,
+// localhost targets on different machines, and a job or static target that only a minority has do
+// not count either, because they may differ on purpose.
+//
 // # Inheritance
 //
 // Inheritance decides whose vote counts, for hashes and values alike. The leader replicates one
@@ -38,7 +56,8 @@
 //   - When the last voter that had the value is wiped, scaled down or left out of a forced recovery,
 //     an heir keeps inheriting the retention time, size limit, retention policy, bucket retention
 //     and undo window for as long as its own value would keep less. Pods with emptyDir volumes and
-//     --cluster.kubernetes are exempt, because every change of a flag wipes them.
+//     --cluster.kubernetes are exempt, because every change of a flag wipes them. To lower such a
+//     setting, the operator runs one node with the value in effect, and then changes all nodes.
 //   - When a single node grows into a cluster, the new nodes inherit all of its jobs, so these become
 //     jobs of the cluster. To keep a job on the first node alone, the operator must remove it there
 //     after the other nodes have joined, and add it again.

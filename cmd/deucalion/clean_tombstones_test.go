@@ -17,7 +17,7 @@ func TestCleanTombstonesCommand(t *testing.T) {
 	base := launch(t, t.TempDir(), "--web.enable-admin-api").ready(t)
 	stdout, stderr, code := runCLI(t, "clean-tombstones", "--url="+base)
 	require.Equal(t, cli.ExitOK, code, stderr)
-	require.Equal(t, "Cleaned the tombstones.\n", stdout)
+	require.Regexp(t, `^Cleaned the tombstones\.\n`, stdout)
 	require.Empty(t, stderr)
 
 	address, err := url.Parse(base)

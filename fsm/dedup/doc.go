@@ -4,7 +4,7 @@
 // Package dedup implements HA deduplication. It builds one copy of each series from the samples of
 // several replicas that observe the same targets. This comment describes the rules from log format
 // level 11 on. The rules of the levels 8 to 10 are in pairs*.go, and
-// docs/how-to/senders.md has the promises.
+// docs/how-to/senders.md has the requirements for the senders.
 //
 // Replicas scrape a target at different moments. If their samples were interleaved, counters could
 // appear to decrease, and the buckets of a histogram would not add up. One replica at a time is
@@ -78,6 +78,12 @@
 // Only the timestamp of a later sample shows that the failover timeout has passed, and a query for
 // the present cannot wait for that sample. So once the stored samples are overdue, PromQL and
 // federation also see the held samples that a takeover would store.
+//
+// Remote read, remote_write and backups see only the stored samples.
+//
+// The metric deucalion_replica_twin_samples_total should rise at the rate at which one replica
+// sends. If deucalion_replica_changes_total rises although no replica fails, lags or loses a
+// target, the replicas have different scrape intervals or clocks.
 //
 // Without an out-of-order window, a late sample is still accepted if it is at most two minutes plus
 // one interval late, and belongs to no histogram, summary or rule.

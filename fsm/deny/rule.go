@@ -7,6 +7,12 @@
 // Each rule has a key of its own in the replicated key-value store, and never changes, so concurrent
 // changes cannot lose a rule. The node that receives a sample or a query enforces the rules, by its
 // own clock. The state machine's Apply ignores them, so an expiry needs no log entry.
+//
+// A rule for samples applies to scrapes, remote write, OTLP and text pushes, and drops exemplars
+// too. It spares up and the scrape_* series, the results of rules, imports and restores. Dropped
+// samples still count against sample_limit, and take memory in the scrape cache.
+//
+// Rules stay in force without a quorum. Backups do not include them.
 package deny
 
 import (

@@ -17,4 +17,12 @@
 // A Keeper only drops the copies that its node has created and has had ever since. Other
 // directories, such as a snapshot that someone has renamed or has unpacked from an archive, belong
 // to the operator.
+//
+// A copy consists of hard links to the blocks, so it grows as the node drops its own links. That
+// also changes the link counts, which GNU tar 1.34 and older report as changed files.
+//
+// The tombstones file of each block hides deleted and expired samples, and the duplicates of an
+// import. Thanos ignores that file, so chunk_encoding=xor rewrites such blocks. Prometheus 3.16
+// fails some queries next to a tombstone that covers part of a series, with "index out of range",
+// until clean_tombstones is called on it.
 package usersnapshot

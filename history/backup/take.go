@@ -355,7 +355,7 @@ func (t *backupRun) commit(ctx context.Context) error {
 		return err
 	}
 	if err := t.checkAllPresent(ctx); err != nil {
-		return fmt.Errorf("final check failed, run the backup again: %w", err)
+		return fmt.Errorf("final check failed, so check that no lifecycle rule deletes objects, and run the backup again: %w", err)
 	}
 	if err := t.writeManifest(ctx, b); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
@@ -369,7 +369,7 @@ func (t *backupRun) commit(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("final check failed, run the backup again: %w", err)
+		err = fmt.Errorf("final check failed, so check that no lifecycle rule deletes objects, and run the backup again: %w", err)
 		return errors.Join(err, t.deleteObject(ctx, b.name+manifestSuffix))
 	}
 	return nil

@@ -24,6 +24,16 @@
 // Package store queries the blocks, package bucket defines their layout, and package backup makes
 // copies of a cluster that queries do not read.
 //
+// The leader uploads each two-hour range one hour after its end, or after the out-of-order window
+// if that is longer. It checks the sizes of the objects at least once an hour. A block with a
+// no-compact-mark.json is never rewritten, but it still expires. Adopted blocks are never compacted
+// together. An import uploads only the samples that the bucket lacks, so it cannot correct the
+// values of an earlier one.
+//
+// A block in an archive tier cannot be read, rewritten or deleted. An unreadable meta.json adds a
+// warning to queries, because its block may hold the cluster's samples. So another cluster whose
+// blocks are archived needs a prefix of its own.
+//
 // A context parameter named term is canceled when this node loses leadership, and carries the
 // fencing term for writes to the catalog.
 //
@@ -59,6 +69,13 @@
 //     retention that was in effect during the undo window. The mark is revoked if the retention is
 //     raised.
 //
+// A delete of a long-lived series rewrites every block, which takes weeks for tens of terabytes.
+// Thanos Store serves the deleted samples until its --ignore-deletion-marks-delay has passed.
+//
+// A block is disputed if it is marked for deletion, but has samples that no other block has. The
+// cluster cannot tell whether a delete explains such a mark if another cluster set it, or if there
+// were more than 1,024 deletes.
+//
 // # The owner record
 //
 // The leader keeps its log position and the cluster's deletes in the object "deucalion/<hash of the
@@ -87,12 +104,15 @@
 // After a tombstone cleanup, the leader drops a delete from the catalog and the record once no
 // block in the bucket needs it, and no earlier than the length of the undo window after the delete.
 // The nodes then replace their snapshots and logs again. Blocks that are copied into the bucket
-// after that keep their samples.
+// after that keep their samples. The selector of a delete stays while a block in its time range is
+// unreadable, not adopted, or left out because of its labels. It also stays in the records of
+// earlier clusters and earlier labels, and in a cluster that has inherited it.
 //
 // # Requests
 //
 // By their intervals, the periodic checks make about 20,000 requests a day for a cluster of three
 // nodes, 288 for each block within the local retention, and 48 for each older block. Half of those
 // for a block are listings, and a block needs one more listing per check for each 64 GiB. A new
-// leader and "deucalion bucket ls" also read the meta.json of each block.
+// leader and "deucalion bucket ls" also read the meta.json of each block. Verification and
+// compaction download about three bytes for each new byte.
 package shipper

@@ -21,6 +21,23 @@
 // queries fail within a second. Until a new cluster has listed its bucket, queries for older times
 // carry a warning, and remote reads fail. The same applies while a block's meta.json is invalid,
 // unless its external labels are intact and name another cluster.
+//
+// The cache needs about 32 MiB for each block and selector that is being read, or queries get
+// slower. The index headers, which list all label values, get a quarter of it. These sizes for ten
+// million series are extrapolated from blocks of 100,000:
+//
+//	Series                                 One header  A year  Cache that keeps them
+//	5,000 targets with short labels        0.3 MB      60 MB   the default
+//	100,000 containers with long IDs       55 MB       10 GB   40 GB
+//	the same, if all are replaced daily    165 MB      30 GB   120 GB
+//
+// During an outage of the bucket, a query that starts before the oldest local sample fails. A later
+// query that overlaps foreign or imported blocks returns the local samples with a warning, and so
+// does a label or series request without a time range. Remote read and the Store API fail in all
+// these cases. A node that lacks --objstore.config-file behaves in the same way.
+//
+// Without a cache, a query that needs the bucket returns the local samples with a warning. Remote
+// read, the Store API, rules and console templates fail instead.
 package store
 
 import (

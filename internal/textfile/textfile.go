@@ -4,6 +4,10 @@
 // Package textfile turns the files that users write into text, parses them as YAML (yamlfile*.go),
 // and names the characters in them that are hard to see in an editor. Its messages never quote a
 // file, which may hold secrets.
+//
+// YAML files, argument files and the cluster key can be UTF-8, or UTF-16 with a byte order mark,
+// and their lines can end in LF or CRLF. JSON target files, passwords, tokens and certificates are
+// read by Prometheus's libraries instead, so they must be UTF-8 without a byte order mark.
 package textfile
 
 import (

@@ -21,6 +21,11 @@
 //   - Status pages, backups, digests and the completion of metric names use no metrics. Neither do
 //     the web UI's Metrics and Cardinality pages, or its completion of labels.
 //
+// A selector with __ignore_usage__="" uses no metrics, except in a rule, or in a Grafana dashboard
+// or alert. Those requests are recognized by the headers X-Dashboard-Uid and FromAlert, which
+// Thanos and remote read do not forward. Thanos Query in local mode also does not tell a node that
+// it only counts.
+//
 // Rules and the query calls of alert templates use the metrics that they may select, even before
 // they run. If a metric's name comes entirely from a label, it counts only once the query runs.
 //

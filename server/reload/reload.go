@@ -6,6 +6,20 @@
 //
 // The configuration comes from the node's own files, or from a push (pushed*.go). Package
 // configpush carries a push to all nodes.
+//
+// A reload fails if a file is invalid, if a TLS file or a log file cannot be opened, if the bucket
+// file names another bucket or has new credentials that fail, or if the new configuration would
+// stop a stored rule group. A valid roles file takes effect even then. Startup is more tolerant: a
+// node starts even if a job's TLS file is missing or a stored group cannot be loaded, and leaves
+// that work to the other nodes.
+//
+// With --config.auto-reload, a node watches the configuration file, the rule files, the scrape
+// configuration files, the retention policy and the bucket file. It does not watch the credential
+// files of the bucket's provider, which any reload reads again.
+//
+// A node without a pushed configuration scrapes nothing, evaluates no rules, and has no vote on
+// jobs, rules or cluster-wide settings. It is not ready, unless the cluster has never had a push,
+// but it keeps running so that a push can repair it.
 package reload
 
 import (

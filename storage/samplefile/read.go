@@ -6,6 +6,11 @@
 //
 // Input is read as editors and shells save it: with a byte order mark, in UTF-16, with CRLF, with
 // blank or indented lines, and without a final newline. Memory does not grow with its size.
+//
+// Input that is cut off is always noticed if it is compressed with gzip or is an export of
+// Deucalion, and nearly always if it is OpenMetrics with timestamps after 2001. In other JSON lines
+// and in the text format, only a cut within a line is noticed. A cut within a value of the text
+// format is noticed only if the sample before it has a timestamp.
 package samplefile
 
 import (

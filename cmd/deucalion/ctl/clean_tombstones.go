@@ -22,6 +22,20 @@ import (
 	"github.com/deucaliondb/deucalion/storage/expiry"
 )
 
+// unreachedPlaces lists where a leaked label value can outlast a complete cleanup.
+const unreachedPlaces = `
+If you are erasing a leaked value, check the places that the cleanup does not reach:
+  - Backups, user snapshots, and the bucket until its replaced blocks are deleted.
+  - Server logs and query_log_file.
+  - Remote-write endpoints, Alertmanager and Grafana.
+  - In each data directory: *.damaged*, leftover/, before-recovery-*, island/, island-unmerged-*,
+    and imports/ for an hour after a failed import.
+  - The files of a migrated Prometheus, and blocks that were moved into a data directory.
+  - The disks of removed nodes, volume snapshots, and the free blocks of unencrypted disks.
+  - Metadata, usage statistics, and all stored versions of the configuration, if the value is in the
+    name or help text of a metric, in the name of a job, or in a rule.
+`
+
 // tombstoneCleanup is a run of "deucalion clean-tombstones".
 type tombstoneCleanup struct {
 	node           client.Endpoint
@@ -61,6 +75,7 @@ func (c *tombstoneCleanup) run(ctx context.Context) error {
 		return fmt.Errorf("the blocks of the live nodes are clean, but the cleanup is incomplete:\n  %s", strings.Join(warnings, "\n  "))
 	}
 	fmt.Fprintln(c.stdout, "Cleaned the tombstones.")
+	fmt.Fprint(c.stdout, unreachedPlaces)
 	return nil
 }
 

@@ -30,7 +30,7 @@ func TestCleanTombstonesAsks(t *testing.T) {
 		answers, warning    string
 		wantOutput, wantErr string
 	}{
-		"nothing hidden":      {windows: []*expiry.Hidden{nil}, cleans: true, wantOutput: "Cleaned"},
+		"nothing hidden":      {windows: []*expiry.Hidden{nil}, cleans: true, wantOutput: "(?s)Cleaned.*query_log_file"},
 		"no answer":           {windows: []*expiry.Hidden{hidden}, wantOutput: `1234 .*job="debug"`, wantErr: "not confirmed"},
 		"not counted yet":     {windows: []*expiry.Hidden{uncounted}, answers: "no\n", wantOutput: "still counting", wantErr: "not confirmed"},
 		"confirmed":           {windows: []*expiry.Hidden{hidden}, answers: "yes\n", cleans: true, wantOutput: "Cleaned"},

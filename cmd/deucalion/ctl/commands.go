@@ -14,9 +14,9 @@ import "github.com/deucaliondb/deucalion/cmd/deucalion/cli"
 // Commands returns the subcommands of this package.
 func Commands() []cli.Command {
 	return []cli.Command{
-		{Name: "backup", Help: "create, list, verify or delete backups", Define: backupCommand, Subcommands: []cli.Command{
+		{Name: "backup", Help: "create, list, verify or delete backups", Define: backupCommand, Details: backupDetails, Subcommands: []cli.Command{
 			{Name: "list", Help: "list the backups", Define: backupListCommand, Details: needsNoNode},
-			{Name: "verify", Help: "check a backup against its checksums", Define: backupVerifyCommand, Details: needsNoNode},
+			{Name: "verify", Help: "check a backup against its checksums", Define: backupVerifyCommand, Details: backupVerifyDetails},
 			{Name: "delete", Help: "delete a backup", Define: backupDeleteCommand, Details: needsNoNode},
 		}},
 		{Name: "bucket", Help: "list, verify or adopt the blocks in object storage", Subcommands: []cli.Command{
@@ -25,7 +25,7 @@ func Commands() []cli.Command {
 			{Name: "adopt", Help: "let the cluster rewrite and delete blocks that it did not write", Define: bucketAdoptCommand},
 			{Name: "forget", Help: "drop a lost block from the catalog, so that queries succeed without it", Define: bucketForgetCommand},
 		}},
-		{Name: "cardinality", Help: "show the jobs, metrics and labels that fill the database", Define: cardinalityCommand},
+		{Name: "cardinality", Help: "show the jobs, metrics and labels that fill the database", Define: cardinalityCommand, Details: cardinalityDetails},
 		{Name: "clean-tombstones", Help: "remove deleted and hidden samples from the disks now", Define: cleanTombstonesCommand, Details: cleanTombstonesDetails},
 		{Name: "config", Help: "push, compare or roll back the configuration of all nodes", Subcommands: []cli.Command{
 			{Name: "push", Help: "check a directory with prometheus.yml, and run it on all nodes", Define: configPushCommand, Details: configPushDetails},
@@ -37,7 +37,7 @@ func Commands() []cli.Command {
 		{Name: "delete-series", Help: "delete series, after showing the samples that match", Define: deleteSeriesCommand, Details: deleteSeriesDetails},
 		{Name: "deny", Help: "drop incoming samples or refuse queries for a while", Subcommands: []cli.Command{
 			{Name: "samples", Help: "drop the samples that match a selector", Define: denySamplesCommand},
-			{Name: "queries", Help: "refuse the queries that match a pattern or a dashboard", Define: denyQueriesCommand},
+			{Name: "queries", Help: "refuse the queries that match a pattern or a dashboard", Define: denyQueriesCommand, Details: denyQueriesDetails},
 			{Name: "list", Help: "list the deny rules", Define: denyListCommand},
 			{Name: "remove", Help: "remove a deny rule", Define: denyRemoveCommand},
 		}},
@@ -54,8 +54,8 @@ func Commands() []cli.Command {
 			{Name: "lift", Help: "let quarantined work run again on all nodes", Define: quarantineLiftCommand, Details: needsNoQuorum},
 		}},
 		{Name: "queries", Help: "list or cancel active queries, or rank recent ones by cost", Subcommands: []cli.Command{
-			{Name: "list", Help: "list the running and waiting queries of all nodes", Define: queriesListCommand},
-			{Name: "top", Help: "rank recent queries and rules by CPU time, memory or count", Define: queriesTopCommand},
+			{Name: "list", Help: "list the running and waiting queries of all nodes", Define: queriesListCommand, Details: queriesListDetails},
+			{Name: "top", Help: "rank recent queries and rules by CPU time, memory or count", Define: queriesTopCommand, Details: queriesTopDetails},
 			{Name: "cancel", Help: "cancel a query on any node", Define: queriesCancelCommand},
 		}},
 		{Name: "query", Help: "print the result of a PromQL query as a table, CSV or JSON", Define: queryCommand, Details: queryDetails},
@@ -63,7 +63,7 @@ func Commands() []cli.Command {
 		{Name: "rebuild", Help: "start a node empty, so that it copies the data of the others", Define: rebuildCommand, Details: rebuildDetails},
 		{Name: "remove-peer", Help: "remove a node", Define: removePeerCommand},
 		{Name: "restart", Help: "restart all nodes, one at a time", Define: restartCommand, Details: restartDetails},
-		{Name: "restore", Help: "fill a new cluster from a backup or from object storage", Define: restoreCommand},
+		{Name: "restore", Help: "fill a new cluster from a backup or from object storage", Define: restoreCommand, Details: restoreDetails},
 		{Name: "retention", Help: "show the retention policy, or preview a new one", Subcommands: []cli.Command{
 			{Name: "show", Help: "show the retention policy that is in effect", Define: retentionShowCommand},
 			{Name: "preview", Help: "estimate what a policy file would remove, or find the retention that frees a full disk", Define: retentionPreviewCommand, Details: retentionPreviewDetails},

@@ -33,7 +33,7 @@ const (
 )
 
 // ErrNoSchedule is returned by Begin on a node without an interval.
-var ErrNoSchedule = errors.New("this node has no backup schedule; start all nodes with --backup.interval, or remove the job that passes --if-due")
+var ErrNoSchedule = errors.New("this node has no backup schedule; restart all nodes with --backup.interval, or remove the job that passes --if-due")
 
 // Cluster is the part of *replication.Path that a Schedule uses. The methods are documented
 // there.

@@ -17,6 +17,15 @@
 // the present, because the latest scrapes may not be stored yet. A node runs one backfill query at
 // a time, with a lower priority than live rules.
 //
+// Alerting rules are skipped. Results that are older than the local retention go to the bucket, and
+// those that the retention expires are left out. Without a retention policy, nothing warns of a
+// result whose range reaches back beyond the retention. Incomplete input, such as an unreachable
+// bucket, stops a backfill, whereas an evaluation that would also fail live only leaves a gap.
+//
+// A rule is much slower if it needs one query per timestamp. That applies to rules that use @, a
+// negative offset, topk, bottomk or limitk, and to rules that read their own results, a later rule
+// of their group, or a group with a larger query_offset.
+//
 // Other old samples take other paths: monitor/island merges those of island mode, cluster/imports
 // imports blocks, and history/shipper uploads old blocks to the bucket.
 //

@@ -13,6 +13,14 @@
 // Each node checks the totals before it commits, so simultaneous changes on different nodes can
 // exceed them by one change each.
 //
+// If two clients set the same group, the last one wins. A changed group is evaluated within one
+// interval, and a rule keeps its alerts as long as its group, name and labels stay the same. The
+// series of a deleted group become stale after about two intervals.
+//
+// The API may return the labels of a group on each of its rules instead (labels.go). mimirtool
+// therefore updates such a group on every sync, and needs "mimirtool rules load" to add the first
+// label to a group. Its --use-legacy-routes is not supported.
+//
 // Package monitor/rules evaluates the stored groups.
 package rulestore
 

@@ -50,9 +50,9 @@ func documentedCommand(t *testing.T, prefix, location, addr string) []string {
 	t.Helper()
 	text, err := os.ReadFile("../../../docs/how-to/backup.md")
 	require.NoError(t, err)
-	line := regexp.MustCompile("(?m)^deucalion (" + prefix + ".*)$").FindStringSubmatch(string(text))
+	line := regexp.MustCompile("(?m)^ *deucalion (" + prefix + ".*)$").FindStringSubmatch(string(text))
 	require.NotNil(t, line, prefix)
-	args := strings.Fields(strings.ReplaceAll(line[1], "/backups", location))
+	args := strings.Fields(strings.NewReplacer("/backups", location, "backups.yml", location).Replace(line[1]))
 	if addr != "" {
 		args = append(args, "--url="+addr)
 	}
