@@ -4,6 +4,18 @@
 // Package kubernetes discovers the nodes of a cluster through the Kubernetes API, and keeps their
 // cluster key in a Secret (keysecret.go). The nodes are the pods of one StatefulSet, whether ready
 // or not, so no Service is needed.
+//
+// A rolling update waits for each pod to be ready, so a pod without a quorum reports itself as ready
+// while the update repairs the others (repair.go). The operator must still delete broken pods in
+// these cases:
+//
+//   - A lower pod is broken, and the others work. The update deletes the highest pod first, which
+//     delays its shutdown to keep the quorum.
+//   - Kubernetes is 1.35.0 to 1.35.3, or has the feature gate MaxUnavailableStatefulSet on. It counts
+//     broken pods as already unavailable, and replaces none
+//     (https://github.com/kubernetes/kubernetes/issues/137409).
+//   - The new pods cannot talk to the ready old ones, which looks like a broken update.
+//   - The broken pods have their data in an emptyDir, which a replacement would delete.
 package kubernetes
 
 import (

@@ -4,6 +4,22 @@
 # After a change, run "go test -C test/deploy/manifests -update". It generates files/defaults.json and
 # docs/reference/helm-values.md from this file.
 
+# The chart has not run on the following platforms. Its support for them follows their documentation,
+# and the tests check only the rendered objects. For OpenShift, GKE Autopilot and service meshes, see
+# the values openShift, backup.resources and serviceMesh.
+#
+# "helm template" and Argo CD do not let the chart look at the installed release:
+#
+#   - The chart cannot refuse a new name, a new volume size or an unsafe scale-down.
+#   - "kubectl apply" does not wait for the check. Apply the output of
+#     "--show-only templates/check.yaml" first, wait for that Job, and then apply the output of
+#     "--no-hooks".
+#   - Argo CD runs the check before each sync, including the first, so your Secrets must exist by then.
+#   - null can get lost on its way through Argo CD or a parent chart. To remove a default from affinity
+#     or a security context, write false.
+#   - With server-side apply, Argo CD reports an HTTPRoute as OutOfSync if httpRoute.matches or
+#     httpRoute.filters omit a field that has a default.
+
 ## Nodes
 
 image:
@@ -15,7 +31,7 @@ image:
   pullPolicy: ""
 
 # The number of nodes: 3 or 5, each on its own machine. A single node tolerates no failure, and 0
-# stops the cluster.
+# stops the cluster. After `kubectl scale`, Helm 4 needs `--force-conflicts` to change this value.
 replicas: 3
 
 # The ordinal of the surviving pod during a forced recovery, and otherwise -1. It creates a suspended
@@ -52,15 +68,19 @@ extraArgs: []
 
 kubernetesMonitoring:
   # Scrapes the API servers, kubelets, cAdvisor, and annotated pods and services. This creates two
-  # ClusterRoles, and a service account that can only read metrics.
+  # ClusterRoles, and a service account that can only read metrics. Its token does not expire. To
+  # replace it, delete the Secret `NAME-scraper`, and upgrade the release.
   enabled: false
   # The dashboards and rules that the `job` labels should suit: `community` for those written for
-  # the chart prometheus-community/prometheus, or `kube-prometheus`.
+  # the chart prometheus-community/prometheus, or `kube-prometheus`. The latter also need the
+  # recording rules of that project in `ruleFiles`.
   jobLabels: community
   # Verifies the kubelets' certificates with the cluster's CA. Many clusters have self-signed ones.
   verifyKubelets: false
   # Changes to these jobs, by job name. `false` removes a job. The lists in a map are appended to
-  # those of the job, and its other settings replace the job's.
+  # those of the job, and its other settings replace the job's. The jobs are `kubernetes-api-servers`,
+  # `kubernetes-nodes`, `kubernetes-nodes-cadvisor`, `kubernetes-pods` and
+  # `kubernetes-service-endpoints`.
   jobs: {}
 
 # Additional entries for `scrape_configs`, as a list, or as text that is rendered as a template.
@@ -89,7 +109,8 @@ extraConfig: {}
 extraFiles: {}
 
 # Replaces the default `prometheus.yml`, including the job `deucalion` and the list of rule files. The
-# values above still add to it.
+# values above still add to it. With TLS or passwords, your own job `deucalion` needs `scheme`,
+# `tls_config` and `basic_auth`.
 config: ""
 
 # Replaces the default `rules.yml`, which has the dead man's switch.
@@ -97,7 +118,8 @@ rules: ""
 
 configCheck:
   # Runs `deucalion check config` with the new image, flags and files before an upgrade or a
-  # rollback changes anything.
+  # rollback changes anything. It sees only the ConfigMaps and Secrets that already exist or are in
+  # `extraObjects`, so turn it off if a container or a controller creates a needed file later.
   enabled: true
   # The resources of that Job.
   resources:
@@ -132,13 +154,15 @@ web:
 serviceAccount:
   # Set this to `false` to use an existing service account. The chart still binds its roles to it.
   create: true
-  # Defaults to the name of the StatefulSet. It is required if `create` is `false`.
+  # Defaults to the name of the StatefulSet. It is required if `create` is `false`. Change it only
+  # while all pods are ready, because the old pods have no rights during that rollout.
   name: ""
   # The annotations of the service account, as for a workload identity.
   annotations: {}
 
 rbac:
-  # Set this to `false` to create the roles and their bindings yourself.
+  # Set this to `false` to create the roles and their bindings yourself. With `kubernetesMonitoring`,
+  # the account `NAME-scraper` must be able to `get` `nodes/metrics` and the URL `/metrics`.
   create: true
   # Further rules for the ClusterRole, for the service discovery of your own jobs.
   extraClusterRules: []
@@ -169,13 +193,16 @@ service:
 
 networkPolicy:
   # Creates a NetworkPolicy that admits everyone to the HTTP port, and only the nodes to the cluster
-  # port.
+  # port. If your namespace denies egress, let the nodes reach each other on ports 9090 and 9190, DNS,
+  # the Kubernetes API and their targets, and let the backup Jobs reach the nodes.
   enabled: true
   # Further rules, as in the `ingress` of a NetworkPolicy.
   extraIngress: []
 
 # `istio` or `linkerd` adapts the NetworkPolicy, the Services and the pods to that mesh. It does not
-# add the pods to the mesh.
+# add the pods to the mesh. Sidecars need Istio 1.24 or Linkerd 2.15. Every pod in the mesh can then
+# reach port 9190, which the cluster key still protects. Istio treats port 9090 as TCP, so its HTTP
+# routes and authorization rules do not apply there.
 serviceMesh: ""
 
 ingress:
@@ -254,7 +281,8 @@ podSecurityContext: {}
 # Like `affinity`. By default, the container has no privileges and a read-only root.
 securityContext: {}
 # If `true`, the pods have no default user and groups, because OpenShift assigns them. `auto` means
-# `true` if the cluster has the API `security.openshift.io/v1`.
+# `true` if the cluster has the API `security.openshift.io/v1`. Set `true` with `helm template`, and
+# `false` if you grant the service account a constraint such as `anyuid`.
 openShift: auto
 
 # A deleted pod keeps running while the quorum needs it, for at most this time minus 90 seconds.
@@ -266,7 +294,8 @@ backup:
   # Creates a CronJob that runs `deucalion backup`. It needs `--web.enable-admin-api` in `extraArgs`,
   # and either `objstore` or `existingClaim`.
   enabled: false
-  # When to back up, in the format of cron.
+  # When to back up, in the format of cron. The alerts expect a backup every day, week, month or year,
+  # depending on this value. For another interval, add `--backup.interval` to the nodes' `extraArgs`.
   schedule: 0 2 * * *
   # The name of an existing Secret whose `objstore.yml` entry describes the bucket of the backups.
   objstore: ""
@@ -282,7 +311,8 @@ backup:
   # ends by itself. 43200 counts as 0, because `--reuse-values` keeps that default of earlier charts.
   activeDeadlineSeconds: 0
   # If set, a backup or a restore keeps its temporary copies of blocks in a new volume of this size,
-  # instead of on the machine's disk.
+  # instead of on the machine's disk. If Kubernetes evicts such a pod for lack of disk space, set at
+  # least twice the size of your largest block.
   tempVolumeSize: ""
   # The storage class of that volume. Defaults to `storage.className`.
   tempVolumeClassName: ""

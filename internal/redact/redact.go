@@ -2,6 +2,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package redact hides secrets in a Prometheus configuration that Prometheus itself does not hide.
+//
+// In the API, the metrics and the log, it hides the user information of URLs, parameters whose names
+// suggest a secret, the values of HTTP headers, most OAuth2 endpoint_params, cloud access keys, and
+// relabeling rules that spell out a hidden parameter.
+//
+// A secret stays visible where the node cannot recognize it, or needs the value:
+//
+//   - The path of a URL, or a user name before a colon
+//   - A parameter with any other name
+//   - Any other relabeling rule, and a target label to which a rule copies the secret
+//   - Stored series, rules and the scrape_failure_log_file
+//   - The data directory, which holds the URL and query of each remote_write section without a name,
+//     because they identify the endpoint's position in the log
 package redact
 
 import (

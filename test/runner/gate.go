@@ -116,7 +116,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
 	{name: "differential", packages: "test/conformance/differential", inMemory: true, runs: "1", load: core},
-	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/kubernetes.md docs/how-to/kubernetes.md docs/reference/helm-values.md"),
+	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/kubernetes.md docs/reference/helm-values.md"),
 	goInstall.withInputs("cmd/deucalion/ ui/embed"),
 	{
 		name: "race-unit", packages: "fsm storage storage/memtable", only: ".*Races.*|.*Concurrent.*",

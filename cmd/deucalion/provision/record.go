@@ -85,7 +85,9 @@ func checkNewDir(dir string, o Options) error {
 		}
 	}
 	if exists(filepath.Join(dir, envFile)) {
-		return fmt.Errorf("%s is missing, although the directory belongs to a cluster; restore the file from a backup of the directory",
+		return fmt.Errorf("%s is missing, although the directory belongs to a cluster; restore the file from a backup of the directory, "+
+			"or copy the other files of operator/ except env, and any certificates that you supplied, to a new directory, "+
+			"and run deucalion init there with all machines and options",
 			filepath.Join(dir, recordFile))
 	}
 	if len(o.Add) == 0 || len(o.Remove) > 0 {

@@ -49,8 +49,8 @@ func TestBackupAndRestoreWithTLS(t *testing.T) {
 	s.createClaim("backups")
 	s.run("kubectl create serviceaccount existing")
 	s.save("kubernetes.md", "secure.yaml")
-	s.save("security.md", "cluster-tls.yaml",
-		"extraArgs: [", "extraArgs: [--web.enable-admin-api, --web.route-prefix=/metrics, ")
+	s.run(`sed 's|^extraArgs: \[|&--web.enable-admin-api, --web.route-prefix=/metrics, |' \
+		"$ROOT/deploy/kubernetes-examples/cluster-tls.yaml" >cluster-tls.yaml`)
 	for _, name := range []string{"ingress.yaml", "backup.yaml", "restore.yaml"} {
 		s.save("kubernetes.md", name)
 	}

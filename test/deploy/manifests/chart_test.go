@@ -154,8 +154,8 @@ func TestChartMatchesManifests(t *testing.T) {
 	}
 }
 
-// TestGuide checks that the "helm install" command in the Helm guide names the file that
-// "helm package" writes, and selects the image that the Kubernetes guide pushes.
+// TestGuide checks that the "helm install" command in the Kubernetes guide names the file that
+// "helm package" writes, and selects the image that the guide pushes.
 func TestGuide(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/how-to/kubernetes.md")
 	require.NoError(t, err)
@@ -167,8 +167,6 @@ func TestGuide(t *testing.T) {
 	values, err := strvals.Parse(m[3])
 	require.NoError(t, err)
 	got := render(t, m[1], values)
-	text, err = os.ReadFile("../../../docs/how-to/kubernetes.md")
-	require.NoError(t, err)
 	require.Contains(t, string(text), "docker push "+containerOf(got["StatefulSet "+m[1]])["image"].(string)+"\n")
 }
 

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the files that are generated from
 
 const referenceIntroduction = `# Helm values
 
-This page is generated from [values.yaml](../../deploy/helm/values.yaml). The [Helm guide](../how-to/kubernetes.md) has examples.
+This page is generated from [values.yaml](../../deploy/helm/values.yaml). The [Kubernetes guide](../how-to/kubernetes.md) has examples.
 `
 
 // TestGeneratedFiles checks the reference of the values, and the chart's copy of their defaults.
