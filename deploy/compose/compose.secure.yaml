@@ -8,7 +8,10 @@
 #   docker compose up --build --detach
 #
 # Clients connect to HAProxy with TLS and a password. The nodes require a client certificate, and
-# secure/config/roles.yml says what each user and certificate may do.
+# secure/config/roles.yml says what each user and certificate may do. secure/secrets/clients has the
+# passwords, the certificate operator.crt with the role admin, and a file for each of them:
+#
+#   deucalion peers --url=https://localhost:9090 --http.config.file=secure/secrets/clients/admin.yml
 
 x-node: &node
   # Compose appends the command of compose.yaml to these flags.

@@ -4,12 +4,16 @@
 # An empty cluster for tests: three nodes and HAProxy, on free ports of 127.0.0.1. Use this file
 # alone, without compose.yaml. docs/how-to/compose.md has the commands.
 #
-#   DEUCALION_FLAGS       further flags for all nodes
-#   DEUCALION_CONFIG_DIR  absolute path of a directory with prometheus.yml and rule files
-#   DEUCALION_IMAGE       a local image to run, instead of one that is built from this clone
+#   DEUCALION_FLAGS       further flags for all nodes. They must not repeat a flag below that takes
+#                         one value, so change the retention in prometheus.yml.
+#   DEUCALION_CONFIG_DIR  absolute path of a directory with prometheus.yml and rule files, which
+#                         user 65534 can read. By default, the nodes scrape nothing.
+#   DEUCALION_IMAGE       a local image to run, instead of one that is built from this clone.
+#                         Pull it first, because a missing image is built.
 #
 # Docker chooses the ports and addresses, and all names start with that of the project, so projects
-# can run side by side. No container is restarted automatically.
+# can run side by side. No container is restarted automatically. "docker compose port node1 9090"
+# prints the address of a node, which changes when the node restarts.
 
 name: deucalion-test
 

@@ -16,7 +16,10 @@
 # The nodes talk to each other on port 9190 in a separate network, using a key that the "key"
 # service generates once. They have fixed addresses because the name of a stopped container does not
 # resolve. Set DEUCALION_CLUSTER_NET and DEUCALION_CLIENT_NET if 172.30.90.0/24 or 172.30.91.0/24 is
-# already in use.
+# already in use. A second project needs its own name, networks and address:
+#
+#   export COMPOSE_PROJECT_NAME=second COMPOSE_FILE=compose.yaml
+#   export DEUCALION_CLUSTER_NET=172.30.92 DEUCALION_CLIENT_NET=172.30.93 DEUCALION_BIND=127.0.0.2
 #
 # Reloadable configuration is mounted as a directory, because editors replace files and a
 # single-file mount would keep the old one. After changing haproxy.cfg, run "docker compose restart

@@ -8,6 +8,21 @@
 # the "#", and change http to https in the list of servers.
 #
 # If the nodes serve under a path, such as /prometheus, put it in front of both paths of the checks.
+#
+# The certificate of each node must have the name under which this file lists the node. Nodes with
+# passwords need --web.public-health-checks, or no check passes.
+#
+# Unlike HAProxy, Traefik has these limits:
+#
+#   - Writes and admin calls are not retried. A write to a failed node gets status 502, 503 or 504.
+#   - A request that is running on a node when it freezes or loses power waits until its client gives
+#     up. One that reaches a node just as it is cut off waits for about 10 s.
+#   - A client that stalls in the middle of a request is disconnected only after 24 hours.
+#   - If all ten attempts of a read are refused, the client gets status 502 instead of 503.
+#   - A node's own status 500 counts as a closed connection. A read is then retried, and a write gets
+#     status 502 without the node's message.
+#   - The fallback also tries nodes that are loading their data, so a few queries can run out of
+#     attempts.
 
 #tls: {stores: {default: {defaultCertificate: {certFile: /etc/traefik/node.pem, keyFile: /etc/traefik/node-key.pem}}}}
 

@@ -18,14 +18,17 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// codeBlocks returns the code blocks of a language in docs/how-to/compose.md, by heading.
+// codeBlocks returns the code blocks of a language in the section on tests of docs/how-to/compose.md,
+// by heading.
 func codeBlocks(t *testing.T, language string) map[string][]string {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/how-to/compose.md")
 	require.NoError(t, err)
+	_, text, found := strings.Cut(string(page), "\n## A cluster for tests\n")
+	require.True(t, found)
 	block := regexp.MustCompile("(?ms)^ *```" + language + "\n(.*?)^ *```$")
 	blocks := map[string][]string{}
-	for section := range strings.SplitSeq(string(page), "\n## ") {
+	for section := range strings.SplitSeq(text, "\n### ") {
 		heading, _, _ := strings.Cut(section, "\n")
 		for _, match := range block.FindAllStringSubmatch(section, -1) {
 			blocks[heading] = append(blocks[heading], match[1])

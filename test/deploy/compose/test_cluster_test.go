@@ -25,8 +25,8 @@ const (
 // get returns the command that requests a path below /api/v1 from HAProxy.
 func get(path string) string { return curl + `"$PROMETHEUS_URL/api/v1/` + path + `"` }
 
-// TestClusterForTests runs every command of docs/how-to/compose.md as it is printed, with the
-// page's workflow as a second project. No request is retried unless the page leaves its time open.
+// TestClusterForTests runs every command for tests in docs/how-to/compose.md as it is printed, with
+// the page's workflow as a second project. No request is retried unless the page leaves its time open.
 func TestClusterForTests(t *testing.T) {
 	requireEngine(t)
 	blocks := codeBlocks(t, "sh")
@@ -37,7 +37,7 @@ func TestClusterForTests(t *testing.T) {
 		return block
 	}
 	user := newShell(t, ".", "CI_JOB_ID="+runID)
-	user.run(t, next("Run jobs side by side")+next("Add flags or a configuration"))
+	user.run(t, next("Options"))
 	job := readWorkflowJob(t)
 	runner := newRunner(t, job)
 
