@@ -8,7 +8,11 @@ package raftnode
 //
 // The leader adds up the time for which all members have supported a higher level, and replicates
 // the sum. Unlike a deadline, a sum does not depend on any wall clock, and does not advance while the
-// cluster is stopped.
+// cluster is stopped. It starts again if a node goes back to the previous release, but not if a node is
+// replaced.
+//
+// A new cluster starts at the highest level, also if a backup is restored into it. A forced recovery
+// keeps the level, unless it salvages data that has lost the cluster's settings.
 
 import (
 	"time"

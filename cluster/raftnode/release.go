@@ -30,5 +30,6 @@ func CheckPeerReleases(reports map[string]peers.Report) error {
 	}
 	return fmt.Errorf("this version cannot run beside a release older than %s, as on %s; "+
 		"to upgrade, take a backup, stop all nodes of that release, and then start every node with this version; "+
+		"first take the steps in UPGRADING-OLD-VERSIONS.md in the source tree, because some prevent a loss of data; "+
 		"this node's data is unchanged, so its earlier version can also run again", entry.PreviousRelease, strings.Join(old, " and "))
 }

@@ -211,7 +211,8 @@ type History struct {
 
 // ErrOldRelease means that a node runs a release to which the commands no longer talk.
 var ErrOldRelease = errors.New("the cluster runs 0.7.0 or earlier, so use the deucalion command of that release. " +
-	"An upgrade needs a full stop: take a backup with that command, install the new version, stop all nodes of the old one, and then start them")
+	"An upgrade needs a full stop: take a backup with that command, install the new version, stop all nodes of the old one, and then start them. " +
+	"UPGRADING-OLD-VERSIONS.md in the source tree has the steps")
 
 // ReadHistory returns the description of a cluster, in which LastDelete, Retention and its UndoWindow
 // are set. Releases up to 0.7.0 omit some of them, and get ErrOldRelease.

@@ -86,7 +86,7 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
   {{- end -}}
   {{- $oldImage := regexMatch `:v?0\.[1-8]\.[^/]*$` (first $old.spec.template.spec.containers).image -}}
   {{- if and $oldImage (gt $replicas 0) (gt (dig "status" "replicas" 0 $old | int) 1) -}}
-    {{- fail "an upgrade from 0.8.0 or earlier needs a full stop: take a backup, upgrade with replicas=0, wait until all pods are gone, and upgrade again with the previous number of replicas" -}}
+    {{- fail "an upgrade from 0.8.0 or earlier needs a full stop: take a backup, upgrade with replicas=0, wait until all pods are gone, and upgrade again with the previous number of replicas; UPGRADING-OLD-VERSIONS.md in the source tree has the steps" -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

@@ -17,6 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework"
 )
 
+// releasedGuide is the path of the installation guide up to 0.9.0.
+const releasedGuide = "docs/how-to/high-availability.md"
+
 // releasedFile returns a file of the release with the given commit.
 func releasedFile(t *testing.T, commit, path string) string {
 	t.Helper()
@@ -78,7 +81,7 @@ func testUpgradeWithoutInit(t *testing.T, image string) {
 // then upgrades with the commands for a full stop.
 func testUpgradeFromRelease(t *testing.T, image string) {
 	s := newSite(t, image)
-	guide := releasedFile(t, framework.LastRelease, "docs/how-to/"+installGuide)
+	guide := releasedFile(t, framework.LastRelease, releasedGuide)
 	s.workstation.upload(t, os.Getenv("DEUCALION_RELEASED_PACKAGE"), "clone/dist/deucalion_1_all.deb")
 	script := "cd clone\nmake() { :; }\n"
 	for _, heading := range []string{"Build the package", "Create the cluster's files", "Start the nodes", "Push the configuration"} {
@@ -97,7 +100,7 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	s.restartUnnoticed(t, "downgrade", blocks(t, page, "Downgrading")...)
 	s.requireVersion(t, releasedVersion(t))
 
-	s.run(t, blocks(t, page, "With the package")...)
+	s.run(t, blocks(t, "../../UPGRADING-OLD-VERSIONS.md", "With the package")...)
 	s.awaitHealthy(t)
 	s.requireVersion(t, version)
 	for _, n := range s.nodes {
@@ -109,7 +112,7 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 // /etc/default/deucalion. Clusters that were installed in that way still have this layout.
 func (s *site) installWithoutInit(t *testing.T) {
 	t.Helper()
-	guide := releasedFile(t, "42de8e7b", "docs/how-to/"+installGuide)
+	guide := releasedFile(t, "42de8e7b", releasedGuide)
 	// That version had the receiver on by default.
 	guide = strings.Replace(guide, "--web.enable-lifecycle", "--web.enable-lifecycle --web.enable-remote-write-receiver", 1)
 	s.profile, s.credentials = blocksIn(t, guide, "Name the machines")[0], "."

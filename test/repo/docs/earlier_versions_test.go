@@ -17,7 +17,7 @@ import (
 func TestEarlierVersionsStayOnTheirPages(t *testing.T) {
 	const changelog = "CHANGELOG.md"
 	allowed := []string{
-		changelog, releasingPage, "docs/background/status.md", "docs/how-to/upgrade.md",
+		changelog, "UPGRADING-OLD-VERSIONS.md", releasingPage, "docs/background/status.md", "docs/how-to/upgrade.md",
 		"docs/background/performance.md", // A figure names the version that was measured.
 	}
 	// Whole dotted words are compared, so neither the address 10.0.1.0 nor a library's v0.4.0

@@ -34,7 +34,7 @@ func TestVersionTableMatchesReleases(t *testing.T) {
 // and backup names contain other hexadecimal IDs.
 func TestUserDocsNameNoCommit(t *testing.T) {
 	codeBlock := regexp.MustCompile("(?s)```.*?```")
-	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CHANGELOG.md") {
+	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CHANGELOG.md", "UPGRADING-OLD-VERSIONS.md") {
 		if page == releasingPage || page == "docs/background/performance.md" {
 			continue
 		}
