@@ -11,6 +11,10 @@
 //
 // This package schedules the check and compares the results. Package fsm computes the hashes on
 // each node (digest_state.go).
+//
+// The periodic check covers the series and the recently changed samples. Unchanged samples are
+// protected only by the checksums of their blocks. Only a mismatch after a catch-up is repaired
+// automatically, and the node uploads nothing to the bucket until that check has passed.
 package consistency
 
 import (

@@ -35,4 +35,8 @@
 //
 // Inodes cannot be reserved. If another program takes the very last one, the node exits when its
 // Raft log needs a new file, and starts again once an inode is free.
+//
+// A node keeps a small reserve for a restart. If another program takes that space too, the node
+// cannot start on XFS, or on a copy-on-write file system such as btrfs. On the latter, a write to
+// the Raft log can also hang until there is space, and queries then need local consistency.
 package disk

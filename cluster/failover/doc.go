@@ -21,4 +21,8 @@
 // follower that has used up its own CPU quota waits for up to 13.5, because it would do no better.
 // It logs a warning, and counts the stall in deucalion_cluster_elections_postponed_total. If no
 // node can commit, the last leader stays.
+//
+// Replacing a leader that has less than about 1% of a CPU core can take half a minute. A firewall
+// or proxy that briefly refuses connections to the leader looks like a crash, and causes an
+// election. Writes then usually pause for under a second, and rarely for 6 seconds.
 package failover

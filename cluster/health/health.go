@@ -1,12 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health describes the conditions under which a node is running but degraded, and decides
-// when a degraded leader transfers its leadership (fitness*.go).
-//
-// A feature registers a Check for a Reason with Tracker.AddHealthCheck. The node runs its
-// checks periodically, publishes the results to its peers, and shows each degraded condition in its
-// status, its metrics and its log. Some reasons also make a node unfit to lead.
 package health
 
 import (

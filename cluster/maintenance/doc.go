@@ -40,4 +40,12 @@
 // Pinned blocks are freed if the disk is low, or if they reach a tenth of the live blocks. If a
 // disk is low only because of pinned blocks or running rewrites, retention waits for up to
 // maxReclaimWait before it deletes hidden samples, or samples that are not uploaded yet.
+//
+// If a file of the leader's snapshot is corrupt, the leader takes a new snapshot, or hands over if
+// the file belongs to one of its blocks. The node that catches up keeps the intact blocks, and asks
+// the next leader only for the missing time range.
+//
+// A file that cannot be opened, as for lack of permissions or file descriptors, may be intact, so
+// it is never moved or deleted. A failed write to the Raft log stops the node, and so does an I/O
+// error on a write of a block or snapshot. A write that hangs only makes the node unready.
 package maintenance

@@ -17,4 +17,11 @@
 //   - Silence never removes a member. Only an operator or the orchestrator does.
 //   - A removal leaves a quorum of voters that can vote. An operator's removal is recorded before the
 //     configuration changes, so that no later leader adds the node again.
+//
+// A node without peers forms a single-node cluster at once. One whose only peer is itself first
+// waits for an existing cluster to contact it (bootstrap_alone.go).
+//
+// After a forced recovery, old members that learn of the recovered cluster start no election. If
+// they have already elected a leader, they keep running as a separate cluster until they are
+// stopped.
 package membership

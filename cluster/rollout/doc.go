@@ -61,4 +61,29 @@
 //   - When a single node grows into a cluster, the new nodes inherit all of its jobs, so these become
 //     jobs of the cluster. To keep a job on the first node alone, the operator must remove it there
 //     after the other nodes have joined, and add it again.
+//
+// # Limits of a rollout
+//
+// A rollout has the effect of one Prometheus that is reloaded when a majority has the new files,
+// with these exceptions:
+//
+//   - A target can miss one scrape, because its new settings can give it another offset within its
+//     interval.
+//   - Localhost targets and service discovery, including file_sd_configs files, follow their own
+//     node. An added job or target starts with the first node that has it.
+//   - A removed target's stale markers wait until the discovery of every live node has dropped it,
+//     so that one node's faulty discovery cannot end its series.
+//   - If a target keeps its labels but gets a new address, that address is used once a majority has
+//     it, or once no scraping node has the old one. Otherwise two nodes would write to the same
+//     series.
+//   - If a target's path or address changes and its new owner misses two intervals, its series are
+//     stale until the first scrape, because the old URL then counts as a removed target.
+//   - If the nodes have three versions of the files, the jobs of one version can run with the rules
+//     of another, because each job and the rules follow their own majority.
+//   - An island runs its own files, so that jobs and rules can be changed without a quorum. A
+//     target that exists only during an outage may get no stale markers.
+//   - A node that is reloaded early keeps the agreed jobs, with their previous discovery and
+//     credentials, until the majority follows or the node restarts.
+//   - If no two nodes agree, each applies its own settings. A wrong relabeling rule then drops
+//     data, and a wrong URL makes up alternate.
 package rollout

@@ -45,7 +45,7 @@ groups:
       summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
       description: 'Start the nodes that are down, or repair the network or the disks. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Writes and default reads fail, and rules on received series are paused. Force a recovery only if the quorum is permanently lost.'
       #> **Do not wipe a node**, because an empty node cannot vote. If nodes are down, follow
-      #> [Recover from quorum loss](recovery.md). If they are running:
+      #> [Recover from quorum loss](recovery.md#two-of-three-nodes-are-down). If they are running:
       #>
       #> - Without a leader, check that the nodes reach each other on port 9190, and have the same
       #> cluster key.
@@ -136,7 +136,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
       description: 'Stop the newer node immediately, because two nodes that share one vote can lose acknowledged writes. If a quorum of the others is intact, move its data directory aside and give it a unique ID. A data directory was copied, or two nodes have the same --node.id.'
-      #> For a copy, see [clones](nodes.md#if-a-node-refuses-to-start-as-a-clone).
+      #> To make a copy a separate cluster, see [Clone a cluster](nodes.md#clone-a-cluster).
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
   # All tasks fail while nothing commits, which other alerts report.
   - alert: DeucalionDutyFailing
@@ -233,8 +233,9 @@ groups:
     annotations:
       summary: 'The state machine of {{ $labels.instance }} has stopped.'
       #> Check whether `deucalion_fsm_failed` is 1 on other nodes too. **If a majority is affected,
-      #> wipe nothing.** If the other nodes are healthy, [rebuild this node](#rebuild-a-node). In
-      #> both cases, [report the bug](troubleshooting.md#report-a-problem).
+      #> wipe nothing.** If the other nodes are healthy, [rebuild this
+      #> node](nodes.md#rebuild-a-node). In both cases, [report the
+      #> bug](troubleshooting.md#report-a-problem).
       description: 'If a quorum of the others is intact, run "deucalion rebuild" for this node. A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests.'
       #> A log entry violated an invariant, and the node's log identifies it. The node has left
       #> Raft, and no longer serves requests.
@@ -248,7 +249,7 @@ groups:
       description: 'Run "deucalion digest" or read /api/v1/cluster to identify the node, and remove it from the load balancer. Rebuild it only if a quorum of the others agrees, and it does not have more samples than they do. Otherwise leave all directories in place, and report the problem. The cause is faulty hardware or a bug.'
       #> If `deucalion peers` says that the node [repairs
       #> itself](../background/how-it-works.md#snapshot-catch-up), it needs no rebuild. After a
-      #> [rebuild](#rebuild-a-node), run `deucalion digest` again to resolve the alert.
+      #> [rebuild](nodes.md#rebuild-a-node), run `deucalion digest` again to resolve the alert.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
@@ -324,9 +325,9 @@ groups:
       #>
       #> | `reason` | Remedy |
       #> |---|---|
-      #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](senders.md). |
+      #> | `duplicate` | Two senders write different values to one series. Give them distinct labels, or enable [HA deduplication](senders.md#ha-deduplication). |
       #> | `out_of_order`, `too_old` | Samples arrive late. Raise `out_of_order_time_window`. |
-      #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count [harmless retries](senders.md#rejected-deltas). |
+      #> | `late_delta` | Send [deltas](senders.md#otlp-delta-metrics) in order and in batches, from one source per series. After a failover, this can also count harmless retries. |
       #> | `out_of_bounds` | Correct the sender's clock. |
       #> | `invalid*` | Fix the exporter. |
       #> | `too_many_series` | See [`DeucalionNewSeriesRefused`](#deucalionnewseriesrefused). |
@@ -342,9 +343,9 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
       description: 'Remove the label that has grown at its source and delete its series, which frees capacity immediately. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Alternatively, add memory to that node or raise --storage.max-series. At the limit, the job that has grown loses its new series.'
-      #> See how to [find the label](load.md), [delete series](samples.md) or
-      #> [shard](load.md). [The limit](size.md#memory-based-limits) also applies to the size of
-      #> the labels.
+      #> See how to [find the label](load.md#find-what-fills-the-database), [delete
+      #> series](samples.md#delete) or [shard](load.md#sharding). [The
+      #> limit](size.md#memory-based-limits) also applies to the size of the labels.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
   # An island also counts the series that do not fit into its local store.
   - alert: DeucalionNewSeriesRefused
@@ -476,8 +477,8 @@ groups:
       summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
       description: 'Restore the uploads (see DeucalionHistoryNotShipped), enlarge the disks, or raise the retention on a majority of the nodes. Either uploads have stalled while a disk is low or will be within a day, or the retention size is exceeded by samples that are not uploaded. The nodes drop the oldest samples after one hour of stalled uploads, or at once if the retention size is exceeded while a majority is low on disk space. The retention size must also hold the out-of-order window.'
       #> **[Data loss](long-term-storage.md#retention) is imminent**, so also take a
-      #> [backup](backup.md) elsewhere. If `deucalion_retention_size_waiting_for_upload` is 1, the
-      #> cause is the size limit.
+      #> [backup](backup.md#back-up) elsewhere. If `deucalion_retention_size_waiting_for_upload`
+      #> is 1, the cause is the size limit.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
   - alert: DeucalionHistoryLost
     expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
@@ -528,9 +529,8 @@ groups:
       summary: 'Cluster {{ $labels.job }} has no recent backup.'
       description: 'Read the log of deucalion-backup.service on the nodes, or that of the CronJob. No backup has been verified for one and a half times --backup.interval. If the backups were stopped on purpose, remove the flag from all nodes.'
       #> If a node has no such log, check that it has `/etc/deucalion/backup.args`, and that
-      #> `systemctl list-timers` shows `deucalion-backup.timer`. Once you have [corrected the
-      #> error](backup.md#troubleshooting), `sudo systemctl start deucalion-backup` takes the backup
-      #> at once.
+      #> `systemctl list-timers` shows `deucalion-backup.timer`. Once you have corrected the
+      #> error, `sudo systemctl start deucalion-backup` takes the backup at once.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
   - alert: DeucalionBackupPruningFailed
     expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
@@ -540,8 +540,8 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
       description: 'Correct the error in the log of deucalion-backup.service on the nodes, or in that of the CronJob. The destination grows with every backup.'
-      #> [The cause](backup.md#troubleshooting) is usually a file of another owner, or an unreadable
-      #> manifest.
+      #> The cause is usually a file of another owner, or an unreadable manifest. Repair such a
+      #> `backup/NAME.json`, or delete that backup.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
 - name: deucalion-configuration
@@ -562,7 +562,7 @@ groups:
       #> in `external_labels`, then reload or restart them. Until then, results and permissions can
       #> depend on which node does the work.
       description: 'Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them. "deucalion peers" and the Cluster page show the differences. Results and permissions can depend on which node does the work.'
-      #> With a [pushed configuration](configure.md), check that every node has
+      #> With a [pushed configuration](configure.md#pushed-configuration), check that every node has
       #> `--config.source=cluster`, and read the log of the node that differs.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds

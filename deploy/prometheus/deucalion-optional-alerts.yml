@@ -79,8 +79,8 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules.'
       description: 'During a migration, wait: the rules resume when it has imported their time range. Otherwise restore the quorum or free disk space. The rules resume 30 seconds later. Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. They raise no new alerts, and their records have a gap. Their firing alerts expire in Alertmanager if a majority of the nodes is silent.'
-      #> See [held rules](senders.md#rules-on-received-series). A node that is cut off fires this
-      #> alert about itself if it cannot scrape the leader.
+      #> See [held rules](../background/guarantees.md#rules-on-received-series). A node that is cut
+      #> off fires this alert about itself if it cannot scrape the leader.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
@@ -100,7 +100,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
-      #> The node's log names the [groups](configure.md) and the reason. Usually its
+      #> The node's log names the [groups](configure.md#rules-api) and the reason. Usually its
       #> `--enable-feature` or `metric_name_validation_scheme` differs from that of the other nodes,
       #> or a namespace equals the path of a rule file. Configure the node like the others, or
       #> change the group.
@@ -222,7 +222,7 @@ groups:
     annotations:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
       description: 'For "too_large", select fewer series, a shorter range or a longer step, because a single query needs more memory than a node has. For "busy" or "memory", run fewer queries at once, for example with recording rules for frequent dashboard queries.'
-      #> [Find the expensive queries](load.md), or add memory.
+      #> [Find the expensive queries](load.md#find-expensive-queries), or add memory.
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -354,7 +354,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
-      #> The node has [lost its Raft state](../background/how-it-works.md#lost-raft-state), and cannot
+      #> The node has [lost its Raft state](../background/how-it-works.md#corruption), and cannot
       #> vote until it has caught up, so **do not restart other nodes**. Wait while
       #> `deucalion_raft_catchup_fetched_bytes_total` increases, at up to
       #> `--cluster.snapshot-max-rate`. Otherwise see

@@ -19,6 +19,11 @@
 // these have made the job exceed its share, the others may still take half of the headroom.
 //
 // The costs follow from the series table alone, so all nodes agree on them, even after a restart.
+//
+// In numbers, other jobs may exceed the limit by 12.5%, rule results and ALERTS by 18.75%, and up
+// and scrape_* by 25%. The other targets of a job that has grown may exceed it by about 4%. If the
+// growth is spread over many workloads, the whole job is rejected. source.go lists the labels that
+// identify a target or a workload.
 package fairshare
 
 import (

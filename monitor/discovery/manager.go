@@ -8,6 +8,10 @@
 // Raft waits for a hundred time slices, and elections time out. They therefore take turns (gate.go).
 // Unchanged files are not decoded again (files.go), and unchanged target groups keep their identity
 // (mechanism.go), so that they need no relabeling.
+//
+// Changes of the targets thus arrive later on a busy node. If it cannot decode all HTTP responses
+// within their refresh_interval, it keeps the previous targets, and
+// prometheus_sd_refresh_failures_total rises.
 package discovery
 
 import (

@@ -76,4 +76,23 @@
 //     cluster has continued all of the node's targets. A scrape that began in island mode delays the
 //     merge, so one that takes longer than recoveryTimeout outlasts the wait.
 //   - A node that has not returned causes a warning only after an outage of at least maxFailover.
+//   - The merge adds failed scrapes only for the time without a quorum. If the cluster's own scrape
+//     has failed, up stays 0, because the rules have acted on it.
+//   - From 20 seconds after an outage, a rule continues without an island that it cannot reach.
+//     Rules get the samples of a node that was only cut off with its merge, because the fault of
+//     one node must not delay them.
+//   - A node that is cut off from the leader does not become an island while it reaches a peer
+//     whose cluster commits.
+//   - Island mode does not wait for a scrape that is running on another node, because that would
+//     delay true alerts. Such a scrape is repeated or lost.
+//   - After 5 minutes without the other nodes, a target no longer gets twice its timeout. It can
+//     then fail if it serves one request at a time, and needs more than half of its timeout.
+//   - New series take the memory of those that have ended, except for about 30 bytes each until the
+//     merge. When the memory is full, the new series of large targets fail first, and up, alerts
+//     and rule results fail last.
+//   - A node that has missed more deletes than the cluster remembers merges nothing. It keeps its
+//     samples in island-unmerged-TIME, for the operator to import or remove (deletes.go).
+//   - An island that has restarted needs consistency=local also for the lists of alerts, rules and
+//     targets.
+//   - With --cluster.island-after=0, rules stop during an outage, and so does a dead man's switch.
 package island

@@ -1,19 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package remote implements the remote_write and remote_read sections of the configuration
-// file.
-//
-// A Shipper on the leader reads committed samples from the Raft log and sends them to the
-// remote-write endpoints. The position of each endpoint is replicated, so that a new leader can
-// continue from there. A leader that cannot use an endpoint, or that lacks the agreed settings,
-// hands over, and the log holds the backlog (access.go, sender.go, agreement.go). So does a leader
-// whose log lacks a part of the backlog (log_gap.go).
-//
-// The samples of an island merge bypass the log, so the node that has merged them keeps them for the
-// endpoints (offer.go). The leader sends them before the rest of the log (outage*.go).
-//
-// A Reader on every node merges remote-read results into queries.
 package remote
 
 import (

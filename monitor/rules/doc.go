@@ -41,4 +41,11 @@
 //     (send.go).
 //   - An alert that became true in the last seconds before an outage is not renewed if its rule is
 //     compared, because both evaluations lack it.
+//   - The alerts of a former island expire in Alertmanager if its node restarts before the leader
+//     has fetched them.
+//   - An outage counts toward the "for" of an alert on received series, unless its rule reads a
+//     recorded series (recheck.go).
+//   - An Alertmanager that only other nodes have discovered has the prefix "relay+" in the leader's
+//     metric labels, and the suffix "@node=ID" if it is at another machine's localhost. Removing an
+//     Alertmanager takes effect when the last node is reloaded.
 package rules

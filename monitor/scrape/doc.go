@@ -45,6 +45,13 @@
 //     as in Prometheus. A shared series keeps the first sample of each timestamp and, without an
 //     out-of-order window, rejects a sample that is committed after a newer one.
 //
+// A target does not move after a parse error or an exceeded limit, because the next node would
+// usually fail in the same way. That includes target_limit, even if only one node's discovery
+// exceeds it, because the others may merely be slower to discover the excess.
+//
+// A node takes its declined targets back once it can scrape them. It forgets its failures when it
+// restarts, so a restart without a repair costs those targets another failed scrape.
+//
 // # Late scrapes
 //
 // A node never repeats a late scrape, so late scrapes cannot prolong an overload. If a target takes
@@ -57,6 +64,9 @@
 //     target, which would then get a second request.
 //   - The late scrape is interrupted too, and the next one is already due. Restarts in quick
 //     succession can do that to a target that needs more than half of its interval.
+//
+// A slow target gets twice its timeout in a late scrape, and for the first 5 minutes in which a
+// node is silent, because it may still be busy with a request of that node.
 //
 // A scrape that fails while its node is frozen or cut off is not stored in the cluster, because the
 // failure says nothing about the target.

@@ -154,7 +154,7 @@ func (s *importSet) collect(ctx context.Context, dir string, stderr io.Writer) (
 	}
 	if _, err := os.Stat(filepath.Join(dir, "raft", "node-id")); err == nil && len(s.dirs) == 0 {
 		return fmt.Errorf("%s is the data directory of a node; to copy its samples, run deucalion recover on it, start a separate node from it, "+
-			"and import a snapshot of that node (see docs/how-to/nodes.md)", dir)
+			"and import a snapshot of that node (see docs/how-to/nodes.md#a-volume-was-not-mounted)", dir)
 	}
 	if len(s.dirs) == 0 {
 		return errors.Join(append([]error{fmt.Errorf("no blocks in %s", dir)}, s.unreadable...)...)

@@ -39,11 +39,11 @@ func TestPageCommands(t *testing.T) {
 		{"retention.md", "## Downsample with recording rules", "rules sync", "match the directory"},
 		{"retention.md", "## Downsample with recording rules", "rules backfill", "100%"},
 		{"senders.md", "## Find the sender of rejected samples", "curl", "too_old"},
-		{"../background/how-it-works.md", "### Queries", "curl", "success"},
+		{"../background/how-it-works.md", "### Query an island", "curl", "success"},
 		{"../background/how-it-works.md", "### The island merge", "curl", "false"},
 		{"runbooks.md", "### DeucalionConfigurationReloadFailed", "systemctl reload", ""},
 		{"security.md", "### Names in the certificates", "--dns-name", "generation"},
-		{"runbooks.md", "## Rebuild a node", "deucalion rebuild", "node2 is back"},
+		{"nodes.md", "## Rebuild a node", "deucalion rebuild", "node2 is back"},
 	} {
 		command := s.procedure("how-to/"+c.page, c.heading).command(c.command)
 		if c.command == "clean-tombstones" { // It asks, because the new policy has opened an undo window.

@@ -20,7 +20,7 @@ echo Environment=DEUCALION_DATA=/srv/metrics | sudo tee /etc/systemd/system/deuc
 // those volumes.
 func TestPageDataDirectory(t *testing.T) {
 	s := newCluster(t)
-	move := s.procedure(directoryPage, "## Move a data directory")
+	move := s.procedure(nodesPage, "## Move a data directory")
 	for _, node := range nodeNames {
 		s.on(node, "sudo mount -t tmpfs tmpfs /srv", "sudo mkdir /srv/metrics /var/lib/volume",
 			"echo /var/lib/volume /srv/metrics none bind | sudo tee /etc/fstab", "sudo mount /srv/metrics")
@@ -35,7 +35,7 @@ func TestPageDataDirectory(t *testing.T) {
 	s.run(startNodes, `echo 'groups: [{name: stray, interval: 1s, rules: [{record: stray, expr: vector(7)}]}]' >operator/config/rules/stray.yml`, pushConfig)
 	s.awaitValue("stray", 7, nodeNames...)
 
-	p := s.procedure(directoryPage, "## A volume was not mounted")
+	p := s.procedure(nodesPage, "## A volume was not mounted")
 	for _, node := range nodeNames {
 		s.on(node, "sudo systemctl stop deucalion", p.command("sudo mount"))
 	}
@@ -60,17 +60,17 @@ func TestPageFileCopy(t *testing.T) {
 		"deucalion init .", installNodes, startNodes, pushConfig)
 	s.importHistory(1)
 	s.awaitIntact(nodeNames...)
+	p := s.procedure(recoveryPage, "## Salvage corrupt data")
 	for _, node := range nodeNames {
-		s.on(node, s.procedure(quorumPage, "## Salvage corrupt data").command("systemctl stop"))
+		s.on(node, p.command("systemctl stop"))
 	}
 	s.on("node1", "sudo rm -r /var/lib/deucalion/{snapshots-raft,raft/wal,pushed-config}")
 
-	p := s.procedure(directoryPage, "## Restore a file copy")
 	require.Contains(t, s.on("node1", "echo yes | "+p.command("deucalion recover")), "lost")
 	s.on("node1", "sudo systemctl start deucalion")
 	s.await("deucalion peers", "no_configuration")
 	s.awaitValue("sum(count_over_time(history[30d]))", historyDays, "node1")
-	s.run(s.procedure(quorumPage, "### If the state is lost").command("config push"))
+	s.run(p.command("config push"))
 	s.awaitIntact("node1")
 }
 
@@ -83,7 +83,7 @@ func TestPageClone(t *testing.T) {
 		"ssh -n node1 sudo tar -c -C / etc/deucalion var/lib/deucalion | ssh clone sudo tar -x -C /")
 	s.on("node1", "sudo systemctl start deucalion")
 
-	p := s.procedure(directoryPage, "## Clone a cluster")
+	p := s.procedure(nodesPage, "## Clone a cluster")
 	s.on("clone", p.command("keygen")+" | sudo tee /etc/deucalion/cluster.key >/dev/null",
 		"sudo sed -i 's/peer=node./peer=clone/; s/--config.source=cluster/"+p.command("--config.source")+"/' "+p.command("deucalion.args"),
 		"sudo rm -r /var/lib/deucalion/"+p.command("pushed-config"),

@@ -51,9 +51,8 @@ func newFullCluster(t *testing.T, low ...string) (s *site, snapshot string) {
 // other ways out.
 func TestPageFullDisk(t *testing.T) {
 	byFlag := func(s *site, retention string) {
-		p := s.procedure(diskPage, "### Set the retention without a push")
 		flag := retentionFlag + retention
-		s.run("echo "+flag+" >>operator/extra.args", p.command("deucalion restart"))
+		s.run("echo "+flag+" >>operator/extra.args", "deucalion apply .", "deucalion restart")
 	}
 	byPush := func(s *site, retention string) {
 		p := s.procedure(diskPage, "## Free space")
@@ -72,8 +71,8 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 	free := s.procedure(diskPage, "## Free space")
 	s.await(free.command("deucalion peers"), "node node1 is degraded (disk_space)")
 	s.await(free.command("/-/ready"), "In use: ")
-	s.run(s.procedure(diskPage, "## What fills the disk").command("sudo ls"))
-	require.Contains(t, s.run(s.procedure(diskPage, "### Files of other programs").command("du -axh")), "/var/lib/deucalion/snapshots")
+	usage := s.procedure(diskPage, "## What fills the disk")
+	require.Contains(t, s.run(usage.command("du -axh")), "/var/lib/deucalion/snapshots")
 	preview := free.command("--free-space")
 	s.await(preview, "node node1 has user snapshots")
 	require.NotContains(t, s.run(preview), retentionFlag, "no retention frees the blocks that a snapshot links")
@@ -97,6 +96,6 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 	check := free.command("/-/ready")
 	s.await(`echo "[$(`+check+`)]"`, "[Deucalion Server is Ready.]")
 
-	require.Contains(t, s.run("echo yes | "+s.procedure(diskPage, "### Remove hidden samples").command("clean-tombstones")), "Cleaned")
+	require.Contains(t, s.run("echo yes | "+usage.command("clean-tombstones")), "Cleaned")
 	s.awaitValue("sum(count_over_time(history[30d]))", keptDays*samplesPerDay, nodeNames...)
 }

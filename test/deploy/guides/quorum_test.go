@@ -13,10 +13,8 @@ import (
 )
 
 const (
-	quorumPage     = "how-to/recovery.md"
-	membershipPage = "how-to/nodes.md"
-	directoryPage  = "how-to/nodes.md"
-	recoveryPage   = "how-to/recovery.md"
+	nodesPage    = "how-to/nodes.md"
+	recoveryPage = "how-to/recovery.md"
 )
 
 // withBackupDir replaces the bucket file in a command with a directory on the workstation.
@@ -29,11 +27,11 @@ func TestPageQuorumReturns(t *testing.T) {
 	s := newCluster(t)
 	s.on("node2", "sudo systemctl stop deucalion")
 	s.on("node3", "sudo systemctl stop deucalion")
-	back := s.procedure(quorumPage, "### Bring a node back")
+	back := s.procedure(recoveryPage, "### Bring a node back")
 	s.await(back.command("deucalion peers"), "leader unknown")
 	s.run(back.command("journalctl"))
 
-	change := s.procedure(quorumPage, "## Change jobs or rules during the outage")
+	change := s.procedure(recoveryPage, "### Change jobs or rules during the outage")
 	s.run(`echo 'groups: [{name: urgent, interval: 1s, rules: [{record: urgent, expr: vector(7)}]}]' >operator/config/rules/urgent.yml`)
 	s.run(change.command("--without-quorum"))
 	s.await("curl -K operator/curlrc -sS https://node1:9090/api/v1/query -d query=urgent -d consistency=local", `,"7"]`)
@@ -52,7 +50,7 @@ func TestPageForcedRecovery(t *testing.T) {
 	s := newCluster(t)
 	s.awaitIntact(nodeNames...)
 	s.powerOff("node3")
-	p := s.procedure(quorumPage, "### Permanent loss: forced recovery")
+	p := s.procedure(recoveryPage, "### Permanent loss: forced recovery")
 	s.on("node2", p.command("disable --now"))
 	s.run(p.command("systemctl stop"))
 	require.Contains(t, s.run("echo yes | "+p.command("deucalion recover")), "is now a single-node cluster")
@@ -62,15 +60,14 @@ func TestPageForcedRecovery(t *testing.T) {
 
 	require.Contains(t, s.run(p.command("deucalion rebuild")), "/var/lib/deucalion/old-")
 	s.provision("node3")
-	replace := s.procedure(membershipPage, "## Replace a node")
+	replace := s.procedure(nodesPage, "## Replace a node")
 	s.run(p.command("deucalion apply"), replace.command("--wait-for-agreement"))
 	s.awaitIntact(nodeNames...)
-	s.run(p.command("deucalion peers"))
 
 	after := s.procedure(recoveryPage, "## After a recovery")
 	require.Contains(t, s.run(after.command("deucalion digest")), "equal at log index")
 	s.run(after.command("deucalion peers"), withBackupDir(after.command("deucalion backup")))
-	leftovers := s.procedure(diskPage, "### Files left by a recovery or repair")
+	leftovers := s.procedure(diskPage, "## What fills the disk")
 	require.Contains(t, s.run(leftovers.command("sudo ls")), "before-recovery-")
 }
 
@@ -93,24 +90,23 @@ func TestPageMembership(t *testing.T) {
 	s := newCluster(t, "node4")
 	s.powerOff("node3")
 	s.provision("node3")
-	replace := s.procedure(membershipPage, "## Replace a node")
+	replace := s.procedure(nodesPage, "## Replace a node")
 	s.run(replace.command("deucalion apply"), replace.command("--wait-for-agreement"))
 	s.awaitIntact(nodeNames...)
 
-	add := s.procedure(membershipPage, "## Add a node")
+	add := s.procedure(nodesPage, "## Add a node")
 	s.run(add.command("deucalion init"), add.command("deucalion apply"), add.command("--wait-for-agreement"))
 	s.awaitIntact("node1", "node2", "node3", "node4")
 	s.awaitValue(`up{instance="node4:9090"}`, 1, "node4")
 
-	transfer := s.procedure(membershipPage, "## Transfer leadership")
+	transfer := s.procedure(nodesPage, "## Transfer leadership")
 	require.Contains(t, s.run(transfer.command("transfer-leader --id")), "node2")
-	remove := s.procedure(membershipPage, "## Remove a node")
+	remove := s.procedure(nodesPage, "## Remove a node")
 	// Without the first steps, node3 would keep running with its old passwords.
 	require.Contains(t, s.run("{\n"+remove.command("--remove")+"\n} 2>&1 || true"), "node node3 is a member of the cluster, but gets no files")
 	s.run(remove.command("remove-peer"), remove.command("disable --now"), remove.command("--remove"))
 	s.awaitIntact("node1", "node2", "node4")
 
-	back := s.procedure(membershipPage, "### Bring a removed node back")
-	s.run(back.command("deucalion init"), back.command("deucalion apply"), back.command("deucalion rebuild"))
+	s.run(remove.command("init . node3"), remove.command("--no-start"), remove.command("deucalion rebuild"))
 	s.awaitIntact("node1", "node2", "node3", "node4")
 }
