@@ -1,3 +1,109 @@
+    # The paths that Deucalion adds to the API of Prometheus begin below these notes, which apply to
+    # all paths.
+    #
+    # REQUEST HEADERS
+    #
+    #   - X-Deucalion-Consistency, or the parameter consistency: linearizable, bounded or local. It
+    #     applies to queries, lookups of labels and series, exports, federation, consoles and remote
+    #     read. Calls of the Thanos APIs take it from their gRPC metadata.
+    #   - X-Deucalion-Min-Index: the X-Deucalion-Index of a write. A bounded or local read waits up
+    #     to 10 seconds until the node has applied that write.
+    #   - X-Deucalion-Server: a value that begins with "fallback:" marks the fallback of a load
+    #     balancer. The read is then local if its body can warn of that, or if the node is in island
+    #     mode. A starting node responds with 503 until it has caught up or has entered island mode,
+    #     whereas it serves other local reads while it replays its log.
+    #   - X-Deucalion-Fallback: the value island, together with the consistency local, also marks a
+    #     fallback. A client can then choose local only with the parameter.
+    #   - X-Deucalion-Retry-Status: the status that a load balancer retries. Only the requests that
+    #     another node may serve get it. With 503, a query that exceeds its own timeout gets 504.
+    #     With 502, an unavailable node responds with 502, and such a query keeps 503.
+    #   - X-Deucalion-Progress: with the value true, a slow admin call streams its progress before
+    #     its response, so that the idle timeout of a proxy does not end it.
+    #
+    # RESPONSE HEADERS
+    #
+    #   - X-Deucalion-Index: the log index of a write, or one that a read reflects.
+    #   - X-Deucalion-Node: the node that responded.
+    #   - X-Deucalion-Cluster: on /-/ready, the cluster ID.
+    #   - X-Deucalion-Starting: while the node loads its data, the current step as JSON. Its ticks
+    #     change while the start makes progress.
+    #   - X-Deucalion-Warning: on an export, federation or remote read, why the node may lack recent
+    #     samples. On clean_tombstones, why the call must be repeated to erase deleted series.
+    #   - X-Deucalion-Note: on clean_tombstones, the user snapshots that may still hold the deleted samples.
+    #   - X-Deucalion-Status: 503 if X-Deucalion-Retry-Status has replaced that status. The load
+    #     balancer should restore it for its client.
+    #   - Retry-After: with status 503, when to try again. Another node may be able to serve the
+    #     request at once. The node closes the connection after such a response.
+    #
+    # REQUEST LIMITS
+    #
+    # Remote write, OTLP, text imports, remote read and the parameters query and match[] may have 32
+    # MiB. Other parameters and bodies may have 1 MiB, unless their path names another limit. A
+    # larger request gets status 413, or 400 under /api/v2.
+    #
+    # A write request whose decoded samples exceed 8 MiB, which is about 260,000 floats, is stored
+    # in parts with the oldest samples first, so a query may see only some of them. A single
+    # histogram of more than 8 MiB is rejected.
+    #
+    # Three limits grow with the memory limit of the node, and matter for Grafana variables with
+    # very many values. Beyond the last two, a request gets status 400.
+    #
+    #   - Parsing a query, a selector or a remote read may take a quarter of the memory limit, and
+    #     at most 1 GiB.
+    #   - One regular expression may have 1/2048 of the memory limit, and at most 2 MiB, unless it
+    #     is a list of plain values. At 400 MiB, that is about 4,000 host names.
+    #   - The expansion of a request's regular expressions, as by {1000} or \pL, may take a quarter
+    #     of the memory limit, and at most 1 GiB. It may have 800 wide classes such as [^/].
+    #
+    # /format_query responds with status 400 if the indentation of its result would exceed 16 MiB.
+    #
+    # CONNECTIONS AND TIMEOUTS
+    #
+    # --web.max-connections limits the connections for which a node is working on a request. Beyond
+    # it, requests get status 503. Writes, queries, status calls, admin calls and all other requests
+    # can each use an eighth of the limit regardless. Writes can use at most seven eighths, and
+    # health checks have no limit.
+    #
+    # A write, an admin call or a linearizable read fails at once if the node has had no leader for
+    # 10 seconds and reaches no quorum, or for 20 seconds although it reaches one. If
+    # --cluster.election-timeout is above 5 seconds, these times are two and four election timeouts.
+    # A read also fails at once if the node's disk is full, or if it has been behind the leader for
+    # 10 seconds.
+    #
+    # The node aborts a read whose client is slow if writes, an erasure or a nearly full disk need
+    # its memory or files. After 30 seconds of waiting for its client, a read also gives way to
+    # other reads. An aborted read gets status 503, or a broken connection if its response has
+    # begun.
+    #
+    # An admin call runs for as long as it makes progress, and fails after 10 minutes without any.
+    # If the client disconnects, a tombstone cleanup continues, and any other call ends and can be
+    # repeated.
+    #
+    # ADDITIONS TO THE PATHS OF PROMETHEUS
+    #
+    #   - /targets: each active target names its node. The parameter health selects the active
+    #     targets that are up, down or unknown. If a node does not respond, its targets are missing,
+    #     and a warning names it.
+    #   - /targets?countsOnly=true leaves the lists empty, and adds activeTargetCounts, such as
+    #     {"node": {"up": 98, "down": 2, "unknown": 0}} for the pool node. It also adds
+    #     discoveryErrors, each with the scrapePool, the error and the nodes that report it. These
+    #     are invalid targets, and the failed refreshes of a discovery that polls. A lost connection
+    #     to Kubernetes or Consul appears only in the log.
+    #   - /targets/relabel_steps accepts the redacted labels of a listed target. If several targets
+    #     differ only in a secret, state=dropped selects one that is dropped.
+    #   - /rules, /alerts and /alertmanagers return the state of the leader. During a change of the
+    #     leader, they wait for up to 10 seconds, and then get status 503. The health of a rule is
+    #     unknown until the new leader has evaluated its group.
+    #   - /alertmanagers: an active Alertmanager has lastSend once the leader has tried to send it
+    #     alerts, and lastError if no node could deliver them. The response has discoveryErrors if
+    #     their discovery fails or finds none.
+    #   - /status/buildinfo has features with --web.enable-rules-api, so that Grafana treats the
+    #     server as Mimir.
+    #   - /-/ready, and its alias /ready: the response contains "serves local reads" if the node has
+    #     no quorum, but has been up to date since its start. A node with --config.source=cluster is
+    #     not ready while it lacks the configuration of the cluster. After a quorum loss, the last
+    #     Kubernetes pod returns 200 only to the kubelet.
+
     /cluster:
         get:
             tags: [cluster]
@@ -713,7 +819,7 @@
         post:
             tags: [remote]
             summary: Write samples in the text format or OpenMetrics
-            description: Needs --web.enable-remote-write-receiver. The body is OpenMetrics if its last line or the Content-Type says so. It may be compressed with gzip, and is limited to 32 MiB. It can also be sent with PUT. GET gets status 405.
+            description: Needs --web.enable-remote-write-receiver. The body is OpenMetrics if its last line or the Content-Type says so. It may be compressed with gzip, and is limited to 32 MiB. It can also be sent with PUT. GET gets status 405. Samples without a timestamp get the time of the request, so a retry stores them a second time.
             operationId: importText
             requestBody: {content: {text/plain: {schema: {type: string}}, application/openmetrics-text: {schema: {type: string}}}}
             responses:
@@ -726,7 +832,17 @@
         get:
             tags: [query]
             summary: Stream stored samples as JSON lines
-            description: The parameters can also be posted as a form.
+            description: |
+                The export includes long-term storage, and has no external labels. The parameters can also be posted as a form. A series can have several lines, with these fields, of which the first three are those of VictoriaMetrics:
+
+                - metric: the labels.
+                - timestamps: Unix milliseconds.
+                - values: numbers, "Infinity", "-Infinity", "NaN", or null for a stale marker.
+                - histograms: native histograms, in place of values. Each is a Histogram message of remote write 2.0, in Base64.
+                - start_timestamps: Unix milliseconds, if the samples have them.
+                - nan: the bits of this line's "NaN" in hexadecimal, unless they are those that Prometheus scrapes.
+                - more: true in every line but the last.
+                - error: set in a last line if the export was canceled.
             operationId: exportSamples
             parameters:
                 - {name: 'match[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Series selectors.}

@@ -4,6 +4,8 @@
 // Package ui embeds and serves the web UI, whose TypeScript source is in the src directory. Running
 // "npm ci && npm run build" in this directory writes the UI to embedded/dist, and the next Go build
 // embeds it. A binary built without that step serves a placeholder page with build instructions.
+//
+// To work on the UI, start a node on port 9090, and run "npm run dev" in this directory.
 package ui
 
 import (

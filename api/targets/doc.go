@@ -15,4 +15,7 @@
 // A target that has moved to another node keeps the result of its last scrape. If its former node
 // is gone, the cause of a failed scrape is unknown until the next one. The list of metadata lacks a
 // moved target until its next scrape, and has a warning until then.
+//
+// If a node does not start to respond within 5 seconds, or then stalls for 30, its targets are
+// missing from the list, and a warning names it.
 package targets

@@ -5,6 +5,14 @@ package client
 
 // The code in connect*.go builds the HTTP client of the commands from --url and --http.config.file,
 // fails over between nodes, and explains failures to connect. Its errors never contain a password.
+//
+// A command prefers a ready node, and tries the next one if that node is unavailable, lacks the
+// route, or is silent for 10 seconds. A change is not repeated if it may have reached a node. Nodes
+// of another cluster than that of the first address are skipped. If the first address does not
+// respond, a command changes data only if all nodes that respond are in one cluster.
+//
+// With a configuration file, variables such as HTTPS_PROXY take effect only if it sets
+// proxy_from_environment.
 
 import (
 	"context"

@@ -4,6 +4,12 @@
 package discovery
 
 // This file recognizes the hosts that refer to something different on each machine.
+//
+// Nodes that share an advertised host and a network namespace count as one machine, which is named
+// after the first node. When a second machine joins, series with node names permanently replace
+// those with localhost. The list of addresses that several machines have, such as Docker's
+// 172.17.0.1, changes only while all nodes are running. A floating address that moves between the
+// machines is an ordinary target.
 
 import (
 	"net/netip"

@@ -36,7 +36,7 @@ const maxLineElements = maxJSONLineBytes / 8
 var errJSONLineTooLong = fmt.Errorf("the line exceeds %d MiB or %d samples; export from VictoriaMetrics with max_rows_per_line",
 	maxJSONLineBytes>>20, maxLineElements/2)
 
-// jsonLine is one line of the JSON format, which docs/reference/http-api.md describes.
+// jsonLine is one line of the JSON format, which api/openapi.yaml describes under /export.
 type jsonLine struct {
 	Metric     map[string]string `json:"metric"`
 	Timestamps []int64           `json:"timestamps"`

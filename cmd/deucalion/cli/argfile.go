@@ -7,6 +7,15 @@ package cli
 //
 // kingpin can do that too, but takes every line literally, so that a quote, a comment or a second
 // flag silently becomes part of a value. Errors never quote a value, which may hold a password.
+//
+// The syntax of a file is:
+//
+//   - The encoding is UTF-8, or UTF-16 with a byte order mark. Blank lines, indentation and a
+//     backslash at the end of a line are ignored.
+//   - A space works like an equals sign. A value ends before a # or another flag that follows a
+//     space, unless it is in single or double quotes. Variables, ~ and escapes are not expanded.
+//   - A line @OTHER includes another file. Relative paths start at the working directory.
+//   - A flag that takes one value must appear only once in all files and on the command line.
 
 import (
 	"errors"

@@ -19,7 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/rules/rulestore"
 )
 
-// The types in this file are the output of --output=json, which docs/reference/commands.md
+// The types in this file are the output of --output=json, which api/command-output.md
 // documents. They are separate from the API's types so that the output stays stable. Every field is
 // always present, and an unknown number or time is null.
 

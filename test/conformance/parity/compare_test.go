@@ -8,7 +8,6 @@ package parity_test
 import (
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,27 +17,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const differencesPage = "../../../docs/reference/differences.md"
-
 // A difference excuses the facts that only one side has.
 type difference struct {
-	passage string // A quotation from differencesPage.
-	window  string // If set, the difference exists only with this out-of-order window.
+	reason string // How the sides differ, and why.
+	window string // If set, the difference exists only with this out-of-order window.
 	// cluster and prometheus are regular expressions for whole facts that only that side has. In them,
 	// "{}" stands for any labels, "SENT" for any endpoint, and "ANY" for an endpoint or "stored".
 	cluster, prometheus []string
 }
 
 var abbreviations = strings.NewReplacer("{}", `\{\S*\}`, "SENT", `v[12]\S*`, "ANY", `(stored|v[12]\S*)`)
-
-func TestDifferencesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(differencesPage)
-	require.NoError(t, err)
-	for _, d := range differences {
-		isListed := d.passage != "" && strings.Contains(string(page), d.passage)
-		assert.True(t, isListed, "%s lacks the passage %q", differencesPage, d.passage)
-	}
-}
 
 func compare(t *testing.T, window string, cluster, prometheus facts) {
 	// A script that neither side can parse would otherwise pass.
@@ -51,6 +39,7 @@ func compare(t *testing.T, window string, cluster, prometheus facts) {
 	require.Greater(t, len(prometheus), len(scripts)*steps*len(recorderOptions), "facts of Prometheus")
 	for _, d := range differences {
 		if d.window == "" || d.window == window {
+			t.Log(d.reason)
 			extra, missing = excuse(t, extra, d.cluster), excuse(t, missing, d.prometheus)
 		}
 	}

@@ -22,45 +22,45 @@ const (
 // so that a pattern cannot hide another difference.
 var differences = []difference{
 	{
-		passage:    "The `User-Agent` of a scrape is `Prometheus/` followed by Deucalion's version.",
+		reason:     "The User-Agent is Prometheus/ followed by the version of Deucalion.",
 		cluster:    []string{userAgent},
 		prometheus: []string{userAgent},
 	},
 	{
-		passage:    "When a target moves to another node, `scrape_series_added` counts its series again.",
+		reason:     "A target moves to another node after a failed scrape, and that node counts its series as added.",
 		cluster:    []string{seriesAddedAfterMove},
 		prometheus: []string{seriesAddedAfterMove},
 	},
 	{
-		passage: "A scrape that fails midway, for example at `sample_limit`, marks all series of the target as stale.",
+		reason:  "A scrape that fails midway marks all series of the target as stale. Prometheus misses those that it had already parsed.",
 		cluster: []string{`ANY (syntax-error|sample-limit|label-limit|label-length|legacy-names) before{} stale@4`},
 	},
 	{
-		passage:    "can later write markers for series that it never stored",
+		reason:     "After a scrape that has failed midway, Prometheus can write stale markers for series that it never stored.",
 		prometheus: []string{`ANY sample-limit second{} (stale@5|metadata unknown "" "")`},
 	},
 	{
-		passage: "If a scrape or a write request has several new samples of a series in descending order, all are stored.",
+		reason:  "Several new samples of a series in descending order are all stored. Without a window, Prometheus stores only the first.",
 		window:  noWindow,
 		cluster: []string{`stored descending sequence{} 1?[02468]@0-\S+`},
 	},
 	{
-		passage:    "A sample that is too old for the out-of-order window is dropped, and the rest of its scrape is stored.",
+		reason:     "A sample that is too old for the window is dropped alone. Prometheus fails the whole scrape.",
 		window:     withWindow,
 		cluster:    []string{`ANY day-old (up{} 1|before{} 4|after{} 4|scrape_samples_\w+{} 3)@4`},
 		prometheus: []string{`ANY day-old (up{} 0|after{} stale|scrape_samples_\w+{} [12])@4`},
 	},
 	{
-		passage: "A series that gains an explicit timestamp gets a stale marker at the time of that scrape, even if the timestamp is later.",
+		reason:  "A series that gains an explicit timestamp gets a stale marker at the time of that scrape. Prometheus stores it only with a window.",
 		window:  noWindow,
 		cluster: []string{`stored gains-timestamp changing{} stale@4`},
 	},
 	{
-		passage:    "A series that one rule group stops returning gets no stale marker if another group has written it since.",
+		reason:     "A series that one rule group stops returning gets no stale marker if another group has written it since.",
 		prometheus: []string{`ANY rules two_groups{} stale@\d+`},
 	},
 	{
-		passage: "Only the first sample of a series and timestamp is sent.",
+		reason: "Only stored samples are sent. Prometheus also sends repeated samples, and second values that it does not store.",
 		prometheus: []string{
 			`SENT (timestamps|tracked)(-failing)? cached{} \S+( again)+`,
 			`SENT overlapping sequence{} \S+( again)+`,
@@ -69,25 +69,25 @@ var differences = []difference{
 		},
 	},
 	{
-		passage: "A new sample is sent even if its timestamp is from before the start of the queue.",
+		reason:  "Every newly stored sample is sent. Prometheus skips those with a timestamp from before the start of the queue.",
 		cluster: []string{`(v1|v1-all|v1-classic|v2) minutes-old old{} (\d@\d-20m0s|metadata unknown "" "")`},
 	},
 	{
-		passage:    "The metadata of remote write 2.0 is looked up by metric name.",
+		reason:     "Metadata is stored by metric name, so remote write 2.0 sends all series of a name with the metadata that was stored last.",
 		cluster:    []string{ambiguousType, `v2 type-change migrating{} metadata histogram "" ""`},
 		prometheus: []string{ambiguousType},
 	},
 	{
-		passage:    "Metric metadata comes from the last one to two hours of writes instead of from the targets",
+		reason:     "Metadata comes from the writes of the last one to two hours. Prometheus lists that of its targets.",
 		cluster:    []string{`stored metadata migrating histogram "" ""`},
 		prometheus: []string{`stored metadata (old_name|unused) gauge "" ""`},
 	},
 	{
-		passage:    "Remote write 1.0 sends the metadata of the stored metrics",
+		reason:     "Remote write 1.0 sends the stored metadata, which omits a metric that has no series or is renamed by relabeling.",
 		prometheus: []string{`v1 metadata (old_name|unused) gauge "" ""`},
 	},
 	{
-		passage:    "Native histograms omit their empty buckets.",
+		reason:     "Native histograms omit their empty buckets, because those depend on the chunks, which differ between the nodes.",
 		cluster:    []string{`stored native-growing size{} \{count_int:1 .*<length:1 > positive_deltas:1 \}@0`},
 		prometheus: []string{`stored native-growing size{} \{count_int:1 .*<length:2 > positive_deltas:1 positive_deltas:-1 \}@0`},
 	},

@@ -5,7 +5,7 @@
 //
 // TestScripts gives both the same rules and the same sequence of scrape responses. It describes what
 // each has stored, sent and logged as lines of text, and fails on a line that only one of them has,
-// unless differences_test.go ties that line to a passage of docs/reference/differences.md.
+// unless differences_test.go excuses that line with a reason.
 //
 // TestForwarding lets both send to remote_write endpoints that are slow or reject requests, through
 // an outage, a failover and a reload. Every endpoint must catch up and get every sample, in at most

@@ -28,7 +28,7 @@ import (
 const noResetHints = "the NotCounterReset hint depends on the chunk layout, which differs between nodes"
 
 // skippedEvals lists, by file and with the reason, the evaluations that depend on information that
-// this storage does not keep. See docs/reference/differences.md.
+// this storage does not keep.
 var skippedEvals = map[string]map[string]string{
 	"native_histograms.test": {
 		"eval instant at 5m sum(metric)":                                noResetHints,

@@ -49,6 +49,7 @@ func (s *comparison) compareFlags() {
 		case ok && (own == value || otherDefaults[name]):
 		case ok:
 			wrong = append(wrong, fmt.Sprintf("--%s is %q, stock has %q", name, own, value))
+		case name == "write-documentation": // A hidden flag, which generates the manual of Prometheus.
 		case strings.HasPrefix(name, "storage.agent.") && strings.Contains(string(docs), "`--storage.agent.*`"):
 		case !strings.Contains(string(docs), "`--"+name+"`"):
 			wrong = append(wrong, "--"+name+" is neither known nor in docs/reference/differences.md")

@@ -14,7 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
-// withoutMetrics matches the metrics that docs/reference/differences.md lists as missing.
+// withoutMetrics matches the metrics that a node lacks. They belong to parts of Prometheus that
+// Deucalion replaces: the TSDB, the forwarding from its WAL, and the restoring of alerts.
 var withoutMetrics = regexp.MustCompile(`^prometheus_(tsdb|wal_watcher)_|^prometheus_remote_storage_(exemplars|histograms)_in_total$|^prometheus_rule_group_last_restore_duration_seconds$`)
 
 // compareMetrics checks that at least one node exposes each metric that Prometheus exposes.

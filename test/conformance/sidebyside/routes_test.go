@@ -33,7 +33,7 @@ var surfacePaths = []string{
 	"/debug/pprof/", "/debug/pprof", "/debug/pprof/heap", "/debug/pprof/cmdline", "/debug/other", "/nothing",
 }
 
-// differentMethods are the exceptions that docs/reference/differences.md lists.
+// differentMethods are the requests that only a node accepts.
 var differentMethods = map[string]bool{"DELETE /api/v1/admin/tsdb/delete_series?match[]=a": true}
 
 // TestRoutesSideBySide checks that both servers return the same status for each path and method.
