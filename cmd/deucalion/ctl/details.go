@@ -119,7 +119,8 @@ in a Thanos meta.json are not added to the series.
 
 Instead of using this command, you can move blocks directly into the data directory of a running
 node. The node imports them, leaves out the samples that the cluster has deleted, and reports only
-in its log. Delete the blocks once it logs "Migration from Prometheus is complete".`
+in its log. Delete the blocks once it logs "Migration from Prometheus is complete" without
+an exception.`
 
 const exportDetails = `
 The output is JSON lines, which "deucalion import" turns into exactly the same samples, including
