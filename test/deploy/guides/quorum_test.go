@@ -37,7 +37,7 @@ func TestPageQuorumReturns(t *testing.T) {
 	s.await("curl -K operator/curlrc -sS https://node1:9090/api/v1/query -d query=urgent -d consistency=local", `,"7"]`)
 
 	s.run(back.command("systemctl start"))
-	s.await(back.command("/-/ready"), "Deucalion Server is Ready.")
+	s.await(back.command("curl"), "Deucalion Server is Ready.")
 	s.on("node3", "sudo systemctl start deucalion")
 	s.awaitValue("vector(1)", 1, nodeNames...)
 	s.run(change.command("config push operator/config"))
