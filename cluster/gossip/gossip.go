@@ -8,6 +8,11 @@
 //
 // Nodes that have no cluster yet use the metadata that they gossip (see Meta) to bootstrap one. The
 // IDs of the node and of its cluster are stored by identity.go.
+//
+// Only a peer that has passed mutual TLS reaches memberlist, and such a peer is fully trusted.
+// Package transport limits a packet to 64 KiB, and a stream has a deadline and memberlist's limits
+// on the size of the state. memberlist v0.6 limits neither user messages nor decompression, but the
+// nodes use neither.
 package gossip
 
 import (

@@ -28,4 +28,25 @@
 //     older configuration cannot overtake a newer one. A reload triggers those tasks.
 //     Manager.Release is the exception, and shares a mutex with the task that records the
 //     inheritance.
+//
+// # Adding a setting
+//
+//  1. Add a field to protocol.Settings, with a JSON name and omitzero. Describe it in
+//     api/openapi.yaml, and run "go test ./cluster/protocol -update". Nodes of the previous release
+//     report no value, so the zero value must mean their behavior.
+//  2. Add a row to table. The setting then has a vote, inheritance, warnings and a series of
+//     deucalion_cluster_setting_differs. If a wrong value can destroy samples, also set keepsAll and
+//     outlasts.
+//  3. Pass the node's flag through cluster.Config and Config, and set the field in ownValues.
+//  4. Read the value in effect in a new method of Manager, with
+//     WithFlags(protocol.Settings{}, m.poller.inheritance.get().Flags). It is zero until a majority
+//     agrees on another. Do not fall back to the node's own value, or the nodes disagree until a
+//     leader has recorded the setting.
+//  5. Test it beside cluster/inheritance_test.go, add its encoding to TestStoredFlags, and list it
+//     in docs/how-to/configure.md.
+//
+// During an upgrade, a leader of the previous release does not know the setting, and forgets who
+// inherits it. Each node reads the value at its own time, so the state machine must not depend on
+// it. A value that decides which samples are accepted must also be a field of entry.Settings, which
+// the row's decide sets and withSettings reads. That field needs a new log format level.
 package settings
