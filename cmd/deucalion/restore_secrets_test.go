@@ -85,6 +85,7 @@ scrape_configs:
 		stdout, stderr, code := runCLI(t, "restore", "--from="+backups, "--url="+target, "--temp-dir="+t.TempDir())
 		require.NotZero(t, code)
 		require.Contains(t, stdout, "serves every sample of the source.")
+		require.NotContains(t, stdout, "Restore complete", "the command has failed")
 		require.Contains(t, stderr, "the file token")
 		require.Contains(t, stderr, "scrape_configs[1].basic_auth.password in prometheus.yml")
 		require.Contains(t, page(target+"/api/v1/label/__name__/values"), `["old","recent"]`)

@@ -137,13 +137,17 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 		fmt.Fprintln(w, "note: without a backup, there is no list of the blocks that the bucket should have")
 		served = "the samples of the blocks that were found"
 	}
+	outcome := "Restore complete"
+	if r.LacksOnlySecrets {
+		outcome = "Restored the samples, but not the configuration"
+	}
 	switch gaps := len(r.Gaps) + len(r.Unreadable); {
 	case gaps > 0:
 		fmt.Fprintf(w, "%sRestore finished with %s.\n", &except, english.Plural(gaps, "accepted gap", ""))
 	case except.Len() > 0 || p.Deletes > 0:
-		fmt.Fprintf(w, "%sRestore complete: the cluster serves %s, with the exceptions above.\n", &except, served)
+		fmt.Fprintf(w, "%s%s: the cluster serves %s, with the exceptions above.\n", &except, outcome, served)
 	default:
-		fmt.Fprintf(w, "Restore complete: the cluster serves %s.\n", served)
+		fmt.Fprintf(w, "%s: the cluster serves %s.\n", outcome, served)
 	}
 }
 
