@@ -1,6 +1,15 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+// Package server runs one node of a Deucalion cluster: a Prometheus server whose samples are
+// replicated with Raft. The deucalion command is a thin wrapper that adds flags and signal
+// handling, and sets GOMEMLIMIT, from which the limits for series, scrapes and queries follow.
+//
+// Run one Server per process, because the Prometheus libraries keep the tracer provider and some
+// metrics in global variables. Tests that configure no tracing can run several; see [Hooks].
+//
+// This package only connects the components. To see how they fit together, read start.go.
+//
 // # The data directory
 //
 // A node cannot restart without these entries of --storage.tsdb.path, or loses samples:
