@@ -30,7 +30,8 @@ func (s *Scraper) runAssignment() {
 	for {
 		reclassified := c.setSharedAddresses(s.cluster.Roster.SharedAddresses())
 		allJobs := s.retryPools.Swap(false)
-		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
+		jobs := s.effective.Load()
+		if jobs != c.jobs && *jobs != nil {
 			c.jobs, allJobs = jobs, true
 			c.readDiscovery() // New settings apply only to their own discovery results.
 			s.targetLimit.update(&c)

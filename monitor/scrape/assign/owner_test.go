@@ -38,7 +38,7 @@ func TestMembershipChangeMovesFewTargets(t *testing.T) {
 	three, two := owners("n1", "n2", "n3"), owners("n1", "n3")
 	moved := 0
 	for key, had := range three {
-		if has := two[key]; has != had {
+		if two[key] != had {
 			require.Equal(t, "n2", had)
 			moved++
 		}
