@@ -135,7 +135,7 @@ func (p *process) serverConfig(logger *slog.Logger) server.Config {
 	c.Web.ListenAddresses, c.Web.ExternalURL = []string{p.m.httpAddress()}, apiURL.String()
 	c.Web.API.Write.EnableRemoteWrite, c.Web.API.Admin.Enable = true, true
 	c.Web.API.RuleGroups.Enable, c.Web.API.Lifecycle.Enable = true, true
-	c.Web.API.Site.Documented = []string{"/query"} // The whole OpenAPI document would slow down each start.
+	c.Web.API.Site.Documented = []string{"/format_query"} // Generating the OpenAPI document slows down each start.
 	c.Storage.Options, c.Storage.MaxSeries = storage.Options{FreezeSamples: 2000}, 0
 	isDefault := p.retention == imports.DefaultRetention && p.retentionSize == 0
 	if !isDefault { // Imports treat a chosen retention differently.
