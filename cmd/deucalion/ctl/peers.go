@@ -39,7 +39,7 @@ func peersCommand(stdout, stderr io.Writer) cli.Job {
 		var result *api.ClusterStatus
 		var err error
 		if *wait {
-			result, err = awaitAgreement(ctx, *timeout, func(ctx context.Context) (*api.ClusterStatus, error) {
+			result, err = awaitAgreement(ctx, *timeout, stderr, func(ctx context.Context) (*api.ClusterStatus, error) {
 				return agreementStatus(ctx, node.Endpoint)
 			})
 		} else {

@@ -31,11 +31,13 @@ const (
 
 // awaitAgreement calls get until all nodes agree on their configuration and are voters, or until the
 // timeout has passed. It also returns the last status along with an error, unless the last request
-// failed. Requests are retried because the node may be restarting as part of the rollout.
-func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
+// failed. Requests are retried because the node may be restarting as part of the rollout. It prints
+// the reason for the wait whenever that changes, because some reasons need the operator to act.
+func awaitAgreement(ctx context.Context, timeout time.Duration, stderr io.Writer, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
 	if timeout < 0 {
 		return nil, fmt.Errorf("--timeout must not be negative, got %s", timeout)
 	}
+	var printed string
 	for deadline := time.Now().Add(timeout); ; {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := get(requestCtx)
@@ -53,6 +55,10 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 		}
 		if !time.Now().Before(deadline) {
 			return status, fmt.Errorf("no agreement after %s: %w", timeout, err)
+		}
+		if err.Error() != printed && ctx.Err() == nil {
+			printed = err.Error()
+			fmt.Fprintf(stderr, "Waiting: %s\n", printed)
 		}
 		select {
 		case <-ctx.Done():

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -54,7 +55,7 @@ func TestAwaitAgreement(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				start := time.Now()
-				_, err := awaitAgreement(t.Context(), tc.timeout, func(context.Context) (*api.ClusterStatus, error) {
+				_, err := awaitAgreement(t.Context(), tc.timeout, io.Discard, func(context.Context) (*api.ClusterStatus, error) {
 					if time.Since(start) < 30*time.Second {
 						return tc.status, tc.err
 					}
@@ -88,4 +89,19 @@ func TestPeersReportsMixedVersions(t *testing.T) {
 		printConfiguration(&out, &rollout.Status{InEffect: "abc", Nodes: nodes}, false)
 		require.Equal(t, mixed, strings.Contains(out.String(), "may mix versions"), out.String())
 	}
+}
+
+func TestAwaitAgreementPrintsEachNewReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		var stderr strings.Builder
+		_, err := awaitAgreement(t.Context(), time.Minute, &stderr, func(context.Context) (*api.ClusterStatus, error) {
+			if time.Since(start) < 30*time.Second {
+				return nil, errors.New("connection refused")
+			}
+			return &api.ClusterStatus{Configuration: &rollout.Status{Agreed: true}, FilesWarnings: []string{"a restart is pending on n2"}}, nil
+		})
+		require.Error(t, err)
+		require.Equal(t, "Waiting: connection refused\nWaiting: a restart is pending on n2\n", stderr.String())
+	})
 }
