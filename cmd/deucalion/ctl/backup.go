@@ -212,7 +212,10 @@ func backupListCommand(stdout, stderr io.Writer) cli.Job {
 		for _, name := range unreadable {
 			fmt.Fprintf(stderr, "warning: %s\n", l.Unreadable[name])
 		}
-		if len(matching) == 0 {
+		switch {
+		case len(l.Backups) == 0 && len(unreadable) == 0:
+			fmt.Fprintln(stderr, "This location has no backups yet. Unfinished ones are not listed, and --from takes the value that --to had.")
+		case len(l.Backups) > 0 && len(matching) == 0:
 			fmt.Fprintf(stderr, "None of the %d backups at this location matches, and unfinished ones are not listed. --from takes the value that --to had, and --external-label takes name=value without quotes.\n", len(l.Backups))
 		}
 		if asJSON() {

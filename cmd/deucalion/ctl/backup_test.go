@@ -56,6 +56,13 @@ func TestBackupLocations(t *testing.T) {
 	require.NoError(t, err, "backups that were written there by mistake must stay readable")
 }
 
+func TestBackupListOfEmptyLocation(t *testing.T) {
+	_, stderr, code := runCLI(t, "backup", "list", "--from="+t.TempDir())
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "no backups yet")
+	require.NotContains(t, stderr, "matches")
+}
+
 func TestTempDirFallback(t *testing.T) {
 	dir := t.TempDir()
 	missing := filepath.Join(dir, "missing")
