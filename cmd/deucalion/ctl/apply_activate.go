@@ -42,7 +42,7 @@ func (a Activation) Run(ctx context.Context) error {
 			return errors.New("the command was interrupted; run it again")
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("node %s has the files, but %w; read its log with \"ssh %[1]s sudo journalctl -u deucalion -n 50\"", node, err))
+			errs = append(errs, activationError(ctx, node, err))
 		}
 		if a.needsRestart(node, status) {
 			pending = append(pending, node)
@@ -65,6 +65,16 @@ func (a Activation) Run(ctx context.Context) error {
 		fmt.Fprintf(a.Stdout, "A restart is pending on %s. Run: deucalion restart\n", strings.Join(pending, ", "))
 	}
 	return err
+}
+
+// activationError explains why a node has not loaded its files, and what to do.
+func activationError(ctx context.Context, node string, cause error) error {
+	state, err := provision.SSH(ctx, node, provision.ServiceState, nil)
+	if err == nil && strings.Contains(state, "service inactive") {
+		return fmt.Errorf("node %s has the files, but its service is stopped, and this command starts only new nodes; "+
+			"if it should run, start it with \"ssh -n %[1]s sudo systemctl enable --now deucalion\"", node)
+	}
+	return fmt.Errorf("node %s has the files, but %w; read its log with \"ssh %[1]s sudo journalctl -u deucalion -n 50\"", node, cause)
 }
 
 func (a Activation) updateConfiguration() error {

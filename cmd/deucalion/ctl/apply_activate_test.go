@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,14 +26,32 @@ func TestApplyReloadsNodeWithoutLifecycleAPI(t *testing.T) {
 		fmt.Fprint(w, `{"status":"success","data":{}}`)
 	}))
 	defer node.Close()
+	err := activateNode(t, node.URL, "echo \"$@\" >&2\nexit 1")
+	require.ErrorContains(t, err, "cannot load them")
+	require.ErrorContains(t, err, "systemctl reload deucalion")
+}
+
+func TestApplyExplainsNodeThatDoesNotRespond(t *testing.T) {
+	for state, want := range map[string]string{
+		"inactive": `its service is stopped.*"ssh -n node1 sudo systemctl enable --now deucalion"`,
+		"failed":   "does not respond.*journalctl",
+		"active":   "does not respond.*journalctl",
+	} {
+		err := activateNode(t, "http://"+downAddress(t), "echo service "+state)
+		require.Error(t, err)
+		require.Regexp(t, want, err.Error())
+	}
+}
+
+// activateNode activates node1 at url, with a shell script in place of ssh.
+func activateNode(t *testing.T, url, ssh string) error {
+	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "operator"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "operator/http.yml"), []byte("follow_redirects: true\n"), 0o600))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\necho \"$@\" >&2\nexit 1\n"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\n"+ssh+"\n"), 0o700))
 	t.Setenv("PATH", dir)
 
-	result := &provision.ApplyResult{Directory: &provision.Result{NodeURLs: map[string]string{"node1": node.URL}}, Reached: []string{"node1"}}
-	err := Activation{ApplyResult: result, Dir: dir, Timeout: time.Minute, Stdout: io.Discard}.Run(t.Context())
-	require.ErrorContains(t, err, "cannot load them")
-	require.ErrorContains(t, err, "systemctl reload deucalion")
+	result := &provision.ApplyResult{Directory: &provision.Result{NodeURLs: map[string]string{"node1": url}}, Reached: []string{"node1"}}
+	return Activation{ApplyResult: result, Dir: dir, Stdout: io.Discard}.Run(t.Context())
 }

@@ -35,13 +35,14 @@ const (
 	Reboot         Script = "reboot.sh"
 	Rebuild        Script = "rebuild.sh"
 	Reload         Script = "reload.sh"
+	ServiceState   Script = "service-state.sh"
 )
 
 // timeouts end the wait for a machine that has hung.
 var timeouts = map[Script]time.Duration{
 	Inspect: 45 * time.Second, InstallFiles: 10 * time.Minute, InstallPackage: time.Hour, Rebuild: time.Hour,
 	Reboot: 3 * time.Minute, // It waits for the node to stop.
-	Reload: 3 * time.Minute,
+	Reload: 3 * time.Minute, ServiceState: 45 * time.Second,
 }
 
 const maxErrorLines = 10
