@@ -116,6 +116,7 @@ func TestImportSecondReplica(t *testing.T) {
 		require.EqualValues(t, len(without(b.Lines(), merged)), r.Deduplicated)
 		require.Len(t, r.Warnings, 1)
 		require.Contains(t, r.Warnings[0], "second HA replica")
+		require.Contains(t, r.Warnings[0], "This is expected if the cluster or another server has scraped the same targets")
 
 		require.Equal(t, r.Deduplicated, n.importReplica(b, hatest.Hour, imports.DedupAuto).Deduplicated)
 		require.Equal(t, merged, n.allSamples(), "a repeated import must add nothing")

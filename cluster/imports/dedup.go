@@ -107,7 +107,9 @@ func (j *preparation) reportDedup() {
 	r := j.report
 	if r.Deduplicated > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%d samples were left out: the blocks are treated as a second HA replica %s, "+
-			"and only fill gaps; if the servers were not replicas, import again with --dedup=never (API: dedup=never)", r.Deduplicated, j.reason))
+			"and only fill gaps. This is expected if the cluster or another server has scraped the same targets at the same time. "+
+			"Import again with --dedup=never (API: dedup=never) only if the samples are different measurements with the same labels, "+
+			"because it stores both sets", r.Deduplicated, j.reason))
 		j.logger.Info("Deduplicated the import of a second HA replica", "id", j.entry.ID, "left_out", r.Deduplicated, "reason", j.reason)
 	}
 	if j.undecided {
