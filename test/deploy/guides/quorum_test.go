@@ -79,7 +79,7 @@ func TestPageAllMachinesLost(t *testing.T) {
 	for _, node := range nodeNames {
 		s.provision(node)
 	}
-	p := s.procedure(recoveryPage, "## Restore everything")
+	p := s.procedure("how-to/backup.md", "## Restore")
 	s.run(p.command("deucalion apply"), p.command("config push"), withBackupDir(p.command("deucalion restore")))
 	s.awaitIntact(nodeNames...)
 }

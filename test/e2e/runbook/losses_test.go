@@ -183,7 +183,7 @@ func (s *site) corruptChunks(dir string, end time.Time) {
 
 func TestBackupSurvives(t *testing.T) {
 	withAndWithoutBucket(t, func(t *testing.T, s *site) {
-		page := section(t, recoveryPage, "restore-everything")
+		page := section(t, "backup.md", "restore")
 		lost := s.clusterWithHistory(1)[0]
 		from, backedUp := s.backUp(lost), s.written()
 		s.write(lost)

@@ -24,7 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-// TestWholeSiteIsLost follows "Restore everything" with default options, after the loss of all disks
+// TestWholeSiteIsLost follows "Restore" in backup.md with default options, after the loss of all disks
 // and of the bucket. The page at the end needs the old history, a pushed password and a pushed rule.
 func TestWholeSiteIsLost(t *testing.T) {
 	const password = "correct-horse"
@@ -82,7 +82,7 @@ scrape_configs: [{job_name: shop, static_configs: [{targets: [%q]}], basic_auth:
 	require.NoError(t, os.RemoveAll(s.bucket))
 
 	isClosed.Store(true)
-	page := section(t, recoveryPage, "restore-everything")
+	page := section(t, "backup.md", "restore")
 	nodes := s.newCluster(3)
 	s.run(page.command("config push", config, nodes[0].url())...)
 	require.Contains(t, s.run(page.command("restore", from, nodes[0].url())...), "Restore complete: the cluster serves every sample of the source.")
