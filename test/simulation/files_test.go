@@ -33,6 +33,7 @@ func (p *process) policyPath() string { return filepath.Join(p.m.configDir(), "r
 // writeFiles writes the configuration of the machine, for a start or a reload.
 func (p *process) writeFiles() {
 	w := p.m.w
+	require.NoError(w, os.MkdirAll(p.m.configDir(), 0o755))
 	c, err := config.Load(w.config, slog.New(slog.DiscardHandler))
 	require.NoError(w, err)
 	if p.bucket != nil {
@@ -48,7 +49,6 @@ func (p *process) writeFiles() {
 		c.RuleFiles[i] = commonconfig.JoinDir("..", file)
 	}
 	c.StorageConfig = config.StorageConfig{}
-	require.NoError(w, os.MkdirAll(p.m.configDir(), 0o755))
 	require.NoError(w, os.WriteFile(p.configPath(), []byte(c.String()+p.storageSection()), 0o644))
 	if p.hasPolicyFile {
 		p.writePolicy()

@@ -51,7 +51,7 @@ func grayConfig(rules string, interval time.Duration) string {
 	return fmt.Sprintf(`
 global: {scrape_interval: %s, scrape_timeout: %s, evaluation_interval: %s, external_labels: {cluster: sim}}
 rule_files: ['%s']
-scrape_configs: [{job_name: gray, sim_sd_configs: [{empty_if: no-targets, addresses: ['%s']}]}]
+scrape_configs: [{job_name: gray, tls_config: {ca_file: ca.pem}, sim_sd_configs: [{empty_if: no-targets, addresses: ['%s']}]}]
 alerting: {alertmanagers: [{sim_sd_configs: [{empty_if: no-alertmanagers, addresses: ['%s:9093']}]}]}
 remote_write: [{url: 'http://%s:9201/write'}]
 `, interval, interval/3, interval, rules, strings.Join(grayTargetAddresses(), "', '"), alertmanagerIP, remoteStoreIP)

@@ -7,6 +7,10 @@ package simulation_test
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"math/big"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -151,9 +155,21 @@ func (g *grayRun) applySetup(m *machine, c *config.Config) {
 	if s.noRemoteWrite {
 		c.RemoteWriteConfigs = nil
 	}
+	caFile := filepath.Join(m.configDir(), "ca.pem")
 	if s.missingCA {
-		c.ScrapeConfigs[0].HTTPClientConfig.TLSConfig.CAFile = filepath.Join(g.dir, "missing-ca.pem")
+		require.NoError(g, os.RemoveAll(caFile))
+	} else {
+		require.NoError(g, os.WriteFile(caFile, g.newCertificate(), 0o644))
 	}
+}
+
+// newCertificate returns a certificate in PEM format. It verifies nothing, because no target uses TLS.
+func (g *grayRun) newCertificate() []byte {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
+	require.NoError(g, err)
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 // reloadRules replaces the rule file of m and reloads its configuration.
