@@ -1030,11 +1030,13 @@ test('a node without a quorum is not called up to date, and island mode is shown
 
 test('the initial download is small, and 100 series of 1,000 points render quickly', async () => {
   const page = await openIsolated('about:blank');
-  let bytes = 0;
-  page.on('response', async (r) => (bytes += new URL(r.url()).pathname.includes('/api/') ? 0 : (await r.request().sizes()).responseBodySize));
+  const downloads = [];
+  page.on('response', (r) => {
+    if (!new URL(r.url()).pathname.includes('/api/')) downloads.push(r.request().sizes());
+  });
   await page.goto(`${follower.url}/${query({ expr: 'up', tab: 'table' })}`);
   await page.locator('.cm-content').waitFor();
-  const first = bytes;
+  const first = (await Promise.all(downloads)).reduce((sum, sizes) => sum + sizes.responseBodySize, 0);
   assert.ok(first > 10_000 && first < 200_000, `the first page has ${first} bytes`);
 
   const expr = '{__name__=~"deucalion_cluster_(proposal|read_index)_duration_seconds_bucket"}';

@@ -3,15 +3,15 @@
 
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { call, message } from '../api';
-import { Menu, Notice } from '../components';
+import { Loading, Menu, Notice } from '../components';
 import { LinkProblems } from '../input';
+import { LoadError, useLazy } from '../lazy';
 import { keepHistory, queryHistory, addToHistory } from '../settings';
 import { Editor } from './editor';
-import { Explain } from './explain';
 import { GraphTab } from './graph';
 import type { Panel, Tab } from './panels';
 import { commentsOf } from './promql-text';
-import { TableTab } from './table';
+import { TableTab, type TabProps } from './table';
 
 interface Props {
   panel: Panel;
@@ -20,6 +20,15 @@ interface Props {
   onChange: (change: Partial<Panel>) => void;
   onCopy: (change: Partial<Panel>) => void;
   onRemove?: () => void;
+}
+
+const loadExplain = () => import('./explain');
+
+// Most visits never open the tree view, so its code is not part of the first download.
+function Explain(props: TabProps & Pick<Props, 'onCopy'>) {
+  const { module, failed } = useLazy(loadExplain);
+  if (failed) return <LoadError subject="the explanation" />;
+  return module ? <module.Explain {...props} /> : <Loading />;
 }
 
 const tabNames: [Tab, string][] = [['table', 'Table'], ['graph', 'Graph'], ['explain', 'Explain']];
