@@ -12,7 +12,7 @@ STOCK      := $(GO) build -C test/tools/stock -ldflags '-X $(INFO).Version=3.16.
 VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
-bench: build ## measure the figures of the performance page into bin/bench.md; about 20 minutes, as root
+bench: build ## measure the figures of the performance page into bin/bench.md; about 25 minutes, as root
 	$(STOCK)
 	$(VICTORIA)
 	test/bench/figures.sh
