@@ -45,7 +45,8 @@ test('every page loads in a hidden tab, and polls only while it is shown', async
   await page.getByText('No snapshots').waitFor();
   assert.ok(await button(page, 'Create snapshot').isEnabled());
 
-  await navigate(page, 'alerts');
+  // The page asks for the Alertmanagers only after it has shown the alerts.
+  await Promise.all([page.waitForResponse('**/api/v1/alertmanagers'), navigate(page, 'alerts')]);
   await page.getByText('AppRunning').first().waitFor();
   const requests = [];
   page.on('request', (r) => requests.push(r.url()));
