@@ -179,7 +179,7 @@ func (w *world) restartStopped() {
 	for _, m := range w.machines {
 		if err := m.fatalError(); err != nil {
 			if !w.isExpectedFatal(err) {
-				w.Errorf("fatal error on %s: %v", m.id, err)
+				w.Errorf("%s has exited: %v", m.id, err)
 			}
 			m.kill(false)
 		}

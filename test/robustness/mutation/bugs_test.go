@@ -171,7 +171,7 @@ var bugs = []bug{
 				test{pkg: "cluster", name: "TestReplayBeginsAtTheSnapshot"},
 				`.* Messages: deleted samples reappeared after a restart`,
 			},
-			{simulation, `fatal error on \w+: this node's state has diverged from the cluster's log`},
+			{simulation, `\w+ has exited: fatal error: this node's state has diverged from the cluster's log`},
 		},
 	},
 	{
