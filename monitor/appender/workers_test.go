@@ -48,16 +48,21 @@ func TestPoolEndsTheGoroutinesOfABurst(t *testing.T) {
 			time.Sleep(15 * time.Second)
 			synctest.Wait()
 		}
+		idle := func() []chan job {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return slices.Clone(p.idle)
+		}
 		runTogether(100)
-		steady := slices.Clone(p.idle[100-3:])
+		steady := idle()[100-3:]
 		for start := time.Now(); time.Since(start) < 5*time.Minute; {
 			runTogether(3)
 		}
-		require.ElementsMatch(t, steady, p.idle, "only the goroutines of the steady load may remain")
+		require.ElementsMatch(t, steady, idle(), "only the goroutines of the steady load may remain")
 
 		p.running.Wait() // Without work, they all end, although the pool is still open.
 		runTogether(1)
-		require.Len(t, p.idle, 1)
+		require.Len(t, idle(), 1)
 		p.Close()
 	})
 }
