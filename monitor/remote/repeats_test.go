@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +47,7 @@ var (
 // stock is Prometheus's receiver and head, without an out-of-order window.
 type stock struct {
 	http.Handler
+	slow     atomic.Bool // Whether each request takes another second.
 	t        *testing.T
 	head     *tsdb.Head
 	registry *prometheus.Registry
@@ -66,6 +68,9 @@ func newStockSolo(t *testing.T, protocols remoteapi.MessageTypes, more string, e
 	s := newSolo(t, loadConfig(t, fmt.Sprintf(stockEndpoint, more)), append(edit, func(o *ShipperOptions) {
 		o.Transport = roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Millisecond)
+			if to.slow.Load() {
+				time.Sleep(time.Second)
+			}
 			w := httptest.NewRecorder()
 			to.ServeHTTP(w, r)
 			return w.Result(), nil
@@ -153,13 +158,7 @@ func TestLargeOverlapIsNoLoss(t *testing.T) {
 				s.add(fmt.Sprint("m", i), 1000+at, 1)
 			}
 		}
-		s.failOver(func() {
-			receiver := to.Handler
-			to.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				time.Sleep(time.Second)
-				receiver.ServeHTTP(w, r)
-			})
-		})
+		s.failOver(func() { to.slow.Store(true) })
 		time.Sleep(3 * splitBudget)
 		require.EqualValues(t, 2*series, to.samples())
 		require.Zero(t, s.metric(droppedMetric))
