@@ -96,7 +96,9 @@ func (s *storeState) flushMemtable(m *memtableTier) (_ []*blocks.Block, err erro
 	}
 	flushed := []*blocks.Block{}
 	defer func() {
-		if err != nil { // If the disk is full, the next attempt needs the space.
+		// If the disk is full, the next attempt needs the space. Closing the store during a flush
+		// removes its finished blocks too, which is safe because the log still has their samples.
+		if err != nil {
 			for _, b := range flushed {
 				b.Unpin()
 			}
