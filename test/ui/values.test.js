@@ -310,6 +310,7 @@ test('a failed download of code is reported, and can be retried', async () => {
     ['plot-*.css', graph('vector(1)'), 'the chart', '.u-over'],
     ['codemirror-*.js', 'query', 'autocomplete', '.cm-content'],
     ['explore-*.js', 'explore', 'the page', '.metrics'],
+    ['explain-*.js', query({ expr: 'abs(up)', tab: 'explain' }), 'the explanation', 'text=abs(instant vector)'],
     ['functions-*.js', query({ expr: 'abs(up)', tab: 'explain' }), 'the description', 'text=abs(instant vector)'],
   ]) {
     await page.route(`**/assets/${file}`, (route) => route.abort());
