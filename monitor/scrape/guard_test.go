@@ -62,7 +62,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 		"protobuf":   {protobuf, delimited(t, map[string]string{"early": "a", "late": "a"}), delimited(t, map[string]string{"early": "a", "job_info": large, "late": "a"})},
 		"relabelled": {text, "early 1\nlate 1\n", "early 1\njob_info{args=\"" + large[:9_000_000] + "\"} 1\nlate 1\n"},
 	}
-	if raceDetector {
+	if raceDetector() {
 		pages = map[string]page{"text": pages["text"]}
 	}
 	pages["injected"] = page{text, "early 1\nlate 1\n", "early 1\ninjected 1\nlate 1\n"}

@@ -388,7 +388,7 @@ func (a observedAppender) Commit() error {
 
 // Scheduled scrapes are metered across a reload, and a removed target's cache stops counting.
 func TestScrapeCacheFollowsTarget(t *testing.T) {
-	if raceDetector {
+	if raceDetector() {
 		t.Skip("Prometheus's scrapePool.reload replaces the job's configuration while a running scrape reads it")
 	}
 	body := exposition(requestSeries, 1000)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/testkit/testseed"
 )
 
 // gate is what .ci/run runs for every commit. docs/contributing/testing.md has its times.
@@ -38,11 +39,27 @@ func linter(name string, load int) job {
 }
 
 // quick must pass without root, and with nothing installed but Go.
-var quick = group{"test", "short unit tests, a failover and the admin calls", []job{
+var quick = group{"test", "short unit tests, the models, a failover and the admin calls", []job{
 	{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: core},
 	{name: "failover", packages: "test/robustness/fault", only: "TestFailover", programs: serverWith(), load: core},
-	{name: "unit", packages: "... -" + dedupModel, except: models, short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone},
+	{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
+	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, env: oneSeed, except: knownDeviations, load: core},
+	{
+		name: "unit", packages: "... -cluster -test/repo/... -test/runner -" + dedupModel, except: models,
+		short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+	},
+	// These tests start hundreds of clusters, and Go would repeat them after any change in storage.
+	{
+		name: "cluster", packages: "cluster", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+		inputs: "fsm/ internal/",
+	},
 }}
+
+// oneSeed shortens a randomized test that would replay every seed that has ever failed. A job with
+// inputs replays the others.
+var oneSeed = []string{testseed.Env + "=2"}
+
+const knownDeviations = "TestHAKnownDeviations"
 
 // The inputs that several jobs have in common.
 const (
@@ -74,6 +91,20 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 		inputs: startInputs + "api/web/ api/readgate/ api/unready.go cluster/ready.go " +
 			"deploy/caddy/ deploy/compose/ deploy/traefik/ docs/how-to/load-balancers.md",
 	},
+	// The two longest jobs that always run start early, so that no core is idle at the end.
+	{
+		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
+		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
+			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
+			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|TestEndpointGetsTheOutage|" +
+			"TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|" +
+			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
+			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
+	},
+	{
+		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
+		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
+	},
 	{
 		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade", short: true,
 		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,
@@ -89,10 +120,6 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 		name: "disks", packages: "test/robustness/disks", short: true, programs: serverWith(), parallel: 4, load: 60,
 		inputs: diskInputs + "cluster/disk/ cluster/health/ monitor/island/ deploy/compose/haproxy.cfg",
 	},
-	{
-		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
-		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
-	},
 	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40, inputs: diskInputs + "history/ docs/how-to/samples.md"},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60, inputs: diskInputs + "cluster/ history/ monitor/island/"},
 	{
@@ -102,20 +129,11 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	},
 	ui.withInputs("ui/ test/ui/ deploy/compose/haproxy.cfg api/openapi.yaml"),
 	raceFeatures.withInputs("cluster/ monitor/ history/ server/"),
-	{
-		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
-		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
-			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
-			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|TestEndpointGetsTheOutage|" +
-			"TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|" +
-			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
-			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
-	},
-	{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
-	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, load: core},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
-	{name: "differential", packages: "test/conformance/differential", inMemory: true, runs: "1", load: core},
+	{name: "differential", packages: "test/conformance/differential", inMemory: true, env: oneSeed, load: core},
+	{name: "differential-seeds", packages: "test/conformance/differential", only: "TestRandomQueries", inMemory: true, load: core, inputs: "query/"},
+	{name: "dedup-seeds", packages: dedupModel, short: true, build: unitBuild, inMemory: true, load: core, inputs: "fsm/"},
 	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/kubernetes.md docs/reference/helm-values.md"),
 	goInstall.withInputs("cmd/deucalion/ ui/embed"),
 	{

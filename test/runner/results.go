@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -60,6 +61,9 @@ func (j job) hasInput(file string) bool {
 	prefixes := strings.Fields(j.inputs + " " + sharedInputs)
 	for pkg := range strings.FieldsSeq(j.packages) {
 		prefixes = append(prefixes, pkg+"/")
+	}
+	if strings.HasSuffix(file, "_test.go") && j.command == nil {
+		return j.hasPackage(test{module: ".", dir: path.Dir(file)}) // No other package can import it.
 	}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
 }

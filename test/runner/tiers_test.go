@@ -80,7 +80,7 @@ func TestEveryPatternMatches(t *testing.T) {
 // A moved file must not silently stop being an input.
 func TestEveryInputExists(t *testing.T) {
 	t.Chdir("../..")
-	for _, j := range smoke.jobs {
+	for _, j := range jobsOf(gate) {
 		for prefix := range strings.FieldsSeq(j.inputs + " " + sharedInputs) {
 			files, err := filepath.Glob(prefix + "*")
 			require.NoError(t, err)
@@ -89,24 +89,36 @@ func TestEveryInputExists(t *testing.T) {
 	}
 }
 
-// The gate must detect an injected bug with the change that injects it. Of the detectors in
-// test/robustness/mutation, only TestPartitions is in a job with inputs.
+// The gate must detect an injected bug with the change that injects it.
 func TestInjectedBugsAreInputsOfTheirDetector(t *testing.T) {
 	source, err := os.ReadFile("../robustness/mutation/bugs_test.go")
 	require.NoError(t, err)
-	partitions := smoke.jobs[slices.IndexFunc(smoke.jobs, func(j job) bool { return j.only == "TestPartitions" })]
-	checked := 0
-	for _, bug := range strings.Split(string(source), "\n\t\tname: ")[1:] {
-		patches, detectors, _ := strings.Cut(bug, "detectors:")
-		if !strings.Contains(detectors, "partitions,") {
-			continue
+	// These are the jobs with inputs that run a detector, and how bugs_test.go names it.
+	detectorsByJob := map[string]string{"partitions": "partitions,", "cluster": `pkg: "cluster",`}
+	jobs := jobsOf(gate)
+	for name, detector := range detectorsByJob {
+		j := jobs[slices.IndexFunc(jobs, func(j job) bool { return j.name == name })]
+		checked := 0
+		for _, bug := range strings.Split(string(source), "\n\t\tname: ")[1:] {
+			patches, detectors, _ := strings.Cut(bug, "detectors:")
+			if !strings.Contains(detectors, detector) {
+				continue
+			}
+			for _, match := range regexp.MustCompile(`"([\w/]+\.go)"`).FindAllStringSubmatch(patches, -1) {
+				assert.True(t, j.hasInput(match[1]), "job %s lacks the input %s", name, match[1])
+				checked++
+			}
 		}
-		for _, match := range regexp.MustCompile(`"([\w/]+\.go)"`).FindAllStringSubmatch(patches, -1) {
-			assert.True(t, partitions.hasInput(match[1]), match[1])
-			checked++
-		}
+		require.Positive(t, checked, name)
 	}
-	require.Positive(t, checked)
+}
+
+func TestOtherPackagesTestsAreNoInputs(t *testing.T) {
+	j := job{packages: "test/e2e/admin", inputs: "storage/"}
+	assert.True(t, j.hasInput("storage/store.go"))
+	assert.True(t, j.hasInput("test/e2e/admin/delete_test.go"))
+	assert.False(t, j.hasInput("storage/store_test.go"))
+	assert.False(t, j.hasInput("test/runner/run_test.go"))
 }
 
 func TestOrphansAreFound(t *testing.T) {

@@ -105,43 +105,39 @@ analyze() {
   fi
 }
 
-# constrained_by TAGS: prints the Go files whose build constraint names one of the |-separated tags.
-constrained_by() { search -l "^//go:build.*[ !(]($1)([ )]|\$)" -- '*.go' ':!*/testdata/*'; }
+# constrained_by TAG: prints the Go files whose build constraint names the tag.
+constrained_by() { search -l "^//go:build.*[ !(]$1([ )]|\$)" -- '*.go' ':!*/testdata/*'; }
 
 packages_of() { sed 's|^|./|; s|/[^/]*$||' | sort -u; }
 
-# analyze_variants covers the files that the usual tags exclude.
-analyze_variants() {
-  local file packages replacements=
-  read -ra packages <<<"$(constrained_by faults | packages_of | xargs)"
-  analyze . "$tags,faults" "${packages[@]}"
-
-  # Setting race or unsetting remove_all_sd would compile and analyze dependencies for minutes. So an
-  # overlay replaces them in our own constraints with a tag that is always set, or never.
-  for file in $(constrained_by 'race|remove_all_sd'); do
+# unconstrained TAG: prints an overlay without the build constraints that name the tag.
+unconstrained() {
+  local file replacements=
+  for file in $(constrained_by "$1"); do
     mkdir -p "$work/$(dirname "$file")"
-    sed '/^\/\/go:build/{s/race/gc/g; s/remove_all_sd/never/g;}' "$file" >"$work/$file"
+    sed 's|^//go:build.*|//|' "$file" >"$work/$file"
     replacements+="\"$PWD/$file\": \"$work/$file\","
   done
-  echo "{\"Replace\": {${replacements%,}}}" >"$work/overlay.json"
-  read -ra packages <<<"$(constrained_by 'race|remove_all_sd' | packages_of | xargs)"
-  GOFLAGS="$GOFLAGS -overlay=$work/overlay.json" analyze . "$tags" "${packages[@]}"
+  echo "{\"Replace\": {${replacements%,}}}"
 }
 
 check_go() {
-  local staticcheck modules module packages
+  local staticcheck modules module packages found
   staticcheck=$(tool staticcheck)
-  analyze . "$tags" ./...
-  analyze_variants
+  # Unsetting remove_all_sd would compile and analyze its dependencies for minutes.
+  unconstrained remove_all_sd >"$work/overlay.json"
+  GOFLAGS="$GOFLAGS -overlay=$work/overlay.json" analyze . "$tags" ./...
+  read -ra packages <<<"$(constrained_by faults | packages_of | xargs)"
+  analyze . "$tags,faults" "${packages[@]}"
   modules=$(files '*/go.mod' ':!*/testdata/*')
   for module in $modules; do
     module=$(dirname "$module")
     # A module that only pins the version of a program has no package.
-    if ! packages=$(go -C "$module" list -e -find -tags "$tags" ./... 2>"$work/log"); then
+    if ! found=$(go -C "$module" list -e -find -tags "$tags" ./... 2>"$work/log"); then
       cat "$work/log" >&2
       result=1
     fi
-    [ -z "$packages" ] || analyze "$module" "$tags" ./...
+    [ -z "$found" ] || analyze "$module" "$tags" ./...
   done
 }
 
