@@ -94,12 +94,9 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	// The two longest jobs that always run start early, so that no core is idle at the end.
 	{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
-		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
-			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
-			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|TestEndpointGetsTheOutage|" +
-			"TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|" +
-			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
-			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
+		only: "TestJitterFollowsSeed|TestMixedFaults|TestLowDisks|TestPatienceWithSilentLeader|TestOverloadKeepsTheLeader|TestBucket.*|" +
+			"TestTombstones|TestMigration.*|TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|" +
+			"TestFleetFollowsLeader|TestOnCall|TestForwarding",
 	},
 	{
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
@@ -129,6 +126,14 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	},
 	ui.withInputs("ui/ test/ui/ deploy/compose/haproxy.cfg api/openapi.yaml"),
 	raceFeatures.withInputs("cluster/ monitor/ history/ server/"),
+	{
+		name: "simulated-monitoring", packages: simulation, short: true, build: simulationBuild, load: core,
+		only: "TestStall.*|TestColdStart.*|TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|TestFleetOutageOfRack|" +
+			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestSmallSiteRejoins|" +
+			"TestRemoteWriteFindsTheNodeThatIsAccepted|TestForwardingAtMaxShards|TestEndpointGetsTheOutage|" +
+			"TestIslandIsDownDuringDelete|TestQueriesWarnOfAbsentIsland",
+		inputs: "cluster/ fsm/ internal/ monitor/ server/ deploy/prometheus/",
+	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
 	{name: "differential", packages: "test/conformance/differential", inMemory: true, env: oneSeed, load: core},

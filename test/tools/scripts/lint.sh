@@ -7,7 +7,7 @@
 #   actions  actionlint, with ShellCheck for the commands in the workflows
 #   calls    no direct use of a library function that has a wrapper (typecheck/forbidden.go)
 #   format   gofumpt
-#   go       go vet and staticcheck, in every Go module
+#   go       the Go type checker; go vet and staticcheck on the changed packages, or all with ALL=1
 #   lua      luacheck
 #   macos    the tests that do not need Linux compile for macOS
 #   modules  every Go module is tidy, and has the root module's dependency versions
@@ -15,7 +15,7 @@
 #   shell    ShellCheck
 #   web      ESLint, and the TypeScript compiler for the web UI
 set -euo pipefail
-cd "$(dirname "$0")/../../.."
+cd -P "$(dirname "$0")/../../.."
 
 check=${1:-}
 exemptions=test/tools/lint-exemptions.txt
@@ -23,7 +23,8 @@ exemptions=test/tools/lint-exemptions.txt
 # share it too.
 tags=disable_grpc_modules,remove_all_sd,e2e,simulation,record
 export CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath' GOGC=${GOGC:-400}
-export STATICCHECK_CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/staticcheck
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion
+export STATICCHECK_CACHE=$cache/staticcheck
 
 # A check continues after a finding, so that one run reports all of them.
 result=0
@@ -121,12 +122,32 @@ unconstrained() {
   echo "{\"Replace\": {${replacements%,}}}"
 }
 
-check_go() {
-  local staticcheck modules module packages found
-  staticcheck=$(tool staticcheck)
+# analyze_changed analyzes the packages of the root module whose files differ from those of the last
+# run without findings. Their importers would take minutes after a change in a low layer.
+analyze_changed() {
+  local record packages
+  record=$cache/analyzed/$({ go version && cat go.mod test/tools/go.mod test/tools/scripts/lint.sh; } | git hash-object --stdin)
+  mkdir -p "$cache/analyzed"
+  [ "${ALL:-0}" = 0 ] || rm -f "$record"
+  touch "$record"
+  files '*.go' >"$work/files"
+  paste "$work/files" <(git hash-object --stdin-paths <"$work/files") >"$work/hashes"
+  sort "$record" "$work/hashes" | uniq -u | cut -f 1 | packages_of >"$work/changed"
+  go list -e -find -tags "$tags" -f '{{.Dir}}' ./... | sed "s|^$PWD|.|" | sort >"$work/packages"
+  read -ra packages <<<"$(comm -12 "$work/changed" "$work/packages" | xargs)"
+
   # Unsetting remove_all_sd would compile and analyze its dependencies for minutes.
   unconstrained remove_all_sd >"$work/overlay.json"
-  GOFLAGS="$GOFLAGS -overlay=$work/overlay.json" analyze . "$tags" ./...
+  GOFLAGS="$GOFLAGS -overlay=$work/overlay.json" analyze . "$tags" "${packages[@]}"
+  [ "$result" -ne 0 ] || cp "$work/hashes" "$record"
+}
+
+check_go() {
+  local staticcheck typecheck modules module packages found
+  staticcheck=$(tool staticcheck)
+  typecheck=$(tool typecheck)
+  "$typecheck" -tags "$tags" ./... || result=1
+  analyze_changed
   read -ra packages <<<"$(constrained_by faults | packages_of | xargs)"
   analyze . "$tags,faults" "${packages[@]}"
   modules=$(files '*/go.mod' ':!*/testdata/*')
