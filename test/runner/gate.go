@@ -29,8 +29,9 @@ var lint = []group{
 		linter("macos", core),
 		{name: "licenses", command: []string{"go", "run", "-C", "deploy/release", "./checklicenses"}, load: core},
 	}},
-	{"lint", "released flags, routes, metrics, alerts and JSON fields", []job{
+	{"lint", "released flags, routes, metrics, alerts and JSON fields, and their reference pages", []job{
 		{name: "surface", packages: "test/upgrade", only: "TestSurface", programs: serverWith(), load: core},
+		{name: "reference", packages: "cmd/deucalion", only: "Test.*Reference", build: unitBuild, inMemory: true, load: core},
 	}},
 }
 
@@ -45,13 +46,18 @@ var quick = group{"test", "short unit tests, the models, a failover and the admi
 	{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
 	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, env: oneSeed, except: knownDeviations, load: core},
 	{
-		name: "unit", packages: "... -cluster -test/repo/... -test/runner -" + dedupModel, except: models,
-		short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+		name: "unit", except: models, short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+		packages: "... -cluster -cmd/deucalion/... -monitor/remote -monitor/scrape -test/repo/... -test/runner -" + dedupModel,
 	},
-	// These tests start hundreds of clusters, and Go would repeat them after any change in storage.
+	// These tests start hundreds of nodes, but use the storage only through the state machine. Go would
+	// repeat them after any change in it.
 	{
-		name: "cluster", packages: "cluster", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
-		inputs: "fsm/ internal/",
+		name: "unit-commands", packages: "cmd/deucalion/...", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+		inputs: startInputs + "api/ cluster/ history/ internal/ monitor/ deploy/ docs/how-to/compose.md docs/reference/commands.md",
+	},
+	{
+		name: "unit-cluster", packages: "cluster monitor/remote monitor/scrape", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
+		inputs: "fsm/ internal/ monitor/",
 	},
 }}
 
@@ -91,13 +97,6 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 		inputs: startInputs + "api/web/ api/readgate/ api/unready.go cluster/ready.go " +
 			"deploy/caddy/ deploy/compose/ deploy/traefik/ docs/how-to/load-balancers.md",
 	},
-	// The two longest jobs that always run start early, so that no core is idle at the end.
-	{
-		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
-		only: "TestJitterFollowsSeed|TestMixedFaults|TestLowDisks|TestPatienceWithSilentLeader|TestOverloadKeepsTheLeader|TestBucket.*|" +
-			"TestTombstones|TestMigration.*|TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|" +
-			"TestFleetFollowsLeader|TestOnCall|TestForwarding",
-	},
 	{
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
 		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestUndoUpgrade.*|TestRollingRestartOnOldestData|TestSurface",
@@ -126,6 +125,13 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	},
 	ui.withInputs("ui/ test/ui/ deploy/compose/haproxy.cfg api/openapi.yaml"),
 	raceFeatures.withInputs("cluster/ monitor/ history/ server/"),
+	{
+		name: "simulation", packages: simulation, short: true, build: simulationBuild, load: core,
+		only: "TestJitterFollowsSeed|TestMixedFaults|TestLowDisks|TestPatienceWithSilentLeader|TestOverloadKeepsTheLeader|" +
+			"TestTombstones|TestMigration.*|TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|" +
+			"TestFleetFollowsLeader|TestOnCall|TestForwarding",
+	},
+	{name: "simulated-bucket", packages: simulation, only: "TestBucket.*", short: true, build: simulationBuild, load: core},
 	{
 		name: "simulated-monitoring", packages: simulation, short: true, build: simulationBuild, load: core,
 		only: "TestStall.*|TestColdStart.*|TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|TestFleetOutageOfRack|" +

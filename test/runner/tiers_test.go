@@ -94,7 +94,7 @@ func TestInjectedBugsAreInputsOfTheirDetector(t *testing.T) {
 	source, err := os.ReadFile("../robustness/mutation/bugs_test.go")
 	require.NoError(t, err)
 	// These are the jobs with inputs that run a detector, and how bugs_test.go names it.
-	detectorsByJob := map[string]string{"partitions": "partitions,", "cluster": `pkg: "cluster",`}
+	detectorsByJob := map[string]string{"partitions": "partitions,", "unit-cluster": `pkg: "cluster",`}
 	jobs := jobsOf(gate)
 	for name, detector := range detectorsByJob {
 		j := jobs[slices.IndexFunc(jobs, func(j job) bool { return j.name == name })]
