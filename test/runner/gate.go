@@ -149,7 +149,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	goInstall.withInputs("cmd/deucalion/ ui/embed"),
 	{
 		name: "race-unit", packages: "fsm storage storage/memtable", only: ".*Races.*|.*Concurrent.*",
-		build: raceBuild, inMemory: true, load: alone, inputs: "fsm/ storage/ internal/",
+		build: raceBuild, inMemory: true, load: core, inputs: "fsm/ storage/ internal/",
 	},
 }}
 

@@ -14,8 +14,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/deucaliondb/deucalion/test/framework"
 )
 
 const logDir = "bin/test/logs"
@@ -107,50 +105,6 @@ func (r *runner) runGroup(ctx context.Context, g group) error {
 	// After a failure, the running jobs may finish, so that they remove their mounts and containers.
 	for used > 0 {
 		used -= <-finished
-	}
-	return nil
-}
-
-// prepare builds everything that the jobs need, so that no compiler runs beside them.
-func (r *runner) prepare(ctx context.Context, jobs []job) error {
-	type step struct {
-		key, name string
-		run       func() error
-	}
-	var steps []step
-	command := func(name string, args ...string) step {
-		return step{strings.Join(args, " "), name, func() error {
-			var out strings.Builder
-			if _, err := execute(ctx, args, ".", append(os.Environ(), framework.CompilerEnv), jobTimeout, &out); err != nil {
-				return fmt.Errorf("%s%s: %w", &out, name, err)
-			}
-			return nil
-		}}
-	}
-	for _, j := range jobs {
-		for _, p := range j.programs {
-			steps = append(steps, step{p.Name, "program " + p.Name, func() error {
-				_, err := p.Build(ctx)
-				return err
-			}})
-		}
-		for _, script := range j.setup {
-			steps = append(steps, command(script, "sh", "-c", script))
-		}
-		if j.command == nil {
-			steps = append(steps, command("tests of "+j.name, j.compileCommand(r.root)...))
-		}
-	}
-	for _, s := range steps {
-		if slices.Contains(r.built, s.key) {
-			continue
-		}
-		start := time.Now()
-		if err := s.run(); err != nil {
-			return err
-		}
-		r.built = append(r.built, s.key)
-		r.printf("built %-22s %4.0f s\n", s.name, time.Since(start).Seconds())
 	}
 	return nil
 }
