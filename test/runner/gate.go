@@ -11,7 +11,7 @@ import (
 )
 
 // gate is what .ci/run runs for every commit. docs/contributing/testing.md has its times.
-var gate = slices.Concat(lint, []group{quick, smoke})
+var gate = slices.Concat(lint, quick, []group{smoke})
 
 // The cheapest checks come first, and the first failure ends the run.
 var lint = []group{
@@ -40,26 +40,29 @@ func linter(name string, load int) job {
 }
 
 // quick must pass without root, and with nothing installed but Go.
-var quick = group{"test", "short unit tests, the models, a failover and the admin calls", []job{
-	{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: core},
-	{name: "failover", packages: "test/robustness/fault", only: "TestFailover", programs: serverWith(), load: core},
-	{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
-	{name: "dedup-model", packages: dedupModel, short: true, build: unitBuild, inMemory: true, env: oneSeed, except: knownDeviations, load: core},
-	{
-		name: "unit", except: models, short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
-		packages: "... -cluster -cmd/deucalion/... -monitor/remote -monitor/scrape -test/repo/... -test/runner -" + dedupModel,
-	},
-	// These tests start hundreds of nodes, but use the storage only through the state machine. Go would
-	// repeat them after any change in it.
-	{
-		name: "unit-commands", packages: "cmd/deucalion/...", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
-		inputs: startInputs + "api/ cluster/ history/ internal/ monitor/ deploy/ docs/how-to/compose.md docs/reference/commands.md",
-	},
-	{
-		name: "unit-cluster", packages: "cluster monitor/remote monitor/scrape", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone,
-		inputs: "fsm/ internal/ monitor/",
-	},
-}}
+var quick = []group{
+	{quickTarget, "the admin calls, a failover, the models, and queries against Prometheus's engine", []job{
+		{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: core},
+		{name: "failover", packages: "test/robustness/fault", only: "TestFailover", programs: serverWith(), load: core},
+		{name: "twin", packages: "fsm", only: models, short: true, build: unitBuild, inMemory: true, load: core},
+		{name: "dedup-model", packages: dedupModel, except: knownDeviations, short: true, build: unitBuild, inMemory: true, env: oneSeed, load: core},
+		{name: "differential", packages: "test/conformance/differential", inMemory: true, env: oneSeed, load: core},
+	}},
+	// Each of these jobs can use all cores, but often waits. The two with inputs start hundreds of nodes,
+	// which use the storage only through the state machine. Go would repeat them after any change in it.
+	{quickTarget, "short unit tests", []job{
+		shortUnit("unit", "... -cluster -cmd/deucalion/... -monitor/remote -monitor/scrape -test/repo/... -test/runner -"+dedupModel).without(models),
+		shortUnit("unit-commands", "cmd/deucalion/...").withInputs(
+			startInputs + "api/ cluster/ history/ internal/ monitor/ deploy/ docs/how-to/compose.md docs/reference/commands.md"),
+		shortUnit("unit-cluster", "cluster monitor/remote monitor/scrape").withInputs("fsm/ internal/ monitor/"),
+	}},
+}
+
+const quickTarget = "test"
+
+func shortUnit(name, packages string) job {
+	return job{name: name, packages: packages, short: true, build: unitBuild, inMemory: true, parallel: 8, load: core}
+}
 
 // oneSeed shortens a randomized test that would replay every seed that has ever failed. A job with
 // inputs replays the others.
@@ -142,7 +145,6 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
-	{name: "differential", packages: "test/conformance/differential", inMemory: true, env: oneSeed, load: core},
 	{name: "differential-seeds", packages: "test/conformance/differential", only: "TestRandomQueries", inMemory: true, load: core, inputs: "query/"},
 	{name: "dedup-seeds", packages: dedupModel, short: true, build: unitBuild, inMemory: true, load: core, inputs: "fsm/"},
 	chart.withInputs("cmd/deucalion/ deploy/ docs/how-to/kubernetes.md docs/reference/helm-values.md"),
@@ -155,5 +157,10 @@ var smoke = group{"test-smoke", "a short case of each kind of suite; omits those
 
 func (j job) withInputs(inputs string) job {
 	j.inputs = inputs
+	return j
+}
+
+func (j job) without(tests string) job {
+	j.except = tests
 	return j
 }

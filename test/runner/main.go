@@ -91,10 +91,10 @@ func runTarget(ctx context.Context, target string, o options) error {
 		// These two targets must pass without root and without "make deps".
 		allowSkips: !inCI && (target == "test" || target == "stress"),
 		useCache:   target == "test" && !o.all,
-		selective:  (target == quick.target || target == smoke.target) && o.run == "" && !o.all,
+		selective:  (target == quickTarget || target == smoke.target) && o.run == "" && !o.all,
 		resume:     target == "test-all",
 	}
-	if target == quick.target && !exists(".git") {
+	if target == quickTarget && !exists(".git") {
 		r.selective = false // Without Git, it is unknown which files are inputs.
 	} else if strings.HasPrefix(target, "test") {
 		cache, err := os.UserCacheDir()
