@@ -34,6 +34,7 @@ func requireOldSamples(t *testing.T, base, want string) {
 
 // Raising the retention migrates the older samples, but not those that were explicitly deleted.
 func TestMigrationFollowsTheRetention(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	writePrometheusData(t, dir, "old", 10)
 	before := prometheusFileSums(t, dir)
