@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
@@ -64,7 +63,7 @@ type Config struct {
 	// how often OTLP's target_info is repeated.
 	LookbackDelta time.Duration
 	// Scraping manages the targets that this node scrapes.
-	Scraping *scrape.Manager
+	Scraping targets.Pools
 	Scraper  targets.Scraper
 	Ruler    Ruler
 	// PrometheusConfig returns the current configuration.

@@ -19,9 +19,9 @@ import (
 // Series selects the series with the given labels, which must be sorted and have unique names.
 // Labels with empty values are dropped. If the label set is empty, all of its samples are rejected.
 func (b *Batch) Series(ls labels.Labels) {
-	ls = ls.WithoutEmpty()
 	s := b.predictNext()
 	if s == nil || !labels.Equal(s.Labels, ls) {
+		ls = ls.WithoutEmpty()
 		t := b.f.replicated.table.Load()
 		b.curHash = t.Hash(ls)
 		s = t.ByHash(b.curHash, ls)

@@ -69,7 +69,7 @@ const idleArenas = 2
 func New(engineOpts promql.EngineOpts, o Options) *Engine {
 	prompatch.InstallInterrupts()
 	prompatch.InstallPointPools()
-	prompatch.InstallScrapeHook()
+	prompatch.InstallTracerHook()
 	if o.CPUs == nil {
 		o.CPUs = cpu.Count
 	}

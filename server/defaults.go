@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
-	promscrape "github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/readgate"
@@ -63,8 +62,8 @@ func DefaultConfig() Config {
 			ResultCacheBytes: 256 << 20,
 		},
 		Scrape: scrape.Options{
-			Mode:   scrape.ShardSpread,
-			Scrape: promscrape.Options{DiscoveryReloadInterval: model.Duration(5 * time.Second)},
+			Mode:              scrape.ShardSpread,
+			DiscoveryInterval: model.Duration(5 * time.Second),
 		},
 		Rules: rules.Options{
 			OutageTolerance:    time.Hour,

@@ -53,13 +53,13 @@ func newMonitoring(env environment, sh shared, repl *replication, quarantine *qu
 // startScraper starts the scraper, which has no targets until a configuration is applied to it.
 func (m *monitoring) startScraper(o scrape.Options, hooks Hooks) (err error) {
 	f, r := m.features, m.repl
-	o.Scrape.EnableStartTimestampZeroIngestion = f.has("created-timestamp-zero-ingestion")
-	o.Scrape.ParseST = f.has("created-timestamp-zero-ingestion") || f.has("st-storage")
-	o.Scrape.SynthesizeST = f.has("st-synthesis")
-	o.Scrape.EnableTypeAndUnitLabels = f.has("type-and-unit-labels")
-	o.Scrape.EnableOpenMetrics2 = f.has("openmetrics2")
-	o.Scrape.EnableZstdScrape = f.has("zstd-scrape")
-	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
+	o.Features.ZeroSamples = f.has("created-timestamp-zero-ingestion")
+	o.Features.ParseST = f.has("created-timestamp-zero-ingestion") || f.has("st-storage")
+	o.Features.SynthesizeST = f.has("st-synthesis")
+	o.Features.TypeAndUnitLabels = f.has("type-and-unit-labels")
+	o.Features.OpenMetrics2 = f.has("openmetrics2")
+	o.Features.Zstd = f.has("zstd-scrape")
+	o.SDMetrics, o.FeatureRegistry = m.sdMetrics, m.featureRegistry
 	o.Appendable = r.Island
 	if hooks.WrapScrapes != nil {
 		o.Appendable = hooks.WrapScrapes(r.Island)
@@ -76,7 +76,7 @@ func (m *monitoring) startScraper(o scrape.Options, hooks Hooks) (err error) {
 	m.scraper.EndRemovedTargets(r.Cluster, r.FSM, m.env.registerer)
 	m.scraper.Start()
 	m.env.shutdown.DeferBestEffort(scrapeTimeout, m.scraper.Stop, m.env.logger, "Aborted in-flight scrapes during shutdown")
-	m.reloader.Add(reload.ScrapeSubscriber(m.scraper.ApplyConfig, o.Scrape.HTTPClientOptions))
+	m.reloader.Add(reload.ScrapeSubscriber(m.scraper.ApplyConfig, o.HTTPClientOptions))
 	return nil
 }
 

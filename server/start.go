@@ -87,11 +87,11 @@ func (s *Server) start() (err error) {
 	env.shutdown.DeferBestEffort(drainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
 
 	// Scraping and rules. Tracing comes first, because a new tracing configuration replaces the
-	// tracer provider that scrapes use.
+	// tracer provider that they use.
 	if s.monitoring, err = newMonitoring(env, s.shared(), s.replication, s.quarantine); err != nil {
 		return err
 	}
-	startTracing(env, s.reloader, func() { s.monitoring.scraper.Guard() })
+	startTracing(env, s.reloader)
 	if err := s.monitoring.startScraper(cfg.Scrape, cfg.Hooks); err != nil {
 		return err
 	}

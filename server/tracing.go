@@ -9,19 +9,19 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/tracing"
 
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/server/configcheck"
 	"github.com/deucaliondb/deucalion/server/reload"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the
-// configuration file. It calls applied after each configuration, which may have replaced the global
-// tracer provider.
-func startTracing(env environment, r *reload.Reloader, applied func()) {
+// configuration file.
+func startTracing(env environment, r *reload.Reloader) {
 	logger := env.componentLogger("tracing")
 	m := tracing.NewManager(logger)
 	r.Add(reload.Subscriber{Name: "tracing", Partial: true, Prepare: reload.Checked(configcheck.Tracing, func(c *config.Config) error {
-		defer applied()
+		defer prompatch.InstallTracerHook() // The manager may replace the global tracer provider.
 		err := m.ApplyConfig(c)
 		if err == nil {
 			return nil

@@ -76,7 +76,7 @@ func (s *Server) newHandler(env environment, pods *kubernetes.Set) (http.Handler
 	}
 	c := cfg.Web.API
 	c.FSM, c.Cluster = repl.FSM, api.ClusterOf(repl.Cluster, s.guard.Check)
-	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Manager(), s.monitoring.scraper, s.monitoring.ruler
+	c.Scraping, c.Scraper, c.Ruler = s.monitoring.scraper.Pools(), s.monitoring.scraper, s.monitoring.ruler
 	c.PrometheusConfig = func() config.Config { return *s.reloader.Config().File }
 	c.Features = s.features
 	c.Logger, c.Registerer = env.componentLogger("web"), env.registerer

@@ -24,7 +24,13 @@ import (
 	"github.com/deucaliondb/deucalion/internal/redact"
 )
 
-// Scraper knows what the scrape manager does not know of the targets. See scrape.Scraper.
+// Pools holds the targets that this node scrapes. See scrape.Pools.
+type Pools interface {
+	v1.TargetRetriever
+	v1.ScrapePoolsRetriever
+}
+
+// Scraper knows what Pools does not know of the targets. See scrape.Scraper.
 type Scraper interface {
 	RecentTargets() map[string][]*scrape.Target
 	DiscoveredLabels(pool string) iter.Seq[labels.Labels]
@@ -35,9 +41,8 @@ type Scraper interface {
 
 // Config holds the dependencies of a Handler.
 type Config struct {
-	NodeID string
-	// Scraping manages the targets that this node scrapes.
-	Scraping *scrape.Manager
+	NodeID   string
+	Scraping Pools
 	Scraper  Scraper
 	// Stock serves Prometheus's handlers below /api/v1. They must list the targets that FromContext
 	// returns.

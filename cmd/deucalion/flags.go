@@ -377,7 +377,7 @@ func (o *options) monitoringFlags(app *kingpin.Application) {
 	app.Flag("scrape.timestamp-tolerance", "Timestamp tolerance.").
 		Hidden().Default("2ms").DurationVar(&scrape.ScrapeTimestampTolerance)
 	app.Flag("scrape.discovery-reload-interval", "Interval used by scrape manager to throttle target groups updates.").
-		Hidden().Default(fmt.Sprint(serverDefaults.Scrape.Scrape.DiscoveryReloadInterval)).SetValue(&o.server.Scrape.Scrape.DiscoveryReloadInterval)
+		Hidden().Default(fmt.Sprint(serverDefaults.Scrape.DiscoveryInterval)).SetValue(&o.server.Scrape.DiscoveryInterval)
 	app.Flag("rules.alert.for-outage-tolerance", "Max time to tolerate prometheus outage for restoring \"for\" state of alert.").
 		Default(model.Duration(serverDefaults.Rules.OutageTolerance).String()).SetValue((*model.Duration)(&o.server.Rules.OutageTolerance))
 	app.Flag("rules.alert.for-grace-period", "Minimum duration between alert and restored \"for\" state. This is maintained only for alerts with configured \"for\" time greater than grace period.").

@@ -20,21 +20,11 @@
 //	private_field.go    privateField        checked access for other patches TestPrivateField
 //	queue_manager.go    QueueManager        remote write without a WAL       TestQueueManager
 //	queue_shard.go      CallingShard        prove delivery, stop at once     TestCallingShard
-//	scrape_cache.go     ScrapeCache         measure and shrink scrape caches TestScrapeCacheSize
-//	scrape_config.go    ScrapeConfigOf      the settings of a target's job   TestScrapeConfigOf
-//	scrape_health.go    SaveHealth          discard the health of a scrape   TestScrapeWithoutTurnIsDiscarded
-//	scrape_hook.go      InstallScrapeHook   observe scrapes, recover panics  TestScrapeHook
-//	scrape_intercept.go Intercept           bound responses and caches       TestScrapeCacheSize
-//	scrape_loop.go      Control             run a loop's scrapes on request  TestScrapeLoops
-//	scrape_loop.go      SyncScrapeLoops     decide when a target is scraped  TestScrapeLoops
-//	scrape_offset.go    SetScrapeHostname   same scrape times on all nodes   TestSetScrapeHostname
-//	scrape_share.go     ReleaseScratch      share maps between scrape caches TestScrapeCachesShareMemory
-//	scrape_share.go     Share               share cache keys and label sets  TestScrapeCachesShareMemory
-//	scrape_timeout.go   ScrapeWithExtension extend the timeout of a scrape   TestScrapeWithExtension
+//	tracer_hook.go      InstallTracerHook   enable WithCheckpoint            TestTracerHookForwardsSpans
 //
 // The comment on each patch says why it exists, what it relies on in Prometheus, what happens if
-// that changes, which tests guard it, and which upstream change would make it unnecessary. Some of
-// those tests are in monitor/scrape. TestTableIsComplete compares the table with the code.
+// that changes, which tests guard it, and which upstream change would make it unnecessary.
+// TestTableIsComplete compares the table with the code.
 //
 // Importing this package changes nothing. The patches that affect the whole process take effect
 // when their Install function is called. These functions are idempotent, so several servers or
@@ -72,16 +62,15 @@
 //     (TestTargetsLeaveFaultyNodes, TestNotificationsSideBySide).
 //   - monitor/discovery: the behavior and the metrics of file discovery; a discovery manager that
 //     starts providers without Run (TestFilesMatchPrometheus, TestHTTPResponsesAreDecodedInTurns).
-//   - monitor/scrape/job_hash.go: the scrape settings that affect samples (no test detects a new
-//     setting).
+//   - monitor/scrape: the behavior and the settings of the scrape loop; text parsers that return parts
+//     of their input (TestScrapesMatchPrometheus, TestEverySettingIsHandled).
 //   - monitor/island/limit.go: the memory of a TSDB series (TestLocalStoreStaysWithinMemory).
 //   - api/web: the exporter toolkit's web configuration
 //     (TestAllWebConfigKeysAreApplied).
 //
 // This code matches error texts or metric names:
 //
-//   - monitor/scrape/reachability.go: "server returned HTTP status", "Content-Type"
-//     (TestTargetsLeaveFaultyNodes).
+//   - monitor/scrape/reachability.go: "Content-Type" (TestTargetsLeaveFaultyNodes).
 //   - monitor/remote: the HTTP status and body in errors; queue metrics (TestOverlapIsResent,
 //     TestForwarding); "WAL" in log messages (TestQueueHasNoWAL).
 //   - storage/errors.go, internal/durable: "checksum" (TestScrubOnDemand).

@@ -73,7 +73,7 @@ var evaluationSpanName = stats.InnerEvalTime.SpanOperation()
 type checkpointKey struct{}
 
 // WithCheckpoint returns a context in which the PromQL engine calls f before each node, series and
-// step of an evaluation. f may block. It needs InstallScrapeHook.
+// step of an evaluation. f may block. It needs InstallTracerHook.
 //
 // Why: a query must yield the CPU to rules, and stop before it fills the heap. The engine calls
 // Context.Err at those points, but on a timeout context of its own, which only a tracer can wrap.

@@ -43,7 +43,7 @@ func TestWithSampleLimit(t *testing.T) {
 }
 
 func TestWithCheckpoint(t *testing.T) {
-	InstallScrapeHook()
+	InstallTracerHook()
 	calls := 0
 	ctx := WithCheckpoint(t.Context(), func(context.Context) { calls++ })
 	require.NoError(t, evaluateGraph(ctx, t, "count(timestamp(x))", 1e6).Err)

@@ -92,23 +92,18 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 	return ref, nil
 }
 
-// IsReportMetric reports whether name is one of the metrics that Prometheus adds to every scrape,
-// such as up or scrape_duration_seconds. Internally their names end in the byte 0xff, which no
-// valid name contains.
+// IsReportMetric reports whether name is the MetricFamilyName of a metric that every scrape gets,
+// such as up or scrape_duration_seconds. It ends in the byte 0xff, which no valid name contains.
 func IsReportMetric(name string) bool { return strings.HasSuffix(name, "\xff") }
 
 // add adds a sample to the batch and returns a reference for its series. The scrape loop tracks
 // staleness by reference, so the reference must be stable and nonzero. It has no other meaning,
 // because series are looked up by their labels.
 func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o storage.AppendV2Options) (storage.SeriesRef, error) {
-	if ls.IsEmpty() {
-		return 0, errors.New("sample has no labels")
-	}
-	if err := CheckSize(ls); err != nil {
-		return 0, err
-	}
-	if name, duplicate := ls.HasDuplicateLabelNames(); duplicate {
-		return 0, fmt.Errorf(`label name "%s" is not unique`, name)
+	if ref == 0 || !b.fromScrape { // A scrape has a reference only for labels that have passed.
+		if err := checkLabels(ls); err != nil {
+			return 0, err
+		}
 	}
 	// A sample in the future would make the whole cluster reject current samples.
 	if x.T < b.oldest || x.T > b.newest {
@@ -154,6 +149,20 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 		b.returned[r]++
 		return 0, storageError(r)
 	}
+}
+
+func checkLabels(ls labels.Labels) error {
+	if ls.IsEmpty() {
+		return errors.New("sample has no labels")
+	}
+	if err := CheckSize(ls); err != nil {
+		return err
+	}
+	name, duplicate := ls.HasDuplicateLabelNames()
+	if duplicate {
+		return fmt.Errorf(`label name "%s" is not unique`, name)
+	}
+	return nil
 }
 
 // CheckSize returns an error that names the largest label if ls is too large to be stored.
@@ -233,10 +242,7 @@ func (b *appender) Commit() error {
 	if err := b.open(); err != nil {
 		return err
 	}
-	defer b.Rollback()                               // Releases the batch's memory.
-	if !b.fromRule && !b.fromScrape && Panicking() { // The ruler and the scraper need no second check.
-		return nil
-	}
+	defer b.Rollback() // Releases the batch's memory.
 	series := ParamsOf(b.ctx).Untracked
 	if series != nil {
 		b.batch.Untrack(*series)

@@ -11,11 +11,9 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
-	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
-	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
 const (
@@ -37,12 +35,14 @@ type attempt struct {
 	isLate    bool
 
 	// These fields are set before the request.
-	at      time.Time // The timestamp of its samples.
-	timeout time.Duration
-	isTrial bool // See reachability.go.
+	at        time.Time // The timestamp of its samples.
+	timeout   time.Duration
+	isTrial   bool // See reachability.go.
+	mayExtend bool // See extendTimeout.
 
-	guard *scrapeGuard // Nil without Scraper.Guard.
-	turn  attemptTurn
+	meter   meter
+	turn    attemptTurn
+	untrack func() // Ends the tracking for crash-loop protection. May be nil.
 
 	extended atomic.Bool // Set by extendTimeout.
 
@@ -77,22 +77,13 @@ func (a *attempt) run() {
 	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().HasAblePeer(a.assigned.key) {
 		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l, a.start))
 	}
-	if l.metered == nil && s.guarded.Load() {
-		l.metered = s.memory.meter(l.ScrapeLoop)
-	}
-	l.running, a.turn.coldCache = a, l.Cache.Len().Entries() < emptyCacheEntries
 	knownToBeFast := l.Target.Health() == scrape.HealthGood && !l.isSlow(l.Target.LastScrapeDuration())
+	a.mayExtend = !a.isTrial && !knownToBeFast
+	a.turn.coldCache = l.cache.Lines() < emptyCacheLines
 	if s.beforeScrape != nil {
 		s.beforeScrape(l.id.job)
 	}
-	s.observe(a)
-	if a.isTrial || knownToBeFast {
-		l.Scrape(a.at, a.timeout)
-	} else {
-		l.ScrapeWithExtension(a.at, a.extendTimeout)
-	}
-	l.Observe(nil)
-	l.running = nil
+	a.scrape()
 	if !a.concluded {
 		a.endTurn()
 		s.schedule.finish(a, protocol.ScrapeDropped)
@@ -134,13 +125,6 @@ func (l *loop) isSlow(took time.Duration) bool { return took >= l.Timeout/3 }
 func (a *attempt) conclude() {
 	s, t := a.scraper, a.loop.Target
 	a.concluded, a.err = true, t.LastError()
-	if a.turn.restoreHealth != nil {
-		a.turn.restoreHealth()
-		return
-	}
-	if a.turn.waited > 0 {
-		t.Report(t.LastScrape(), t.LastScrapeDuration()-a.turn.waited, a.err)
-	}
 	if a.extended.Load() {
 		a.timeout *= 2
 	}
@@ -170,13 +154,11 @@ func (a *attempt) conclude() {
 func (a *attempt) verdict(ctx context.Context) protocol.ScrapeOutcome {
 	s := a.scraper
 	switch {
-	case a.turn.restoreHealth != nil:
-		return protocol.ScrapeDropped
 	case a.report.Duration > a.timeout && s.standing.get().lastPause.After(a.start):
 		return protocol.ScrapeInterrupted // Even a success, because the pause has suspended the timeout.
 	case a.err == nil:
 		return protocol.ScrapeStored
-	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:
+	case errors.Is(a.err, context.Canceled) && a.loop.pool.ctx.Err() != nil:
 		return protocol.ScrapeInterrupted
 	case a.isLate && errors.Is(a.err, errLowMemory):
 		return protocol.ScrapeDropped
@@ -209,17 +191,4 @@ func (s *Scraper) awaitContact(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// writeReport commits report metrics in place of the scrape loop.
-func (a *attempt) writeReport(params appender.Params, values map[string]float64) error {
-	app := a.scraper.appendable.forAttempt(params, a, nil)
-	for name, v := range values {
-		// The suffix identifies a report metric. See appender.IsReportMetric.
-		options := storage.AOptions{RejectOutOfOrder: true, MetricFamilyName: name + "\xff"}
-		if _, err := app.Append(0, reportLabels(a.loop.Target, name), 0, a.at.UnixMilli(), v, nil, nil, options); err != nil {
-			return errors.Join(err, app.Rollback())
-		}
-	}
-	return app.Commit()
 }

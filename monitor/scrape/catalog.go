@@ -18,28 +18,27 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 )
 
-// targetSets holds target groups by job, in the form in which discovery passes them to the scrape
-// manager.
+// targetSets holds the results of discovery by job.
 type targetSets map[string][]*targetgroup.Group
 
 // target is a discovered target, with the results of its relabeling.
 type target struct {
 	job        *config.ScrapeConfig
 	own, group model.LabelSet // The discovered labels.
-	source     string         // Of its group, for the errors that the scrape manager logs.
+	source     string         // Of its group, for the errors that its pool logs.
 
 	key     uint64 // Determines the owner. See targetKey.
 	hash    uint64 // See targetHash. 0 if the target is dropped or invalid.
 	local   bool   // Whether the target is machine-local. See local.go.
 	invalid error
 
-	labelsHash uint64        // Includes the internal labels, as the scrape manager's deduplication does.
-	socket     bool          // Whether the target is scraped through a Unix socket.
-	series     uint64        // The hash of the labels that the target's series get.
-	interval   time.Duration // The scrape interval.
-	timeout    time.Duration
-	url        uint64 // The hash of the URL.
-	endpoint   uint64 // The hash of the URL without its scheme and path.
+	identity uint64        // See targetIdentity.
+	socket   bool          // Whether the target is scraped through a Unix socket.
+	series   uint64        // The hash of the labels that the target's series get.
+	interval time.Duration // The scrape interval.
+	timeout  time.Duration
+	url      uint64 // The hash of the URL.
+	endpoint uint64 // The hash of the URL without its scheme and path.
 }
 
 // jobTargets holds the relabeled targets of a job. It is immutable.
@@ -136,10 +135,10 @@ func addressOf(own, group model.LabelSet) string {
 	return string(group[model.AddressLabel])
 }
 
-// newTarget relabels a target as the scrape manager will. A target that is dropped or invalid is
-// keyed by its discovered address, so that exactly one node lists it as dropped or logs the error.
+// newTarget relabels a target. A target that is dropped or invalid is keyed by its discovered address,
+// so that exactly one node lists it as dropped or logs the error.
 func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.LabelSet, shared []netip.Addr) (_ target, panicked any) {
-	defer func() { panicked = recover() }() // The same panic would crash the scrape manager.
+	defer func() { panicked = recover() }() // A label can become too large.
 	ls, err := scrape.PopulateLabels(b, cfg, own, group)
 	if err != nil || ls.IsEmpty() {
 		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group)), invalid: err}, nil
@@ -154,13 +153,13 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 		hash:  targetHash(t),
 		local: localTarget(cfg, t.DiscoveredLabels(b), ls, shared),
 
-		labelsHash: ls.Hash(),
-		socket:     ls.Get(scrape.UnixSocketLabel) != "",
-		series:     t.Labels(b).Hash(),
-		interval:   time.Duration(interval),
-		timeout:    time.Duration(timeout),
-		url:        xxhash.Sum64String(u.String()),
-		endpoint:   xxhash.Sum64String(u.Host + "?" + u.RawQuery),
+		identity: targetIdentity(ls, u),
+		socket:   ls.Get(scrape.UnixSocketLabel) != "",
+		series:   t.Labels(b).Hash(),
+		interval: time.Duration(interval),
+		timeout:  time.Duration(timeout),
+		url:      xxhash.Sum64String(u.String()),
+		endpoint: xxhash.Sum64String(u.Host + "?" + u.RawQuery),
 	}, nil
 }
 
@@ -175,16 +174,8 @@ func (c *catalog) all(yield func(*target) bool) {
 	}
 }
 
-// equals reports whether the scrape manager cannot tell t from o. It only compares the labels of
+// equals reports whether a pool cannot tell t from o. It only compares the labels of
 // machine-local targets, because the others keep their identity while they are unchanged.
 func (t *target) equals(o *target) bool {
 	return t == o || t.local && t.own.Equal(o.own) && t.group.Equal(o.group)
-}
-
-// groupsOf returns a group for each target.
-func groupsOf(targets []*target) (groups []*targetgroup.Group) {
-	for _, t := range targets {
-		groups = append(groups, &targetgroup.Group{Source: t.source, Labels: t.group, Targets: []model.LabelSet{t.own}})
-	}
-	return groups
 }

@@ -7,52 +7,49 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
-	"github.com/prometheus/prometheus/model/histogram"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
-// maxStampAge is how far a timestamp may be from the start of its scrape to count as a reading of
+// maxStampAge is how far a timestamp may be from the time of its scrape to count as a reading of
 // this machine's clock. It is less than the offset of any clock that is considered wrong.
 const maxStampAge = 4 * time.Second
 
-// withTrustedTime corrects the timestamps of a scrape while this node's clock is wrong. It must be
-// called right after Prometheus has chosen the scrape's timestamp.
-func withTrustedTime(app storage.AppenderV2, trustedTime func() (time.Time, bool)) storage.AppenderV2 {
-	trusted, off := trustedTime()
+// clockShift moves the samples of one scrape from a wrong clock to the trusted time. Other times that
+// the target exposes are dropped, because it is unknown which clock they come from.
+type clockShift struct {
+	at int64 // The time of the scrape by the wrong clock, in milliseconds.
+	by int64
+}
+
+// clockShift returns nil unless this node's clock is wrong.
+func (s *Scraper) clockShift(at time.Time) *clockShift {
+	trusted, off := s.cluster.TrustedTime()
 	if !off {
-		return app
+		return nil
 	}
-	wall := time.Now().UnixMilli()
-	return shiftingAppender{app, wall, trusted.UnixMilli() - wall}
+	return &clockShift{at: at.UnixMilli(), by: trusted.UnixMilli() - time.Now().UnixMilli()}
 }
 
-// shiftingAppender moves the samples of one scrape from a wrong clock to the trusted time. Other
-// times that the target exposes are dropped, because it is unknown which clock they come from.
-type shiftingAppender struct {
-	storage.AppenderV2
-	start int64 // The start of the scrape by the wrong clock, in milliseconds.
-	by    int64
+func (c *clockShift) isCurrent(t int64) bool {
+	return t >= c.at-maxStampAge.Milliseconds() && t <= c.at+maxStampAge.Milliseconds()
 }
 
-func (a shiftingAppender) isCurrent(t int64) bool {
-	return t >= a.start-maxStampAge.Milliseconds() && t <= a.start+maxStampAge.Milliseconds()
-}
-
-// Append implements storage.AppenderV2.
-func (a shiftingAppender) Append(ref storage.SeriesRef, ls labels.Labels, _, t int64, v float64,
-	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
-) (storage.SeriesRef, error) {
-	if !a.isCurrent(t) {
-		return 0, storage.ErrOutOfBounds
+// apply corrects the timestamps of x, or rejects it.
+func (c *clockShift) apply(x *ingest.Sample) error {
+	if !c.isCurrent(x.T) {
+		return storage.ErrOutOfBounds
 	}
 	var exemplars []exemplar.Exemplar
-	for _, e := range o.Exemplars {
-		if a.isCurrent(e.Ts) {
-			e.Ts += a.by
+	for _, e := range x.Options.Exemplars {
+		if c.isCurrent(e.Ts) {
+			e.Ts += c.by
 			exemplars = append(exemplars, e)
 		}
 	}
-	o.Exemplars = exemplars
-	return a.AppenderV2.Append(ref, ls, 0, t+a.by, v, h, fh, o)
+	x.Options.Exemplars = exemplars
+	x.ST = 0
+	x.T += c.by
+	return nil
 }

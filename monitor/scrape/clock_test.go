@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/test/testkit/testnode"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
 func (n *fakeNode) Machines() (map[string]string, bool) {
@@ -77,14 +76,9 @@ func TestNodeWithWrongClockScrapesItsLocalTargets(t *testing.T) {
 
 // A timestamp of the target may be correct already, or may come from the wrong clock.
 func TestWrongClockDropsTimestampsOfTheTarget(t *testing.T) {
-	stored := &upAppender{node: &fakeNode{FakePeer: NewFakePeer(testnode.NewNetwork("n1").Peers[0])}}
-	app := shiftingAppender{AppenderV2: stored, start: 130_000, by: -30_000}
-	add := func(at int64) error {
-		_, err := app.Append(0, labels.FromStrings("__name__", "up"), 0, at, 1, nil, nil, storage.AppendV2Options{})
-		return err
-	}
-	require.ErrorIs(t, add(100_000), storage.ErrOutOfBounds)
-	require.NoError(t, add(129_000))
-	require.Len(t, stored.samples, 1)
-	require.EqualValues(t, 99_000, stored.samples[0].at.UnixMilli())
+	shift := clockShift{at: 130_000, by: -30_000}
+	require.ErrorIs(t, shift.apply(&ingest.Sample{T: 100_000}), storage.ErrOutOfBounds)
+	x := ingest.Sample{T: 129_000}
+	require.NoError(t, shift.apply(&x))
+	require.EqualValues(t, 99_000, x.T)
 }

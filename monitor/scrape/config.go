@@ -7,7 +7,6 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
-	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -99,28 +98,19 @@ func dropsAgreed(v *rollout.View, job, next jobConfig, manyMachines bool, shared
 	return next.hash != job.hash
 }
 
-// activate passes jobs to the scrape manager, to discovery and to runAssignment. s.configMu must be
+// activate passes jobs to the pools, to discovery and to runAssignment. s.configMu must be
 // held.
 func (s *Scraper) activate(jobs jobConfigs) error {
 	discoveryErr := s.startDiscovery(jobs)
-	cfg := *s.file
-	cfg.ScrapeConfigs, cfg.ScrapeConfigFiles = nil, nil
-	for _, name := range slices.Sorted(maps.Keys(jobs)) {
-		job := *jobs[name].ScrapeConfig
-		if job.TargetLimit > 0 {
-			job.TargetLimit = 0
-			s.Guard() // The scrape hook enforces the limit. See targetLimiter.
-		}
-		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, &job)
-	}
-	// Update the scrape manager first, because it must know a job before it receives its targets.
-	s.managerMu.Lock()
-	err := s.ctx.Err() // A stopped manager must not be configured.
+	// Configure the pools first, because they must know a job before they receive its targets.
+	s.poolsMu.Lock()
+	err := s.ctx.Err() // Stopped pools must not be configured.
 	if err == nil {
-		err = errors.Join(s.manager.ApplyConfig(&cfg), s.schedule.update(nil))
+		err = s.pools.configure(jobs, s.file.GlobalConfig.ExternalLabels)
+		s.schedule.update(nil)
 	}
 	before := s.effective.Swap(&jobs)
-	s.managerMu.Unlock()
+	s.poolsMu.Unlock()
 	s.removed.update(*before, jobs)
 	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
 	s.wakeUp()

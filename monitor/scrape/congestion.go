@@ -25,7 +25,7 @@ const (
 // isCongested reports whether more scrapes would only lengthen the backlog. A node with spare CPU time
 // keeps scraping, so that an election costs no scrape.
 func (s *Scraper) isCongested() bool {
-	hasBacklog := s.appendable.queue.samples.Load() >= congestedSamples
+	hasBacklog := s.queue.samples.Load() >= congestedSamples
 	if !hasBacklog || !s.commits.isSlow(time.Now(), congestedLatency) {
 		return false
 	}
@@ -36,10 +36,10 @@ func (s *Scraper) isCongested() bool {
 // scrape must be skipped, because its interval is over.
 func (a *attempt) awaitLog() bool {
 	s, l := a.scraper, a.loop
-	if l.Cache.Len().Series < coldSeries || !s.isCongested() {
+	if l.cache.Size().Kept < coldSeries || !s.isCongested() {
 		return true
 	}
-	s.appendable.queue.delayed.Inc()
+	s.queue.delayed.Inc()
 	if s.peers.logLimiter.Allow("congested") {
 		s.logger.Warn("Delaying and skipping large scrapes because the cluster cannot store them fast enough; give the nodes more CPU time")
 	}

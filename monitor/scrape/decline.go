@@ -36,17 +36,17 @@ func (s *Scraper) state() protocol.ScrapeState {
 }
 
 // failedPools returns the errors of the jobs whose scrape pools cannot start, because their HTTP
-// clients cannot be created. The scrape manager only logs such a failure and tries again with its
+// clients cannot be created. Pools only logs such a failure and tries again with the job's
 // next update, so failedPools causes an update once the error is gone.
 func (s *Scraper) failedPools(inv *inventory) map[string]error {
-	failed, running := map[string]error{}, s.manager.ScrapePools()
+	failed, running := map[string]error{}, s.pools.ScrapePools()
 	slices.Sort(running)
 	for job, groups := range inv.sets {
 		_, isRunning := slices.BinarySearch(running, job)
 		if isRunning || len(groups) == 0 {
 			continue
 		}
-		_, err := common.NewClientFromConfig((*inv.jobs)[job].HTTPClientConfig, job, s.clientOptions...)
+		_, err := common.NewClientFromConfig((*inv.jobs)[job].HTTPClientConfig, job, s.pools.clientOptions...)
 		if err == nil {
 			s.retryPools.Store(true)
 			continue

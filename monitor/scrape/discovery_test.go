@@ -82,7 +82,7 @@ func TestNewSettingsNeverSeeOldTargets(t *testing.T) {
 			go n.configureDiscovery("", discoverAfter(delay, "own:80"))
 			for range 200 {
 				time.Sleep(50 * time.Millisecond)
-				active := n.manager.TargetsActive()["j"]
+				active := n.pools.TargetsActive()["j"]
 				for _, target := range active {
 					require.Equal(t, "own:80", target.URL().Host)
 				}
@@ -91,7 +91,7 @@ func TestNewSettingsNeverSeeOldTargets(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * time.Minute)
-			require.Len(t, n.manager.TargetsActive()["j"], 1)
+			require.Len(t, n.pools.TargetsActive()["j"], 1)
 		})
 	}
 }

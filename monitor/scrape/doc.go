@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package scrape distributes the scraping of targets across the nodes of a cluster, using
-// Prometheus's discovery and scrape packages.
+// Package scrape distributes the scraping of targets across the nodes of a cluster, and runs the
+// scrapes (scrape.go). Package ingest turns their responses into samples.
 //
 // Every node discovers all targets, and scrapes only those that it owns. A target gets its owner in
 // three steps, which package assign decides:

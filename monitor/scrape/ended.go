@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 )
 
-// The leader writes all final stale markers, because a scrape loop cannot tell a removed target from
+// The leader writes all final stale markers, because a scraping node cannot tell a removed target from
 // one that has moved. It ends a target that has missed two scrapes and that no live node has, once
 // their discovery has completed. A target that exists keeps its series even if nobody scrapes it, as
 // in a Prometheus that is down.
@@ -51,7 +51,7 @@ type targetEnder struct {
 }
 
 // EndRemovedTargets makes this node, whenever it is the leader, write the stale markers of removed
-// targets, instead of their scrape loops. All nodes of a cluster must call it, or none.
+// targets, instead of their last owners. All nodes of a cluster must call it, or none.
 func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r prometheus.Registerer) {
 	e := &targetEnder{
 		scraper: s, node: node, state: state,

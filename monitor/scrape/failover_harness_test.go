@@ -25,7 +25,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/labels"
-	promscrape "github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
@@ -103,13 +102,12 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		require.NoError(t, err)
 		n.Scraper, err = scrape.New(scrape.Options{
 			Cluster: scrape.FakeCluster(n), Records: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
-			StoredLabels: c.FSM.StoredLabels,
-			Appendable:   appender.New(appender.Options{FSM: c.FSM, Clock: testnode.Lone("n1"), Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
-			Scrape:       promscrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
-			Suspects:     testnode.NewQuarantine(t),
+			StoredLabels:      c.FSM.StoredLabels,
+			Appendable:        appender.New(appender.Options{FSM: c.FSM, Clock: testnode.Lone("n1"), Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
+			HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)},
+			Suspects:          testnode.NewQuarantine(t),
 		})
 		require.NoError(t, err)
-		n.Guard()
 		c.nodes = append(c.nodes, n)
 	}
 	for _, n := range c.nodes {

@@ -28,7 +28,6 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
@@ -107,12 +106,12 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 			require.NoError(t, err)
 			n.Scraper, err = New(Options{
 				Cluster: FakeCluster(n), Appendable: n, StoredLabels: nothingStored, Mode: modes[i], SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
-				Scrape:   scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
-				Suspects: testnode.NewQuarantine(t),
+				HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)},
+				Suspects:          testnode.NewQuarantine(t),
 			})
 			require.NoError(t, err)
 			n.records = n
-			n.appendable.keepsMarkers = func(l *loop) bool { return n.agreement.Suspended() && n.endsOwnSeries(l) }
+			n.hasEnder.Store(true)
 			c.nodes = append(c.nodes, n)
 		}
 		defer func() {

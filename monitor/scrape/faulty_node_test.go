@@ -94,7 +94,7 @@ func TestSharedFailure(t *testing.T) {
 					for _, s := range up {
 						samples += len(s)
 					}
-					for _, target := range c.nodes[0].manager.TargetsActive()["j"] {
+					for _, target := range c.nodes[0].pools.TargetsActive()["j"] {
 						require.True(c.t, i < 2 || target.LastError() != nil || time.Now().Unix()%120 == 0)
 					}
 				}

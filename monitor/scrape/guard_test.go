@@ -107,7 +107,7 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 		reasons[job] = cmp.Or(reasons[job], `labels are too large \(metric: job_info.*limit: 1048576`)
 	}
 	require.Eventually(t, func() bool { // On a slow machine, some scrapes time out before they panic.
-		for job, targets := range n.Manager().TargetsActive() {
+		for job, targets := range n.Pools().TargetsActive() {
 			if err := targets[0].LastError(); err != nil && regexp.MustCompile(reasons[job]).MatchString(err.Error()) {
 				delete(reasons, job)
 			}
@@ -165,7 +165,7 @@ scrape_configs:
 - {job_name: found, http_sd_configs: [{url: '%s/sd', refresh_interval: 1h}]}
 `, s.Listener.Addr(), s.URL), func(o *scrape.Options) { o.Memory = testnode.MemoryPolicy(24 << 20) })
 	n.awaitHealth(t, 1, func(string) bool { return false })
-	require.ErrorContains(t, n.Manager().TargetsActive()["endless"][0].LastError(), "not enough memory for this scrape")
+	require.ErrorContains(t, n.Pools().TargetsActive()["endless"][0].LastError(), "not enough memory for this scrape")
 	require.Eventually(t, func() bool { return sdBytes.Load() > 0 }, testnode.Timeout, 10*time.Millisecond)
 	require.Eventually(t, func() bool { return n.metric(t, "prometheus_sd_http_failures_total") > 0 }, testnode.Timeout, 10*time.Millisecond)
 }

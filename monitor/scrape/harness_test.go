@@ -18,7 +18,6 @@ import (
 	_ "github.com/prometheus/prometheus/discovery/http"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
-	promscrape "github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
@@ -27,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/scrape"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -94,7 +94,7 @@ func (n *scrapeNode) start(mode scrape.ShardMode) {
 			FSM: n.FSM, Clock: testnode.Lone("n1"), Proposer: n.Requests, Registerer: n.Registry, ZeroSamples: true,
 			Timeout: time.Hour, // Stop must not wait for this timeout, even on the last node.
 		}),
-		Scrape:   promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},
+		DiscoveryInterval: model.Duration(50 * time.Millisecond), Features: scrape.Features{Features: ingest.Features{ParseST: true}},
 		Suspects: testnode.NewQuarantine(n.t),
 	})
 	require.NoError(n.t, err)

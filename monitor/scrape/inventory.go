@@ -17,8 +17,8 @@ type inventory struct {
 
 	// targets has a machine-local target once for each machine.
 	targets map[targetID]assignedTarget
-	// own and ownDropped hold the input of the scrape manager, by job. The manager lists the dropped
-	// targets, and logs the invalid ones among them.
+	// own and ownDropped hold the targets of this node's pools, by job. A pool lists the dropped targets,
+	// and logs the invalid ones among them.
 	own, ownDropped map[string][]*target
 
 	scraped    int                // The number of distinct, valid targets in own.
@@ -120,16 +120,15 @@ func (job *jobTargets) droppedOwnedUnder(a *assignment) (owned []*target) {
 	return owned
 }
 
-// changesSince returns the input of the scrape manager for the jobs in which it differs from before,
-// because the manager relabels all targets of each job that it gets. A new job is included even if
-// this node owns nothing of it, so that the manager lists its pool.
-func (inv *inventory) changesSince(before *inventory) targetSets {
-	sets := targetSets{}
+// changesSince returns this node's targets of the jobs in which they differ from before. A new job is
+// included even if this node owns nothing of it, so that its pool is listed.
+func (inv *inventory) changesSince(before *inventory) map[string][]*target {
+	sets := map[string][]*target{}
 	for job, dropped := range inv.ownDropped {
 		droppedBefore, known := before.ownDropped[job]
 		unchanged := known && slices.Equal(dropped, droppedBefore) && slices.EqualFunc(inv.own[job], before.own[job], (*target).equals)
 		if !unchanged {
-			sets[job] = groupsOf(slices.Concat(inv.own[job], dropped))
+			sets[job] = slices.Concat(inv.own[job], dropped)
 		}
 	}
 	return sets

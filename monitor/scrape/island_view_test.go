@@ -26,7 +26,7 @@ func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lack
 // asIsland returns the assignment that n would have as an island whose peers decline the given targets.
 func (n *fakeNode) asIsland(declined assign.KeySets) (_ *assignment, lacksTargets bool) {
 	view := &fakeIsland{FakeComponents: n}
-	s := &Scraper{cluster: FakeCluster(view), manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
+	s := &Scraper{cluster: FakeCluster(view), pools: n.pools, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
 	s.comparer.result.Store(&comparison{declined: declined})
 	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), suspected: 1})
 	s.assignState.Store(n.assignState.Load())

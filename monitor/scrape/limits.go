@@ -69,7 +69,7 @@ func (c *limitedConn) Read(b []byte) (int, error) {
 }
 
 // DropOversizedLabels removes oversized labels from a discovery result, because Prometheus's
-// managers panic on a label larger than 16 MiB. It modifies and returns found. A target whose
+// relabeling panics on a label larger than 16 MiB. It modifies and returns found. A target whose
 // labels are too large loses the largest ones. Its scrapes then fail with an error that
 // /api/v1/targets shows, while an Alertmanager keeps working without the labels.
 func DropOversizedLabels(found map[string][]*targetgroup.Group, logger *slog.Logger) map[string][]*targetgroup.Group {

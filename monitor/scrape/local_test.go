@@ -29,13 +29,11 @@ func publicLabels(t *testing.T, c *catalog, self string, members ...string) []st
 	sets, _ := c.ownTargets(s)
 	b := labels.NewBuilder(labels.EmptyLabels())
 	out := []string{}
-	for _, g := range sets["j"] {
-		for _, target := range g.Targets {
-			ls, err := scrape.PopulateLabels(b, (*c.jobs)["j"].ScrapeConfig, target, g.Labels)
-			require.NoError(t, err)
-			public := scrape.NewTarget(ls, (*c.jobs)["j"].ScrapeConfig, target, g.Labels).Labels(b)
-			out = append(out, strings.Trim(labels.NewBuilder(public).Del("job").Labels().String(), "{}"))
-		}
+	for _, target := range sets["j"] {
+		ls, err := scrape.PopulateLabels(b, target.job, target.own, target.group)
+		require.NoError(t, err)
+		public := scrape.NewTarget(ls, target.job, target.own, target.group).Labels(b)
+		out = append(out, strings.Trim(labels.NewBuilder(public).Del("job").Labels().String(), "{}"))
 	}
 	return out
 }
@@ -148,7 +146,7 @@ func TestLocalTargetsOfOneMachine(t *testing.T) {
 	one := spread("n1", "n1")
 	sets, n := c.ownTargets(one)
 	require.Equal(t, 1, n)
-	require.Equal(t, addresses("localhost:9100").Targets, sets["j"][0].Targets)
+	require.Equal(t, addresses("localhost:9100").Targets[0], sets["j"][0].own)
 	two := spread("n1", "n1", "n2")
 	two.Machines = assign.MachinesOf(map[string]string{"n1": "a", "n2": "b"})
 	before, h := new(inventory).next(*c, one), handover{}

@@ -4,45 +4,88 @@
 package scrape
 
 import (
+	"fmt"
+	"hash/fnv"
+	"log/slog"
 	"net/http"
-	"sync/atomic"
+	"net/url"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 
-	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/redact"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
-// loop is a scrape loop of Prometheus. A reload replaces it. Only the goroutine of its target may use
-// the mutable fields.
+// loop is a target with the settings of its job. A reload replaces it. Only the goroutine of the target
+// may use the mutable fields.
 type loop struct {
-	*prompatch.ScrapeLoop
-	id              targetID
-	redactedURL     string
-	trackTimestamps atomic.Bool // The job's track_timestamps_staleness.
+	Target *scrape.Target
+	loopTiming
+	id          targetID
+	identity    uint64 // See targetIdentity.
+	redactedURL string
 
-	running   *attempt     // Nil between scrapes.
-	metered   *meteredLoop // Nil before the first scrape, and without Guard.
-	continued bool         // Whether another loop has taken over its scrape.Target.
+	pool     *pool
+	job      *config.ScrapeConfig
+	client   *client
+	settings *ingest.Settings
+	logger   *slog.Logger
+
+	cache     *meteredCache // The next loop of the target may get it too.
+	request   *http.Request // Nil before the first scrape.
+	lastStart time.Time     // Of the last scrape, or zero.
 }
 
-// loopKey is the key of the *loop in the context of its appenders.
-type loopKey struct{}
+type loopTiming struct {
+	Interval, Timeout time.Duration
+	Offset            time.Duration
+}
 
-func newLoop(idle prompatch.IdleLoop) (l *loop, err error) {
-	l = &loop{id: targetID{idle.Job, targetHash(idle.Target)}, redactedURL: redact.URLs(idle.Target.URL().Redacted())}
-	l.ScrapeLoop, err = idle.Control(loopKey{}, l)
-	if err != nil {
-		return nil, err
+func (p *pool) newLoop(t *scrape.Target, identity uint64, times loopTiming, cache *meteredCache) *loop {
+	t.SetMetadataStore(cache)
+	return &loop{
+		Target: t, loopTiming: times,
+		id: targetID{p.job.JobName, targetHash(t)}, identity: identity, redactedURL: redact.URLs(t.URL().Redacted()),
+		pool: p, job: p.job, client: p.clientFor(t), cache: cache,
+		settings: ingest.NewSettings(p.job, t, p.all.features.Features), logger: p.logger.With("target", t),
 	}
-	// The scraper's dialer also replaces the one that Prometheus has for each Unix socket.
-	unixSocket := l.Target.GetValue(scrape.UnixSocketLabel)
-	l.WrapTransport(func(next http.RoundTripper) http.RoundTripper { return transport.TrackRequests(next, unixSocket) })
-	return l, nil
+}
+
+// targetHash returns the nonzero ID of a target in scrape slots. It is unique only within a job,
+// see targetID. The ID must be the same on nodes of all versions.
+func targetHash(t *scrape.Target) uint64 {
+	h := xxhash.New()
+	write := func(s string) { _, _ = h.WriteString(s + "\xff") } // Cannot fail.
+	write(t.URL().String())
+	t.LabelsRange(func(l labels.Label) { write(l.Name); write(l.Value) })
+	return h.Sum64() | 1
+}
+
+// targetIdentity tells the targets of a job apart. Unlike targetHash, it includes the internal labels,
+// such as the interval.
+func targetIdentity(ls labels.Labels, u *url.URL) uint64 {
+	return fnvHash(fmt.Sprintf("%016d%s", ls.Hash(), u))
+}
+
+// Offset returns the time from a multiple of interval in Unix time until a target is scraped. ls holds
+// its labels after relabeling. The result is that of a Prometheus with the hostname "deucalion". It
+// must be the same on nodes of all versions, so that a target that moves keeps its schedule.
+func Offset(ls labels.Labels, u *url.URL, interval time.Duration, externalLabels labels.Labels) time.Duration {
+	seed := fnvHash("deucalion" + externalLabels.String())
+	return time.Duration((targetIdentity(ls, u) ^ seed) % uint64(interval))
+}
+
+func fnvHash(s string) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(s)) // Cannot fail.
+	return h.Sum64()
 }
 
 // due returns the start of the interval that contains t.
@@ -62,23 +105,36 @@ func (l *loop) slot(at time.Time) entry.ScrapeSlot {
 
 // retire releases a loop that has been removed, or replaced with next.
 func (s *Scraper) retire(l, next *loop) {
-	s.memory.forget(l.metered)
-	l.continued = next != nil && next.Target == l.Target
-	if l.continued && l.metered != nil {
-		next.metered = s.memory.meter(next.ScrapeLoop)
+	if next != nil && next.cache == l.cache {
+		return
 	}
-	if !l.continued && s.inventory.Load().targets[l.id].present() && s.leaderEndsTargets() {
+	l.cache.release()
+	continued := next != nil && next.Target == l.Target
+	isPresent := func() bool { return s.inventory.Load().targets[l.id].present() }
+	if l.lastStart.IsZero() && l.cache.Lines() == 0 || !continued && isPresent() && s.leaderEndsTargets() {
 		return // The target has only moved, so its cache can be freed at once.
 	}
 	s.running.Go(func() {
-		timeutil.Sleep(l.Pool, time.Until(l.due(time.Now()).Add(l.Interval)))
-		l.End()
+		timeutil.Sleep(l.pool.ctx, time.Until(l.due(time.Now()).Add(l.Interval)))
+		missed := time.Now()
+		// If the target returns in this time, its new samples protect the series from the markers.
+		timeutil.Sleep(l.pool.ctx, l.Interval+l.Interval/10)
+		// The markers are needed only without a leader that writes them (ended.go), and if the target is
+		// gone, or a reload has passed it to a new loop.
+		if l.pool.ctx.Err() == nil && !s.leaderEndsTargets() && (continued || !isPresent()) {
+			s.endSeries(l, missed)
+		}
 	})
 }
 
-// endsOwnSeries reports whether the final stale markers of a retired loop are stored. They are needed
-// only without a leader that writes them, and if the target is gone or a reload has passed it to a new
-// loop, whose samples protect the series that continue. See ended.go.
-func (s *Scraper) endsOwnSeries(l *loop) bool {
-	return !s.leaderEndsTargets() && (l.continued || !s.inventory.Load().targets[l.id].present())
+// endSeries commits stale markers for all series of a retired loop.
+func (s *Scraper) endSeries(l *loop, at time.Time) {
+	tx := s.begin(l, appender.Params{}, s.clockShift(at))
+	err := l.cache.MarkStale(tx, at)
+	if err == nil {
+		err = l.cache.MarkReportStale(tx, at, l.settings)
+	}
+	if err := tx.end(err); err != nil {
+		l.logger.Warn("Stale commit failed", "err", err)
+	}
 }

@@ -20,8 +20,8 @@ func (s *Scraper) reportMachine(a *attempt) {
 		return
 	}
 	a.loop.Target.Report(a.at, 0, fmt.Errorf("no node on machine %s is running", a.assigned.machine))
-	partial := appender.Params{Partial: func() bool { return true }}
-	if err := a.writeReport(partial, map[string]float64{"up": 0}); err != nil && s.ctx.Err() == nil {
+	tx := a.begin(appender.Params{Partial: func() bool { return true }})
+	if err := tx.end(a.loop.cache.AppendDown(tx, a.at, a.loop.settings)); err != nil && s.ctx.Err() == nil {
 		s.logger.Error("Scrape commit failed", "target", a.loop.Target, "err", err)
 	}
 }

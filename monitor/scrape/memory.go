@@ -9,21 +9,25 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/logging"
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
-// scrapeMemory applies the node's memory policy to Prometheus's scrape loops. It meters each loop
-// from its first scrape on: the running scrape counts as memory.Scrapes (metered_loop.go,
-// budget.go), and the scrape cache as memory.ScrapeCache (metered_cache.go). Safe for concurrent use.
+// scrapeMemory applies the node's memory policy to scrapes. A running scrape counts as memory.Scrapes
+// (meter.go, budget.go), and a scrape cache as memory.ScrapeCache (metered_cache.go). Safe for
+// concurrent use.
 type scrapeMemory struct {
 	budget  *scrapeBudget
 	buffers bufferPool
-	caches  cacheTotals
+	caches  *ingest.Caches
+	totals  cacheTotals
 	cpus    *cpu.Scheduler // Scrapes take turns to parse.
+	// storedLabels returns the storage's copy of a label set.
+	storedLabels func(labels.Labels) (labels.Labels, bool)
 
 	logger     *slog.Logger
 	logLimiter logging.Limiter
@@ -32,41 +36,23 @@ type scrapeMemory struct {
 
 func newScrapeMemory(o Options) *scrapeMemory {
 	m := &scrapeMemory{
-		budget:  newScrapeBudget(o.Memory),
-		buffers: bufferPool{policy: o.Memory, idle: map[int64][]weak.Pointer[buffer]{}},
-		caches:  cacheTotals{policy: o.Memory, stored: o.StoredLabels},
-		cpus:    cpu.NewScheduler(cpu.Count),
-		logger:  o.Logger,
+		budget:       newScrapeBudget(o.Memory),
+		buffers:      bufferPool{policy: o.Memory, idle: map[int64][]weak.Pointer[buffer]{}},
+		caches:       ingest.NewCaches(o.StoredLabels, o.Registerer),
+		totals:       cacheTotals{policy: o.Memory},
+		storedLabels: o.StoredLabels,
+		cpus:         cpu.NewScheduler(cpu.Count),
+		logger:       o.Logger,
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_given_up_total",
 			Help: "Scrapes that failed because this node did not have enough memory for them.",
 		}),
 	}
-	o.Memory.Track(memory.ScrapeCache, m.caches.needed.Load)
-	o.Memory.Track(memory.ScrapeCache, m.caches.dropped.Load)
+	o.Memory.Track(memory.ScrapeCache, m.totals.needed.Load)
+	o.Memory.Track(memory.ScrapeCache, m.totals.dropped.Load)
 	return m
 }
 
-// meter starts to meter a loop. It returns nil if that is not possible.
-func (m *scrapeMemory) meter(l *prompatch.ScrapeLoop) *meteredLoop {
-	loop := &meteredLoop{memory: m, scrapeLoop: l, cache: &meteredCache{ScrapeCache: l.Cache, totals: &m.caches}}
-	var err error
-	if loop.bodySizeLimit, err = l.Intercept(loop); err != nil {
-		if m.logLimiter.Allow("unmetered") {
-			m.logger.Warn("Cannot limit the memory of a scrape", "target", l.Target.URL().Redacted(), "err", err)
-		}
-		return nil
-	}
-	m.caches.caches.Add(1)
-	loop.cache.share()
-	loop.cache.report() // A reload may have passed on the cache of another loop.
-	return loop
-}
-
-// forget stops metering a loop, which may be nil.
-func (m *scrapeMemory) forget(l *meteredLoop) {
-	if l != nil {
-		l.cache.setTotals(0, 0)
-		m.caches.caches.Add(-1)
-	}
+func (m *scrapeMemory) newCache() *meteredCache {
+	return &meteredCache{Cache: m.caches.New(), totals: &m.totals}
 }

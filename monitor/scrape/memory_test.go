@@ -52,8 +52,8 @@ type gate struct{ reached, open chan struct{} }
 func startMeteredNode(t *testing.T, usable int64, jobs map[string]string, modify ...func(*scrape.Options)) *meteredNode {
 	n := &meteredNode{t: t, policy: testnode.MemoryPolicy(usable), gates: map[string]gate{}}
 	n.singleNode = startSingleNode(t, "", append(modify, func(o *scrape.Options) {
-		o.Memory, o.Scrape.EnableZstdScrape = n.policy, true
-		o.Scrape.HTTPClientOptions = []common.HTTPClientOption{common.WithDialContextFunc(n.serve())}
+		o.Memory, o.Features.Zstd = n.policy, true
+		o.HTTPClientOptions = []common.HTTPClientOption{common.WithDialContextFunc(n.serve())}
 	})...)
 	n.BeforeScrape(func(job string) {
 		select {
@@ -128,7 +128,7 @@ func (n *meteredNode) scrapeWith(job string, h http.HandlerFunc) error {
 	n.gates[job].open <- struct{}{}
 	<-n.gates[job].reached
 	require.Zero(n.t, n.policy.Used(memory.Scrapes), "a finished scrape holds no memory")
-	return n.Manager().TargetsActive()[job][0].LastError()
+	return n.Pools().TargetsActive()[job][0].LastError()
 }
 
 func (n *meteredNode) scrape(job string, body []byte) error {
@@ -388,9 +388,6 @@ func (a observedAppender) Commit() error {
 
 // Scheduled scrapes are metered across a reload, and a removed target's cache stops counting.
 func TestScrapeCacheFollowsTarget(t *testing.T) {
-	if raceDetector() {
-		t.Skip("Prometheus's scrapePool.reload replaces the job's configuration while a running scrape reads it")
-	}
 	body := exposition(requestSeries, 1000)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", text)

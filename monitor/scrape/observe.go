@@ -139,7 +139,7 @@ func (s *Scraper) hasLostJob(before bool) bool {
 		}
 		return !mayDependOnNode(t.LastError())
 	}
-	jobs := s.manager.TargetsActive()
+	jobs := s.pools.TargetsActive()
 	for _, targets := range jobs {
 		if len(targets) < 2 || slices.ContainsFunc(targets, mayBeUp) {
 			continue

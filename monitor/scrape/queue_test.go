@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
@@ -56,13 +58,13 @@ func newTestQueue(usable int64) *commitQueue {
 // scrapeInto commits a scrape of 5,000 samples with the reference ref, and returns how long that
 // blocked the loop.
 func scrapeInto(t *testing.T, q *commitQueue, log *slowLog, target uint64, ref storage.SeriesRef) time.Duration {
-	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second)
+	start, app := time.Now(), q.begin(t.Context(), log, appender.Params{}, target, 5*time.Second)
 	ls := labels.FromStrings("__name__", "x")
 	for range 5000 {
-		_, err := app.Append(ref, ls, 0, 0, 0, nil, nil, storage.AOptions{})
+		_, err := app.Append(&ingest.Sample{Ref: ref, Labels: ls})
 		require.NoError(t, err)
 	}
-	require.NoError(t, app.Commit())
+	require.NoError(t, app.commit())
 	return time.Since(start)
 }
 

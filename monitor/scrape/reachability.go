@@ -52,7 +52,7 @@ func mayDependOnNode(err error) bool {
 	if errors.As(err, &network) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return true
 	}
-	// Prometheus and net/http have no exported types for these errors.
+	// Prometheus's parser and net/http have no exported types for these errors.
 	text := err.Error()
 	return strings.HasPrefix(text, "server returned HTTP status") || strings.Contains(text, "Content-Type") ||
 		strings.HasPrefix(text, "stream error") || strings.HasPrefix(text, "http2:")

@@ -20,7 +20,7 @@ const (
 	memberPollInterval = 500 * time.Millisecond
 )
 
-// runAssignment sends this node's targets to the scrape manager whenever the discovered targets or
+// runAssignment passes this node's targets to the pools whenever the discovered targets or
 // the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
 // updates take effect at most once per s.discoveryInterval.
 func (s *Scraper) runAssignment() {
@@ -84,7 +84,7 @@ func (s *Scraper) stepAssignment() *assignment {
 	return &assignment{Assignment: decision.Assignment}
 }
 
-// updateTargets sends the scrape manager the targets that this node owns under the assignment to,
+// updateTargets gives the pools the targets that this node owns under the assignment to,
 // plus those that it is still handing over. Without allJobs, it omits the jobs that are unchanged.
 func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover, allJobs bool) {
 	before := s.inventory.Load()
@@ -108,14 +108,10 @@ func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover,
 		before = &inventory{}
 	}
 	changed := inv.changesSince(before)
-	s.managerMu.Lock()
-	defer s.managerMu.Unlock()
-	// The manager would relabel the targets with whichever settings it has by now.
-	if c.jobs != s.effective.Load() || s.ctx.Err() != nil {
-		return
-	}
-	if err := s.schedule.update(changed); err != nil {
-		s.applyFailures.Inc()
-		s.logger.Error("Cannot start to scrape the targets of this node", "err", err)
+	s.poolsMu.Lock()
+	defer s.poolsMu.Unlock()
+	// The pools may have other settings by now, which would give other targets.
+	if c.jobs == s.effective.Load() && s.ctx.Err() == nil {
+		s.schedule.update(changed)
 	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // Prometheus never deletes the net_conntrack_dialer_* series of a job. Deleting them once is not
-// enough, because a connection that is closed later creates one of them again. Likewise, a sync
-// of the targets that races with a reload creates the series of a stopped scrape pool again.
+// enough, because a connection that is closed later creates one of them again. Likewise, an update
+// of the targets that races with a reload creates the target_limit of a removed job again.
 const (
 	jobCleanupInterval = 10 * time.Second
 	// jobCleanupPeriod exceeds the five minutes after which a client closes an idle connection.
@@ -23,7 +23,7 @@ const (
 
 // removedJobs deletes the metrics of recently removed jobs. Not safe for concurrent use.
 type removedJobs struct {
-	registerer prometheus.Registerer // Has the metrics of the scrape manager.
+	registerer prometheus.Registerer // Has the metrics of the pools.
 	stoppedAt  map[string]time.Time
 }
 

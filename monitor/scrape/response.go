@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,8 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/cpu"
 )
 
-// This file reads responses on behalf of Prometheus's scrape loop, so that their memory is reserved
-// before it is allocated. The loop receives the finished buffer, and copies the body onto itself.
+// This file reads responses, and reserves their memory before it is allocated.
 
 const (
 	// A response of unknown size is read in parts whose size grows within these bounds.
@@ -32,72 +30,63 @@ const (
 	maxHarmlessBytes = 1 << 20
 	// maxZstdWindowBytes is the same limit as in Prometheus.
 	maxZstdWindowBytes = 8 << 20
+	// maxBodyBytes keeps the arithmetic on a Content-Length from overflowing.
+	maxBodyBytes = 1 << 46
+	// maxErrorBytes is how much of an error page is read, so that its connection can be reused.
+	maxErrorBytes = 64 << 10
 )
 
 var gzipReaders, zstdReaders sync.Pool
 
-// RoundTrip implements prompatch.ScrapeInterceptor. It replaces the body of a successful response with
-// its decompressed content. Errors appear in the body, where the loop would have met them.
-func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
-	if !l.running { // The scrape hook is being reinstalled.
-		return next.RoundTrip(req)
-	}
-	ctx := req.Context() // The loop cancels it after the read.
-	ctx, l.cancelRequest = context.WithCancel(ctx)
-	start := time.Now()
-	resp, err := next.RoundTrip(req.WithContext(ctx))
-	if err != nil || resp.StatusCode != http.StatusOK {
-		return resp, err
-	}
-	encoding := resp.Header.Get("Content-Encoding")
-	if encoding == "zstd" && !strings.Contains(req.Header.Get("Accept-Encoding"), "zstd") {
-		return resp, nil // The loop rejects it.
-	}
-	defer resp.Body.Close()
-	l.reservation.deadline, _ = ctx.Deadline()
-	timeLeft := max(0, time.Until(l.reservation.deadline))
+var (
+	errBodySizeLimit  = errors.New("body size limit exceeded")
+	errUnexpectedZstd = errors.New(`received a zstd-compressed response, but the "zstd-scrape" feature flag is not enabled`)
+)
 
-	_ = l.reservation.setReading(l.cancelRequest) // A scrape that holds nothing cannot have been aborted.
-	err = l.decompress(resp, encoding)
-	if aborted := l.reservation.setReading(nil); aborted != nil {
-		err = aborted
-	} else if errors.Is(err, context.DeadlineExceeded) && l.reservation.waited > timeLeft/10 {
+// readResponse reads the decompressed content of resp into a.meter.body, and waits for a CPU to parse
+// it. ctx is that of the request, which cancel interrupts.
+func (a *attempt) readResponse(ctx context.Context, cancel context.CancelFunc, resp *http.Response) error {
+	if resp.StatusCode != http.StatusOK {
+		_, _ = io.CopyN(io.Discard, resp.Body, maxErrorBytes)
+		return fmt.Errorf("server returned HTTP status %s", resp.Status)
+	}
+	m, cache := &a.meter, a.loop.cache
+	m.reservation.deadline, _ = ctx.Deadline()
+	timeLeft := max(0, time.Until(m.reservation.deadline))
+
+	_ = m.reservation.setReading(cancel) // A scrape that holds nothing cannot have been aborted.
+	err := a.decompress(resp)
+	aborted := m.reservation.setReading(nil)
+	switch {
+	case aborted != nil:
+		return aborted
+	case errors.Is(err, context.DeadlineExceeded) && m.reservation.waited > timeLeft/10:
 		// As a timeout, this would move the target to another node.
-		err = lowMemoryError("it timed out after waiting for other scrapes to free memory")
+		return lowMemoryError("it timed out after waiting for other scrapes to free memory")
+	case err != nil:
+		return err
 	}
-	if err == nil {
-		err = l.guard.startTracking()
+	size := int64(len(m.body.bytes))
+	cache.lastBodyBytes = cmp.Or(size, cache.lastBodyBytes)
+	if size >= int64(a.loop.job.BodySizeLimit) {
+		return errBodySizeLimit
 	}
-	if err == nil {
-		l.lastBodyBytes = cmp.Or(int64(len(l.body.bytes)), l.lastBodyBytes)
-		l.reservation.shrinkTo(int64(cap(l.body.bytes)) + l.lastParseBytes)
-		// Raft and the rules would otherwise get no more CPU time than each one of a hundred scrapes.
-		_, l.task = l.memory.cpus.Begin(ctx, cpu.TaskOptions{})
-		l.task.Yield(context.Background())
-		l.reservation.deadline = time.Now().Add(parseTimeouts * l.reservation.deadline.Sub(start))
-		err = l.chargeMetadata()
+	if err := a.startTracking(); err != nil {
+		return err
 	}
 
-	read := *resp
-	read.Header.Del("Content-Encoding")
-	if err != nil {
-		l.release() // Other scrapes may be waiting, and the commit of the failure can be slow.
-		l.recordFailure(err)
-		read.Body = io.NopCloser(failingReader{err})
-	} else {
-		l.parsing = true
-		read.Body = io.NopCloser(bytes.NewReader(l.body.bytes))
-	}
-	return &read, nil
+	m.reservation.shrinkTo(int64(cap(m.body.bytes)) + cache.lastParseBytes)
+	// Raft and the rules would otherwise get no more CPU time than each one of a hundred scrapes.
+	_, m.task = a.scraper.memory.cpus.Begin(ctx, cpu.TaskOptions{})
+	m.task.Yield(context.Background())
+	m.reservation.deadline = time.Now().Add(parseTimeouts * m.reservation.deadline.Sub(a.loop.lastStart))
+	m.parsing = true
+	return nil
 }
 
-type failingReader struct{ err error }
-
-func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
-
-// decompress reads the content of resp into l.body.
-func (l *meteredLoop) decompress(resp *http.Response, encoding string) (err error) {
-	switch encoding {
+// decompress reads the content of resp into a.meter.body.
+func (a *attempt) decompress(resp *http.Response) (err error) {
+	switch resp.Header.Get("Content-Encoding") {
 	case "gzip":
 		r, ok := gzipReaders.Get().(*gzip.Reader)
 		if !ok {
@@ -105,11 +94,13 @@ func (l *meteredLoop) decompress(resp *http.Response, encoding string) (err erro
 		}
 		defer gzipReaders.Put(r)
 		if err := r.Reset(resp.Body); err != nil {
-			// An empty body yields io.EOF. Unwrapped, the loop would take that for a complete response.
-			return fmt.Errorf("%w", err)
+			return err
 		}
-		return l.read(r, -1)
+		return a.read(r, -1)
 	case "zstd":
+		if !a.loop.pool.all.features.Zstd {
+			return errUnexpectedZstd
+		}
 		r, ok := zstdReaders.Get().(*zstd.Decoder)
 		if !ok {
 			if r, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindowBytes)); err != nil {
@@ -121,38 +112,39 @@ func (l *meteredLoop) decompress(resp *http.Response, encoding string) (err erro
 		if err := r.Reset(resp.Body); err != nil {
 			return err
 		}
-		return l.read(r, -1)
+		return a.read(r, -1)
 	default:
-		return l.read(resp.Body, resp.ContentLength)
+		return a.read(resp.Body, resp.ContentLength)
 	}
 }
 
-// read reads r into l.body. size is the length of r, or -1 if that is unknown. It stops at
-// body_size_limit, and leaves it to the loop to report that.
-func (l *meteredLoop) read(r io.Reader, size int64) error {
-	r = io.LimitReader(r, l.bodySizeLimit)
+// read reads r into a.meter.body. size is the length of r, or -1 if that is unknown. It stops at
+// body_size_limit.
+func (a *attempt) read(r io.Reader, size int64) error {
+	m, limit := &a.meter, int64(a.loop.job.BodySizeLimit)
+	r = io.LimitReader(r, limit)
 	if size < 0 {
-		size = l.expectedSize()
+		size = a.expectedSize()
 	}
-	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
+	capacity := bufferCapacity(min(size, limit, maxBodyBytes) + bytes.MinRead)
 	// Scrapes that reserve everything at once can queue up without blocking each other.
-	if err := l.reservation.growToward(capacity, capacity+l.lastParseBytes); err != nil {
+	if err := m.reservation.growToward(capacity, capacity+a.loop.cache.lastParseBytes); err != nil {
 		return err
 	}
 
 	var parts []*buffer
 	defer func() {
 		for _, part := range parts {
-			l.memory.buffers.put(part)
+			a.scraper.memory.buffers.put(part)
 		}
 	}()
 	for total, allocated := int64(0), int64(0); ; {
 		if allocated+capacity > maxHarmlessBytes {
-			if err := l.guard.startTracking(); err != nil {
+			if err := a.startTracking(); err != nil {
 				return err
 			}
 		}
-		part := l.memory.buffers.get(capacity)
+		part := a.scraper.memory.buffers.get(capacity)
 		parts, allocated = append(parts, part), allocated+capacity
 		err := part.fill(r)
 		total += int64(len(part.bytes))
@@ -161,17 +153,17 @@ func (l *meteredLoop) read(r io.Reader, size int64) error {
 		case err != io.EOF:
 			return err
 		case len(parts) == 1 && total+bytes.MinRead <= capacity:
-			l.body, parts = part, nil
+			m.body, parts = part, nil
 			return nil
 		default:
-			return l.join(parts, total, allocated)
+			return a.join(parts, total, allocated)
 		}
 		capacity = bufferCapacity(min(max(total/2, minPartBytes), maxPartBytes))
 		// The parts will have to be joined. Reserving for that too stops an endless response early.
-		if err := l.reservation.growTo(allocated + capacity + total); err != nil {
-			most := l.memory.budget.maxScrapeBytes()
+		if err := m.reservation.growTo(allocated + capacity + total); err != nil {
+			most := a.scraper.memory.budget.maxScrapeBytes()
 			if allocated+capacity+total > most {
-				l.measureRest(r, total, most)
+				a.measureRest(r, total, most)
 			}
 			return err
 		}
@@ -179,20 +171,21 @@ func (l *meteredLoop) read(r io.Reader, size int64) error {
 }
 
 // expectedSize returns the size to prepare for if a response does not state it.
-func (l *meteredLoop) expectedSize() int64 {
-	size := l.lastBodyBytes + l.lastBodyBytes/32
+func (a *attempt) expectedSize() int64 {
+	last := a.loop.cache.lastBodyBytes
+	size := last + last/32
 	if size <= minPartBytes { // It always fits, and computing the limit costs as much as reading it.
 		return size
 	}
-	most := l.memory.budget.maxScrapeBytes()
+	most := a.scraper.memory.budget.maxScrapeBytes()
 	return min(size, most-most/8)
 }
 
 // measureRest discards the rest of a response that is too large to be joined. If the response has at
 // most the given size, the next scrape can read it in one piece, which needs half the memory.
-func (l *meteredLoop) measureRest(r io.Reader, total, most int64) {
+func (a *attempt) measureRest(r io.Reader, total, most int64) {
 	if n, err := io.CopyN(io.Discard, r, most-total); err == io.EOF {
-		l.discardedBytes = total + n
+		a.meter.discardedBytes = total + n
 	}
 }
 
@@ -207,16 +200,17 @@ func (b *buffer) fill(r io.Reader) (err error) {
 	return err
 }
 
-// join sets l.body to the concatenation of parts, which hold total bytes and occupy allocated bytes.
-func (l *meteredLoop) join(parts []*buffer, total, allocated int64) error {
+// join sets a.meter.body to the concatenation of parts, which hold total bytes and occupy allocated bytes.
+func (a *attempt) join(parts []*buffer, total, allocated int64) error {
+	m := &a.meter
 	capacity := bufferCapacity(total + bytes.MinRead)
-	if err := l.reservation.growTo(allocated + capacity); err != nil {
-		l.discardedBytes = total
+	if err := m.reservation.growTo(allocated + capacity); err != nil {
+		m.discardedBytes = total
 		return err
 	}
-	l.body = l.memory.buffers.get(capacity)
+	m.body = a.scraper.memory.buffers.get(capacity)
 	for _, part := range parts {
-		l.body.bytes = append(l.body.bytes, part.bytes...)
+		m.body.bytes = append(m.body.bytes, part.bytes...)
 	}
 	return nil
 }

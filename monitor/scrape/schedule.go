@@ -6,7 +6,6 @@ package scrape
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
@@ -29,7 +27,6 @@ type schedule struct {
 	ask         chan struct{}       // Signals that asking is not empty.
 	scrapes     appender.WorkerPool // The garbage collector would shrink the stack of a target before each scrape.
 	lateScrapes lateScrapes
-	loops       map[prompatch.IdleLoop]*loop // Only used by update.
 
 	waiting       atomic.Int64 // The targets that wait for their turn. See turns.go.
 	lastBusy      atomic.Int64 // When first scrapes last waited or were slow, in Unix milliseconds.
@@ -80,29 +77,17 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// update passes the targets of some jobs to the scrape manager, and schedules all of its loops.
-// s.managerMu must be held.
-func (s *schedule) update(sets targetSets) error {
-	idle, err := prompatch.SyncScrapeLoops(s.manager, sets)
-	slices.SortFunc(idle, func(a, b prompatch.IdleLoop) int { return cmp.Compare(a.Hash, b.Hash) })
-	known, byKey := s.loops, map[uint64]*loop{}
-	s.loops = map[prompatch.IdleLoop]*loop{}
-	for _, i := range idle {
-		l := known[i]
-		if l == nil {
-			var loopErr error
-			if l, loopErr = newLoop(i); loopErr != nil {
-				return errors.Join(err, loopErr)
-			}
-		}
-		if job, err := prompatch.ScrapeConfigOf(l.Target); err == nil { // Only a sync changes it.
-			l.trackTimestamps.Store(job.TrackTimestampsStaleness)
-		}
+// update replaces the targets of some jobs, and schedules the loops of all jobs. s.poolsMu must be held.
+func (s *schedule) update(targetsByJob map[string][]*target) {
+	loops := s.pools.sync(targetsByJob)
+	slices.SortFunc(loops, func(a, b *loop) int { return cmp.Compare(a.identity, b.identity) })
+	byKey := make(map[uint64]*loop, len(loops))
+	for _, l := range loops {
 		key := l.id.key()
 		for byKey[key] != nil { // Targets can differ in nothing but their interval or timeout.
 			key++
 		}
-		s.loops[i], byKey[key] = l, l
+		byKey[key] = l
 	}
 
 	inv := s.inventory.Load()
@@ -118,7 +103,6 @@ func (s *schedule) update(sets targetSets) error {
 	for key, t := range s.byKey {
 		t.setLoop(byKey[key], inv)
 	}
-	return err
 }
 
 func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
@@ -241,10 +225,10 @@ func (s *schedule) finish(a *attempt, state protocol.ScrapeOutcome) {
 	defer s.mu.Unlock()
 	t := a.scheduled
 	t.largeTurnSince = time.Time{}
-	if a.turn.restoreHealth == nil {
+	if !a.turn.discarded {
 		t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
 	}
-	if a.turn.restoreHealth == nil && t.last.Due.Equal(a.due) {
+	if !a.turn.discarded && t.last.Due.Equal(a.due) {
 		t.waitingSince = time.Time{} // The target may have failed since it got no turn.
 	}
 	if !t.last.Due.Equal(a.due) {

@@ -6,7 +6,6 @@ package scrape
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -17,13 +16,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	common "github.com/prometheus/common/config"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	promdiscovery "github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/features"
-	"github.com/prometheus/prometheus/util/logging"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
 	"github.com/deucaliondb/deucalion/cluster/quarantine"
@@ -31,10 +29,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/transport"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/timeutil"
 	"github.com/deucaliondb/deucalion/monitor/discovery"
 	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
 // Options configures a Scraper.
@@ -49,27 +47,43 @@ type Options struct {
 	// MaxStall is the longest time without commits that the scraper bridges, such as a failover. A
 	// scrape waits that long to be committed. The default is 15 seconds.
 	MaxStall time.Duration
-	// Memory limits the memory of scrapes and scrape caches once Guard has been called. Optional.
+	// Memory limits the memory of scrapes and scrape caches. Optional.
 	Memory *memory.Policy
 	// Suspects quarantines targets that may have crashed other nodes.
 	Suspects *quarantine.Quarantine
 	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread,
 	// which all nodes use if any live node has it.
 	Mode ShardMode
-	// Scrape holds the options that Prometheus derives from flags and features. Its
-	// DiscoveryReloadInterval is the minimum time between two discovery updates, 5 seconds by
-	// default. Metadata is always appended.
-	Scrape scrape.Options
+	// DiscoveryInterval is the minimum time between two discovery updates. The default is 5 seconds.
+	DiscoveryInterval model.Duration
+	HTTPClientOptions []common.HTTPClientOption
+	Features          Features
 	// SDMetrics holds the service discovery metrics that all discovery managers share.
-	SDMetrics  *promdiscovery.SDMetrics
-	Features   features.Collector // Optional.
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
+	SDMetrics       *promdiscovery.SDMetrics
+	FeatureRegistry features.Collector // Optional.
+	Logger          *slog.Logger
+	Registerer      prometheus.Registerer
 }
 
-// Scraper scrapes the targets that are assigned to this node. It sits between Prometheus's
-// discovery manager and scrape manager, and passes on only the targets that this node owns. Safe
-// for concurrent use.
+// Features holds the feature flags that affect scrapes.
+type Features struct {
+	ingest.Features
+	Zstd        bool // Whether to ask for zstd, and accept it.
+	ZeroSamples bool // Whether Options.Appendable stores start timestamps as samples.
+}
+
+// register lists f in /api/v1/features. r may be nil.
+func (f Features) register(r features.Collector) {
+	if r != nil {
+		r.Enable(features.Scrape, "extra_scrape_metrics")
+		r.Set(features.Scrape, "start_timestamp_zero_ingestion", f.ZeroSamples)
+		r.Set(features.Scrape, "type_and_unit_labels", f.TypeAndUnitLabels)
+		r.Set(features.Scrape, "openmetrics2", f.OpenMetrics2)
+	}
+}
+
+// Scraper discovers all targets, and scrapes those that are assigned to this node. Safe for concurrent
+// use.
 type Scraper struct {
 	cluster           Cluster
 	suspects          *quarantine.Quarantine
@@ -77,17 +91,17 @@ type Scraper struct {
 	mode              ShardMode
 	discoveryInterval time.Duration // Minimum time between discovery updates.
 	discovery         *discovery.Manager
-	manager           *scrape.Manager
-	managerMu         sync.Mutex // Held while the jobs or the targets of manager change.
-	clientOptions     []common.HTTPClientOption
+	pools             *Pools
+	poolsMu           sync.Mutex // Held while the jobs or the targets of pools change.
 
 	schedule     schedule
 	standing     standingTracker
 	reachability reachability
 
-	appendable scrapeAppendable
+	appendable storage.AppendableV2
+	queue      *commitQueue
+	runID      uint64 // A random ID that differs between nodes and between restarts.
 	records    scrapeRecords
-	guarded    atomic.Bool
 	memory     *scrapeMemory
 	turns      *turns
 
@@ -119,7 +133,8 @@ type Scraper struct {
 
 	ctx          context.Context
 	cancel       context.CancelFunc
-	abort        context.CancelFunc // Aborts pending commits.
+	commitCtx    context.Context
+	abort        context.CancelFunc // Cancels commitCtx, which aborts the pending commits.
 	running      sync.WaitGroup
 	assignState  atomic.Pointer[assign.State] // Never nil. Only runAssignment replaces it.
 	wake         chan struct{}                // Signals a change of leadership, configuration or peers' targets.
@@ -135,8 +150,9 @@ type Scraper struct {
 func New(o Options) (*Scraper, error) {
 	s := &Scraper{
 		cluster: o.Cluster, records: o.Records, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
-		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
-		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
+		discoveryInterval: time.Duration(o.DiscoveryInterval),
+		appendable:        o.Appendable, runID: rand.Uint64(), started: time.Now(),
+		memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		turns: newTurns(o.Memory), wake: make(chan struct{}, 1), newInventory: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
@@ -144,40 +160,21 @@ func New(o Options) (*Scraper, error) {
 		s.discoveryInterval = 5 * time.Second
 	}
 	dialer := common.WithDialContextFunc(transport.DropAbandoned(new(net.Dialer).DialContext))
-	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.
+	clientOptions := append([]common.HTTPClientOption{dialer}, o.HTTPClientOptions...) // The last dialer wins.
+	s.pools = newPools(o.Features, clientOptions, s.memory, o.Logger.With("component", "scrape manager"), o.Registerer)
+	s.queue = newCommitQueue(o, s.maxStall, s.memory, &s.commits)
+	s.commitCtx, s.abort = context.WithCancel(context.Background())
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.connectPeers(promauto.With(o.Registerer))
 	var err error
 	s.discovery, err = discovery.NewManager(s.ctx, discovery.Options{Name: "scrape", Logger: o.Logger, Registerer: o.Registerer, SDMetrics: o.SDMetrics},
-		promdiscovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
+		promdiscovery.FeatureRegistry(o.FeatureRegistry), LimitDiscoveryResponses())
 	if err != nil {
 		return nil, err
 	}
-	options := o.Scrape
-	options.HTTPClientOptions = s.clientOptions
-	options.InitialScrapeOffset, options.ScrapeOnShutdown = prompatch.NeverScrape, false
-	options.AppendMetadata = true // /api/v1/metadata is served from the replicated state.
-	options.FeatureRegistry = o.Features
-	// With the same hostname on all nodes, a target that moves keeps its scrape slots.
-	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
-		return nil, err
-	}
-	s.appendable.synthesizesST = options.SynthesizeST
-	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
-	s.started = time.Now()
-	s.appendable.keepsMarkers = s.endsOwnSeries
-	s.appendable.clock = s.cluster.TrustedTime
-	s.appendable.runID = rand.Uint64()
-	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
-	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
-		logging.NewJSONFileLogger, nil, &s.appendable, o.Registerer)
-	if err != nil {
-		return nil, fmt.Errorf("scrape manager: %w", err)
-	}
-	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
-		return nil, err
-	}
+	o.Features.register(o.FeatureRegistry)
 	metrics := promauto.With(o.Registerer)
+	s.targetLimit = newTargetLimiter(metrics)
 	s.targets = metrics.NewGauge(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_targets",
 		Help: "Number of targets that this node scrapes.",
@@ -228,8 +225,8 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	protocol.MachineLocalField.Publish(s.cluster.Reporter, s.machineLocalItems)
 }
 
-// Manager returns Prometheus's scrape manager, which lists the targets of this node.
-func (s *Scraper) Manager() *scrape.Manager { return s.manager }
+// Pools returns the targets of this node.
+func (s *Scraper) Pools() *Pools { return s.pools }
 
 // Start starts service discovery and scraping.
 func (s *Scraper) Start() {

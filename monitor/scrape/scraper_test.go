@@ -156,7 +156,7 @@ func TestDiscoveryIsFollowed(t *testing.T) {
 			}
 			return gone == 20
 		}, testnode.Timeout, 100*time.Millisecond)
-		require.Equal(t, []string{"farm"}, n.scraper.Manager().ScrapePools())
+		require.Equal(t, []string{"farm"}, n.scraper.Pools().ScrapePools())
 	}
 	writeTargets(t, sd, 25)
 	awaitOwners(t, f, 25, ownedBy("n1", "n2", "n3"))
@@ -164,7 +164,7 @@ func TestDiscoveryIsFollowed(t *testing.T) {
 		n.configure("global: {}")
 	}
 	for _, n := range nodes { // The first node keeps the job until the second has removed it.
-		require.Eventually(t, func() bool { return len(n.scraper.Manager().ScrapePools()) == 0 }, testnode.Timeout, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return len(n.scraper.Pools().ScrapePools()) == 0 }, testnode.Timeout, 10*time.Millisecond)
 	}
 }
 

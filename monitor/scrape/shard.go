@@ -76,7 +76,7 @@ func (t *target) forOwner() assign.Target {
 }
 
 // targetKey identifies a target for sharding. It depends on the job and the URL but not on the
-// labels, so all targets with the same URL go to one node, whose scrape manager can then drop
+// labels, so all targets with the same URL go to one node, whose pool can then drop
 // duplicates. See siblings.go for a node that lacks some of them.
 func targetKey(job, url string) uint64 {
 	return xxhash.Sum64String(job + "\xff" + url)

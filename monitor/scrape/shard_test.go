@@ -7,21 +7,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
-	"github.com/prometheus/prometheus/scrape"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/scrape/assign"
 	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
@@ -40,7 +34,7 @@ func catalogOf(t *testing.T, yaml string, groups ...*targetgroup.Group) *catalog
 	return c
 }
 
-func (c *catalog) ownTargets(a *assignment) (sets targetSets, distinct int) {
+func (c *catalog) ownTargets(a *assignment) (sets map[string][]*target, distinct int) {
 	inv := new(inventory).next(*c, a)
 	return inv.changesSince(&inventory{}), inv.scraped
 }
@@ -72,7 +66,7 @@ func TestDuplicateTargetsShareOwner(t *testing.T) {
 	require.Equal(t, 3, total)
 }
 
-// Exactly one node passes each discovered target to its scrape manager, including dropped and
+// Exactly one node passes each discovered target to its pool, including dropped and
 // invalid targets. Jobs in which a node owns nothing are passed on too.
 func TestAssignmentIsComplete(t *testing.T) {
 	c := catalogOf(t, `  relabel_configs: [{source_labels: [__address__], regex: 'drop.*', action: drop}]`,
@@ -82,10 +76,8 @@ func TestAssignmentIsComplete(t *testing.T) {
 	for _, m := range members {
 		sets, _ := c.ownTargets(spread(m, members...))
 		require.Contains(t, sets, "j")
-		for _, g := range sets["j"] {
-			for _, target := range g.Targets {
-				seen[target[model.AddressLabel]]++
-			}
+		for _, target := range sets["j"] {
+			seen[target.own[model.AddressLabel]]++
 		}
 	}
 	require.Equal(t, map[model.LabelValue]int{"a:1": 1, "b:1": 1, "drop-1:1": 1, "drop-2:1": 1, "bad/address": 1}, seen)
@@ -134,37 +126,6 @@ func scraping(ids ...string) []cluster.Member {
 		out = append(out, cluster.Member{ID: id, Told: map[string]json.RawMessage{protocol.ScrapingAttr.Name(): []byte("true")}})
 	}
 	return out
-}
-
-// A target has the same scrape offset on nodes with different hostnames. The offset still depends
-// on the external labels.
-func TestNodesShareSlots(t *testing.T) {
-	a, b := offsetSeed(t, "a.example", "one"), offsetSeed(t, "b.example", "one")
-	require.NotZero(t, a)
-	require.Equal(t, a, b)
-	require.NotEqual(t, a, offsetSeed(t, "a.example", "two"))
-}
-
-// offsetSeed returns the seed from which a Scraper derives the scrape offsets of its targets.
-func offsetSeed(t *testing.T, host, cluster string) uint64 {
-	t.Helper()
-	registry := prometheus.NewRegistry()
-	sd, err := discovery.CreateAndRegisterSDMetrics(registry)
-	require.NoError(t, err)
-	var o scrape.Options
-	require.NoError(t, prompatch.SetScrapeHostname(&o, host))
-	s, err := New(Options{
-		Cluster: FakeCluster(newFakeCluster()), Scrape: o, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
-		StoredLabels: nothingStored,
-		Appendable:   appender.New(appender.Options{FSM: testnode.NewSolo(t).FSM, Clock: testnode.Lone("n1"), Registerer: registry}),
-		Suspects:     testnode.NewQuarantine(t),
-	})
-	require.NoError(t, err)
-	t.Cleanup(s.cancel)
-	c, err := config.Load("global: {external_labels: {cluster: "+cluster+"}}", slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	require.NoError(t, s.ApplyConfig(c))
-	return reflect.ValueOf(s.manager).Elem().FieldByName("offsetSeed").Uint()
 }
 
 func TestMain(m *testing.M) { testnode.Main(m) }

@@ -33,7 +33,7 @@ type singleNode struct {
 	registry *prometheus.Registry
 }
 
-// startSingleNode starts a guarded Scraper with the given configuration.
+// startSingleNode starts a Scraper with the given configuration.
 func startSingleNode(t *testing.T, yaml string, modify ...func(*scrape.Options)) *singleNode {
 	t.Helper()
 	a := &singleNode{Solo: testnode.NewSolo(t), FakePeer: scrape.NewFakePeer(testnode.NewNetwork("n1").Peers[0]), registry: prometheus.NewRegistry()}
@@ -41,16 +41,15 @@ func startSingleNode(t *testing.T, yaml string, modify ...func(*scrape.Options))
 	require.NoError(t, err)
 	o := scrape.Options{
 		Cluster: scrape.FakeCluster(a), Records: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
-		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Clock: testnode.Lone("n1"), Proposer: a, Registerer: a.registry})},
-		Scrape:     promscrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
-		Suspects:   testnode.NewQuarantine(t),
+		Appendable:        panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Clock: testnode.Lone("n1"), Proposer: a, Registerer: a.registry})},
+		DiscoveryInterval: model.Duration(50 * time.Millisecond),
+		Suspects:          testnode.NewQuarantine(t),
 	}
 	for _, m := range modify {
 		m(&o)
 	}
 	a.Scraper, err = scrape.New(o)
 	require.NoError(t, err)
-	a.Guard()
 	a.configure(t, yaml)
 	a.Start()
 	t.Cleanup(func() { _ = a.Stop(context.Background()) })
@@ -70,7 +69,7 @@ func (a *singleNode) awaitHealth(t *testing.T, n int, up func(job string) bool) 
 	t.Helper()
 	require.Eventually(t, func() bool {
 		active := 0
-		for job, targets := range a.Manager().TargetsActive() {
+		for job, targets := range a.Pools().TargetsActive() {
 			for _, target := range targets {
 				active++
 				want := promscrape.HealthBad

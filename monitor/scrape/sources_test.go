@@ -28,7 +28,7 @@ func jobAt(ports ...int) string {
 func (c *fakeNodes) activePorts() map[string][]string {
 	ports := map[string][]string{}
 	for _, n := range c.nodes {
-		for _, t := range n.manager.TargetsActive()["j"] {
+		for _, t := range n.pools.TargetsActive()["j"] {
 			instance := t.GetValue("instance")
 			ports[instance] = append(ports[instance], t.URL().Port())
 			slices.Sort(ports[instance])

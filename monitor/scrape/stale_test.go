@@ -50,7 +50,7 @@ func TestStaleMarkersAfterFailover(t *testing.T) {
 func TestNoStaleMarkerForWithheldCounter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSingleNode(t, "{}", func(o *scrape.Options) {
-			o.Scrape.SynthesizeST, o.Scrape.HTTPClientOptions = true, serveText("# TYPE hits_total counter\nhits_total 1\n")
+			o.Features.SynthesizeST, o.HTTPClientOptions = true, serveText("# TYPE hits_total counter\nhits_total 1\n")
 		})
 		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
 		require.NoError(t, err)
@@ -68,8 +68,8 @@ func TestSynthesisSurvivesFailedScrapes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var scrapes atomic.Int64
 		n := startSingleNode(t, "{}", func(o *scrape.Options) {
-			o.Scrape.SynthesizeST = true
-			o.Scrape.HTTPClientOptions = serveFunc(func() string {
+			o.Features.SynthesizeST = true
+			o.HTTPClientOptions = serveFunc(func() string {
 				i := scrapes.Add(1)
 				if i == 4 || i == 6 {
 					time.Sleep(12 * time.Second) // Longer than the timeout.
@@ -90,7 +90,7 @@ func TestOwnTimestampOfTheScrapeTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var scrapes atomic.Int64
 		n := startSingleNode(t, "{}", func(o *scrape.Options) {
-			o.Scrape.HTTPClientOptions = serveFunc(func() string {
+			o.HTTPClientOptions = serveFunc(func() string {
 				if scrapes.Add(1) > 2 {
 					return "other 1\n"
 				}

@@ -38,10 +38,10 @@ func (s *Scraper) Stop(ctx context.Context) error {
 	s.wakeUp()
 	s.cluster.Reporter.AttributesChanged()
 	s.awaitTakeover(ctx)
-	s.managerMu.Lock() // No update may add a target from now on.
+	s.poolsMu.Lock() // No update may add a target from now on.
 	s.cancel()
-	s.managerMu.Unlock()
-	abortRequests := sync.OnceFunc(s.manager.Stop)
+	s.poolsMu.Unlock()
+	abortRequests := sync.OnceFunc(s.pools.stop)
 	defer abortRequests()
 	defer s.abort()
 
@@ -52,7 +52,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 		s.schedule.scrapes.Close()
 		abortRequests()
 		s.running.Wait()
-		s.appendable.queue.drain()
+		s.queue.drain()
 	}()
 	deadline, hasDeadline := ctx.Deadline()
 	for start := time.Now(); ; {

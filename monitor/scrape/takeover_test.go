@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/protocol"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 func TestStopNeitherMissesNorRepeatsScrapes(t *testing.T) {
@@ -72,7 +71,7 @@ func TestPauseStartsEpoch(t *testing.T) {
 func TestCrossingTakeovers(t *testing.T) {
 	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
 		time.Sleep(10 * time.Second)
-		target := &scheduledTarget{key: 1, loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Minute}}}
+		target := &scheduledTarget{key: 1, loop: &loop{loopTiming: loopTiming{Interval: time.Minute}}}
 		s := &schedule{Scraper: c.nodes[1].Scraper, byKey: map[uint64]*scheduledTarget{1: target}}
 		require.True(c.t, s.answer(protocol.TakeoverQuery{Node: "n3", Keys: []uint64{1}})[1].Holds)
 		require.False(c.t, s.answer(protocol.TakeoverQuery{Node: "n1", Keys: []uint64{1}})[1].Holds)
@@ -85,7 +84,7 @@ func TestCrossingTakeovers(t *testing.T) {
 func TestInterruptedFirstScrapeIsRepeatedLate(t *testing.T) {
 	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
 		time.Sleep(10 * time.Second)
-		target := &scheduledTarget{key: 1, since: time.Now(), loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Hour}}}
+		target := &scheduledTarget{key: 1, since: time.Now(), loop: &loop{loopTiming: loopTiming{Interval: time.Hour}}}
 		s := &schedule{Scraper: c.nodes[1].Scraper}
 		running := protocol.TakeoverReport{1: {Due: target.loop.due(time.Now()), State: protocol.ScrapeRunning}}
 		s.acquire(target, takeoverPoll{standing: s.standing.get(), reports: []protocol.TakeoverReport{running}})

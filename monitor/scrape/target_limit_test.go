@@ -28,7 +28,7 @@ func TestTargetLimitCountsForCluster(t *testing.T) {
 				require.Equal(t, up, values[len(values)-1], series)
 			}
 			for _, n := range c.nodes {
-				for _, target := range n.Manager().TargetsActive()["app"] {
+				for _, target := range n.Pools().TargetsActive()["app"] {
 					if lastError == "" {
 						require.NoError(t, target.LastError())
 					} else {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/cpu"
 	"github.com/deucaliondb/deucalion/internal/memory"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
 // A series that is not in its scrape cache costs this node many times as much as a cached one, and a
@@ -32,8 +32,8 @@ const (
 	coldSeries = 512
 	// Only every cachedStride-th cached series is looked up in the storage, to save CPU time.
 	cachedStride = 128
-	// emptyCacheEntries exceeds the report metrics, which even a failed scrape adds to its cache.
-	emptyCacheEntries = 16
+	// emptyCacheLines is the size below which a scrape cache says little about the next response.
+	emptyCacheLines = 11
 	// maxTurnWait is when a response is discarded, because instant queries would no longer see it.
 	maxTurnWait = lookback
 	// maxWaitingBytes limits the waiting responses on a node with plenty of memory.
@@ -97,19 +97,18 @@ type attemptTurn struct {
 	hasUnstored   bool          // Whether some cached series are not stored.
 	end           func()        // Nil unless the scrape has a turn.
 	waited        time.Duration // Not part of the scrape's duration.
-	// restoreHealth is set if the scrape got no turn. It is then discarded.
-	restoreHealth func()
+	discarded     bool          // Whether the scrape got no turn. It then says nothing about the target.
 }
 
 // admit must be called for each sample of the response. It returns an error if the scrape needs a turn
 // and gets none.
-func (a *attempt) admit(ls labels.Labels, isCached bool) error {
+func (a *attempt) admit(x *ingest.Sample) error {
 	t := &a.turn
 	t.samples++
 	switch {
-	case !isCached:
+	case x.Ref == 0:
 		t.cold++
-	case t.samples%cachedStride == 0 && a.scraper.lacksSeries(ls):
+	case t.samples%cachedStride == 0 && a.scraper.lacksSeries(x.Labels):
 		t.cold, t.hasUnstored = t.cold+cachedStride, true
 	default:
 		return nil
@@ -123,35 +122,35 @@ func (a *attempt) admit(ls labels.Labels, isCached bool) error {
 // lacksSeries reports whether a commit of ls to the log would create a series. Cached series can be
 // new too, after island mode or a failed commit.
 func (s *Scraper) lacksSeries(ls labels.Labels) bool {
-	_, stored := s.memory.caches.stored(ls)
+	_, stored := s.memory.storedLabels(ls)
 	return !stored && !s.agreement.Suspended()
 }
 
 func (a *attempt) awaitTurn() error {
-	s, l := a.scraper, a.loop.metered
+	s, m := a.scraper, &a.meter
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	var start time.Time
-	end, err := s.turns.take(ctx, int64(len(l.response())), func() {
+	end, err := s.turns.take(ctx, int64(len(m.response())), func() {
 		start = time.Now()
 		s.schedule.beginWait(a, cancel)
-		a.guard.stopTracking() // A waiting response cannot crash the node.
-		l.task.Release()
+		a.stopTracking() // A waiting response cannot crash the node.
+		m.task.Release()
 	})
 	if !start.IsZero() {
 		a.turn.waited = time.Since(start)
-		l.reservation.deadline = l.reservation.deadline.Add(a.turn.waited)
+		m.reservation.deadline = m.reservation.deadline.Add(a.turn.waited)
 	}
 	if err == nil && !start.IsZero() {
-		l.task.Yield(context.Background())
-		err = a.guard.startTracking()
+		m.task.Yield(context.Background())
+		err = a.startTracking()
 	}
 	a.turn.end = end
 	if err != nil {
-		a.turn.restoreHealth = prompatch.SaveHealth(a.loop.Target)
+		a.turn.discarded = true
 		return err
 	}
-	s.schedule.endWait(a.scheduled, len(l.response()) > smallResponseBytes)
+	s.schedule.endWait(a.scheduled, len(m.response()) > smallResponseBytes)
 	return nil
 }
 

@@ -63,7 +63,7 @@ func (n *meteredNode) start(job string, body []byte) {
 }
 
 func (n *meteredNode) target(job string) *promscrape.Target {
-	return n.Manager().TargetsActive()[job][0]
+	return n.Pools().TargetsActive()[job][0]
 }
 
 func TestFirstScrapesTakeTurns(t *testing.T) {

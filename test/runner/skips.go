@@ -8,23 +8,18 @@ import (
 	"strings"
 )
 
-// A listedSkip permits one test to skip for one reason. It applies only to jobs with -short or with
-// the race detector, so that another job of "make test-all" always runs the test.
-type listedSkip struct {
-	test, reason string
-	short, race  bool
-}
+// A listedSkip permits one test to skip for one reason. It applies only to jobs with -short, so that
+// another job of "make test-all" always runs the test.
+type listedSkip struct{ test, reason string }
 
 // Do not list a test that lacks a program. Add the program to "make deps".
 var listedSkips = []listedSkip{
-	{test: "TestPeersWaitsForAgreement", reason: "starts three processes", short: true},
-	{test: "TestNodesWithDifferentConfigurations", reason: "starts two processes", short: true},
-	{test: "TestScrapeCacheFollowsTarget", reason: "scrapePool.reload", race: true},
+	{test: "TestPeersWaitsForAgreement", reason: "starts three processes"},
+	{test: "TestNodesWithDifferentConfigurations", reason: "starts two processes"},
 }
 
 func maySkip(j job, test, reason string) bool {
 	return slices.ContainsFunc(listedSkips, func(s listedSkip) bool {
-		applies := s.short && j.short || s.race && j.build.race
-		return applies && s.test == test && strings.Contains(reason, s.reason)
+		return j.short && s.test == test && strings.Contains(reason, s.reason)
 	})
 }

@@ -20,15 +20,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
-	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
-	"github.com/prometheus/prometheus/scrape"
+	promscrape "github.com/prometheus/prometheus/scrape"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/monitor/scrape"
 )
 
 const (
@@ -219,25 +218,19 @@ func (f *fleet) addTo(c *config.Config) {
 	c.ScrapeConfigs, c.RuleFiles = append(c.ScrapeConfigs, own.ScrapeConfigs...), append(c.RuleFiles, "fleet.yml")
 }
 
-// createExporters asks a scrape manager for the offset of each target.
+// createExporters computes the offset of each target.
 func (f *fleet) createExporters(global config.GlobalConfig) {
-	options, c := &scrape.Options{InitialScrapeOffset: prompatch.NeverScrape}, f.config()
-	require.NoError(f.w, prompatch.SetScrapeHostname(options, "deucalion"))
-	m, err := scrape.NewManager(options, nil, nil, nil, delayedAppendable{}, prometheus.NewRegistry())
-	require.NoError(f.w, err)
-	defer m.Stop()
-	c.GlobalConfig = global // The offsets depend on the external labels.
-	require.NoError(f.w, m.ApplyConfig(c))
-	sets, jobs := map[string][]*targetgroup.Group{}, map[string]fleetJob{}
-	for i, j := range f.jobs {
-		sets[j.name], jobs[j.name] = c.ScrapeConfigs[i].ServiceDiscoveryConfigs[0].(discovery.StaticConfig), j
-	}
-	loops, err := prompatch.SyncScrapeLoops(m, sets)
-	require.NoError(f.w, err)
-	for _, idle := range loops {
-		l, err := idle.Control(f, nil)
-		require.NoError(f.w, err)
-		f.exporters[l.Target.GetValue("instance")] = &exporter{fleetJob: jobs[l.Job], offset: l.Offset, exposed: map[fleetSeries]bool{}}
+	b := labels.NewBuilder(labels.EmptyLabels())
+	for i, job := range f.config().ScrapeConfigs {
+		for _, group := range job.ServiceDiscoveryConfigs[0].(discovery.StaticConfig) {
+			for _, own := range group.Targets {
+				ls, err := promscrape.PopulateLabels(b, job, own, group.Labels)
+				require.NoError(f.w, err)
+				url := promscrape.NewTarget(ls, job, own, group.Labels).URL()
+				offset := scrape.Offset(ls, url, time.Duration(job.ScrapeInterval), global.ExternalLabels)
+				f.exporters[ls.Get("instance")] = &exporter{fleetJob: f.jobs[i], offset: offset, exposed: map[fleetSeries]bool{}}
+			}
+		}
 	}
 }
 

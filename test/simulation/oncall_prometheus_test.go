@@ -34,8 +34,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/test/testkit/simnet"
+	"github.com/deucaliondb/deucalion/test/testkit/testnode"
 )
 
 // stockServer is a Prometheus with default flags, built from its own scrape manager, remote-write
@@ -76,7 +76,7 @@ func startStockServer(w *world, number int, pager *onCallPager) *stockServer {
 func (s *stockServer) start() {
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return s.host.Dial(ctx, address) }
 	options := &scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(dial)}}
-	require.NoError(s.w, prompatch.SetScrapeHostname(options, "deucalion"))
+	testnode.ShareScrapeOffsets(options)
 	scrapes, err := scrape.NewManager(options, nil, nil, nil, s.db, prometheus.NewRegistry())
 	require.NoError(s.w, err)
 	s.scrapes, s.targets = scrapes, make(chan map[string][]*targetgroup.Group)

@@ -150,7 +150,7 @@ func (p *process) serverConfig(logger *slog.Logger) server.Config {
 	c.Cluster = server.ClusterConfig{Node: p.clusterConfig(), DigestInterval: 5 * time.Minute, IslandAfter: islandAfter}
 
 	c.Scrape.Mode = cmp.Or(p.m.w.shardMode, c.Scrape.Mode)
-	c.Scrape.Scrape.HTTPClientOptions = []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(transport.DropAbandoned(p.dial))}
+	c.Scrape.HTTPClientOptions = []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(transport.DropAbandoned(p.dial))}
 	c.Rules.ResendDelay = resendDelay
 	c.Rules.Transport, c.RemoteWrite.Transport = p.transport(), p.transport()
 	c.Hooks = server.Hooks{

@@ -32,11 +32,10 @@ var contextValues = map[string]string{
 	"history/bucket/provider.CollectSizes": "objstore.Bucket",
 	"history/bucket/provider.NewGCS":       "oauth2, which reads the value itself",
 
-	"internal/cpu.Scheduler.Begin":        "promql.Engine and storage.Querier",
-	"internal/progress.DoRequest":         "http.RoundTripper",
-	"internal/progress.With":              "http.Handler, storage.Querier and objstore.Bucket",
-	"internal/prompatch.IdleLoop.Control": "Prometheus's scrape loop",
-	"internal/prompatch.WithCheckpoint":   "promql.Engine",
+	"internal/cpu.Scheduler.Begin":      "promql.Engine and storage.Querier",
+	"internal/progress.DoRequest":       "http.RoundTripper",
+	"internal/progress.With":            "http.Handler, storage.Querier and objstore.Bucket",
+	"internal/prompatch.WithCheckpoint": "promql.Engine",
 
 	"monitor/appender.WithParams":           "storage.AppendableV2",
 	"monitor/appender/writers.WithLateSlot": "promql.Engine and storage.Querier",

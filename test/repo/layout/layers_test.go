@@ -67,7 +67,7 @@ var tiers = []tier{
 	}},
 	{3, []string{"query/eval query/syntax", "query", "query/usage"}},
 	{4, []string{
-		"monitor/appender/writers monitor/island/trigger monitor/scrape/assign",
+		"monitor/appender/writers monitor/island/trigger monitor/scrape/assign monitor/scrape/ingest",
 		"monitor/appender monitor/discovery monitor/rules/rulestore",
 		"monitor/island/localdb monitor/remote monitor/rules/backfill monitor/scrape",
 		"monitor/rules",

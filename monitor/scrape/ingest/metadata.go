@@ -1,0 +1,160 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ingest
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/metadata"
+	"github.com/prometheus/prometheus/model/textparse"
+	"github.com/prometheus/prometheus/scrape"
+)
+
+// metadataScrapes is for how many scrapes a target still lists a family that it no longer exposes.
+const metadataScrapes = 10
+
+// families holds the metadata of a target by the name of the metric family.
+type families map[string]metadata.Metadata
+
+// comment is a HELP, TYPE or UNIT line.
+type comment struct {
+	kind          textparse.Entry
+	family, value string
+}
+
+// applyTo returns m with the field that c sets.
+func (c comment) applyTo(m metadata.Metadata) metadata.Metadata {
+	if m.Type == "" {
+		m.Type = model.MetricTypeUnknown
+	}
+	switch c.kind {
+	case textparse.EntryHelp:
+		m.Help = c.value
+	case textparse.EntryType:
+		m.Type = model.MetricType(c.value)
+	case textparse.EntryUnit:
+		m.Unit = c.value
+	}
+	return m
+}
+
+// after returns the family that h describes last, with its metadata. As in Prometheus, a field that h
+// lacks keeps its earlier value.
+func (f families) after(h *header) (family string, m metadata.Metadata) {
+	family = h.comments[len(h.comments)-1].family
+	m = f[family]
+	for _, c := range h.comments {
+		if c.family == family {
+			m = c.applyTo(m)
+		}
+	}
+	return family, m
+}
+
+// familiesOf returns the metadata after a response with the given lines, and records in c.absent the
+// families that it lacks. It omits the expired ones if evict is set.
+func (c *Cache) familiesOf(lines []line, before families, evict bool) families {
+	next := make(families, len(before)-len(c.absent))
+	for _, l := range lines {
+		if l.header == nil {
+			continue
+		}
+		for _, comment := range l.header.comments {
+			m, repeated := next[comment.family]
+			if !repeated {
+				m = before[comment.family]
+			}
+			next[comment.family] = comment.applyTo(m)
+		}
+	}
+
+	absent := map[string]uint64{}
+	for family, m := range before {
+		_, present := next[family]
+		last := cmp.Or(c.absent[family], c.lastParsed)
+		if !present && !(evict && c.isExpired(last)) {
+			next[family] = m
+			absent[family] = last
+		}
+	}
+	c.absent = absent
+	return next
+}
+
+// isExpired reports whether a family that was last exposed in the given scrape is no longer listed.
+func (c *Cache) isExpired(last uint64) bool { return c.scrapes-last > metadataScrapes }
+
+func (c *Cache) hasExpiredFamily() bool {
+	for _, last := range c.absent {
+		if c.isExpired(last) {
+			return true
+		}
+	}
+	return false
+}
+
+// familySuffixes lists what the metrics of a family may add to its name.
+var familySuffixes = map[model.MetricType][]string{
+	model.MetricTypeCounter:        {"_total"},
+	model.MetricTypeInfo:           {"_info"},
+	model.MetricTypeSummary:        {"_sum", "_count"},
+	model.MetricTypeHistogram:      {"_bucket", "_sum", "_count"},
+	model.MetricTypeGaugeHistogram: {"_bucket", "_gsum", "_gcount"},
+}
+
+// belongsTo reports whether a metric is part of a family. It may not be although it follows the
+// family's comments, because comments are optional.
+func belongsTo(metric, family string, typ model.MetricType) bool {
+	if !strings.HasPrefix(metric, family) {
+		return false
+	}
+	if typ == model.MetricTypeGauge { // The most common type needs no lookup.
+		return metric == family
+	}
+	suffixes := familySuffixes[typ]
+	if typ == model.MetricTypeCounter || typ == model.MetricTypeInfo {
+		family = strings.TrimSuffix(family, suffixes[0]) // The text format includes it in the name.
+	}
+	for _, suffix := range suffixes {
+		stem, found := strings.CutSuffix(metric, suffix)
+		if found {
+			return stem == family
+		}
+	}
+	return metric == family
+}
+
+var _ scrape.MetricMetadataStore = (*Cache)(nil)
+
+// GetMetadata implements scrape.MetricMetadataStore. Like the other methods of that interface, it is
+// safe for concurrent use.
+func (c *Cache) GetMetadata(family string) (scrape.MetricMetadata, bool) {
+	m, found := c.layout.Load().families[family]
+	if !found {
+		return scrape.MetricMetadata{}, false
+	}
+	return listed(family, m), true
+}
+
+// ListMetadata implements scrape.MetricMetadataStore.
+func (c *Cache) ListMetadata() []scrape.MetricMetadata {
+	all := c.layout.Load().families
+	list := make([]scrape.MetricMetadata, 0, len(all))
+	for family, m := range all {
+		list = append(list, listed(family, m))
+	}
+	return list
+}
+
+func listed(family string, m metadata.Metadata) scrape.MetricMetadata {
+	return scrape.MetricMetadata{MetricFamily: family, Type: m.Type, Help: m.Help, Unit: m.Unit}
+}
+
+// LengthMetadata implements scrape.MetricMetadataStore.
+func (c *Cache) LengthMetadata() int { return len(c.layout.Load().families) }
+
+// SizeMetadata implements scrape.MetricMetadataStore.
+func (c *Cache) SizeMetadata() int { return c.layout.Load().metadataText }
