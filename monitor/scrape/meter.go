@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// sampleBytes is the memory of a sample until it is committed: in the batch, whose slices
-	// double as they grow, and in the encoded log entry.
-	sampleBytes = 72
+	// sampleBytes is the memory of a sample until it is committed: about 45 bytes in the batch,
+	// with the spare capacity of its slices, and the rest in the encoded log entry.
+	sampleBytes = 52
 	// newSeriesBytes is the additional memory of a series that storage may not have yet, without its
 	// labels.
 	newSeriesBytes = 100
