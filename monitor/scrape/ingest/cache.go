@@ -22,7 +22,7 @@ type Sample struct {
 	V       float64
 	H       *histogram.Histogram
 	FH      *histogram.FloatHistogram
-	Options storage.AppendV2Options // Only the first sample of a family has its metadata.
+	Options storage.AppendV2Options // Only a family's first sample has metadata, and not in every scrape.
 
 	// Untracked is set if the series gets no stale marker, because the sample has its own timestamp.
 	Untracked bool
@@ -79,10 +79,11 @@ type state struct {
 	format      format // Of contentType.
 	matchable   bool   // Whether all lines of the layout come from responses of that format.
 
-	scrapes    uint64 // Includes the running one.
-	lastParsed uint64 // The last earlier scrape that had a response.
-	healthy    int    // The number of entries after the last successful scrape.
-	pass       *pass  // Nil between scrapes.
+	repeatedAt time.Time // When all metadata was last appended.
+	scrapes    uint64    // Includes the running one.
+	lastParsed uint64    // The last earlier scrape that had a response.
+	healthy    int       // The number of entries after the last successful scrape.
+	pass       *pass     // Nil between scrapes.
 
 	size        Size
 	skipDropped bool
@@ -125,6 +126,11 @@ func (c *Cache) Append(app Appender, r Response, at time.Time, s *Settings, logg
 	p.app, p.settings, p.logger = app, s, logger
 	p.at = at.UnixMilli()
 	p.latest = time.Now().Add(maxAhead).UnixMilli()
+	// Metadata expires unless it is repeated. It may also be lost, as long as the series are not stored.
+	p.repeatsMetadata = c.unstored > 0 || at.Sub(c.repeatedAt).Abs() >= metadataInterval
+	if p.repeatsMetadata {
+		c.repeatedAt = at
+	}
 	err := p.conclude(p.read(r))
 	if err == nil {
 		err = c.appendMarkers(app, p.at)

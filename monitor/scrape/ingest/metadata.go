@@ -6,6 +6,7 @@ package ingest
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/metadata"
@@ -13,8 +14,12 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 )
 
-// metadataScrapes is for how many scrapes a target still lists a family that it no longer exposes.
-const metadataScrapes = 10
+const (
+	// metadataScrapes is for how many scrapes a target still lists a family that it no longer exposes.
+	metadataScrapes = 10
+	// metadataInterval is how often unchanged metadata is appended. That costs as much as the samples.
+	metadataInterval = 2 * time.Minute
+)
 
 // families holds the metadata of a target by the name of the metric family.
 type families map[string]metadata.Metadata

@@ -35,8 +35,9 @@ type sampler struct {
 	exemplars []exemplar.Exemplar
 	builder   *labels.Builder // Nil until the first new series.
 
-	described     *header // The last header that has metadata, or nil.
-	needsMetadata bool    // Whether the next sample may be the first of that family.
+	described       *header // The last header that has metadata, or nil.
+	needsMetadata   bool    // Whether the next sample may be the first of that family.
+	repeatsMetadata bool    // Whether the lines that match the layout get their metadata too.
 
 	counts   Counts
 	limited  int // The samples that count toward sample_limit.
@@ -138,7 +139,7 @@ func (p *pass) appendTo(x *series, key string, hasTime bool, parser textparse.Pa
 	if parser != nil {
 		p.readExemplars(parser)
 	}
-	if p.needsMetadata {
+	if p.needsMetadata && (parser != nil || p.repeatsMetadata) {
 		p.describe()
 	}
 
