@@ -3,7 +3,7 @@
 
 # The benchmarks, which README.md in this directory describes. The Makefile includes this file.
 
-.PHONY: bench bench-all bench-shapes bench-day bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
+.PHONY: bench bench-all bench-shapes bench-exporters bench-day bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
         bench-logstores bench-recording bench-failover bench-catchup bench-operations bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
@@ -12,7 +12,7 @@ STOCK      := $(GO) build -C test/tools/stock -ldflags '-X $(INFO).Version=3.16.
 VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
-bench: build ## measure the figures of the performance page into bin/bench.md; about 25 minutes, as root
+bench: build ## measure the figures of the performance page into bin/bench.md; about 35 minutes, as root
 	$(STOCK)
 	$(VICTORIA)
 	test/bench/figures.sh
@@ -24,7 +24,7 @@ bench-all: bench-shapes bench-day bench-forward bench-writes bench-queries bench
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
-# Only the scrape, rule and push workloads of "bench-all"; 40 minutes; SHAPE_FLAGS replaces the flags. Measuring disk writes needs root.
+# Only the scrape, rule and push workloads of "bench-all"; an hour; SHAPE_FLAGS replaces the flags. Measuring disk writes needs root.
 # A million series take longer to settle, and the shared discovery directory saturates the machine.
 bench-shapes: build
 	$(STOCK)
@@ -41,6 +41,13 @@ endif
 bench-day:
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion-bench
 	bin/deucalion-bench day $(BENCH_FLAGS)
+
+# Only the real exporters of "bench-shapes", with VictoriaMetrics as a second peer; 30 minutes; SHAPE_FLAGS adds flags.
+bench-exporters: build
+	$(STOCK)
+	$(VICTORIA)
+	bin/deucalion-bench shapes --stock=bin/prometheus --victoria=bin/victoria-metrics --repeat=1 --duration=2m $(SHAPE_FLAGS) \
+	  $(addprefix --shape=,exporters exporters-large changing reordered timestamps openmetrics exemplars protobuf)
 
 # Only the push workloads of "bench-shapes"; 8 minutes; SHAPE_FLAGS replaces the flags.
 bench-senders: build

@@ -67,6 +67,11 @@ func shapeRunner(cmd *kingpin.CmdClause, defaultRuns string, selected func() ([]
 	cmd.Flag("duration", "Duration of each measurement, a multiple of 15s and at least 30s.").Default("3m").DurationVar(&o.Duration)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
 	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus.").ExistingFileVar(&o.Baseline)
+	cmd.Flag("victoria", "Path of a victoria-metrics binary to run too, for the shapes that support it.").StringVar(&o.Victoria)
+	cmd.Flag("second-bin", "Path of another deucalion binary, whose cluster runs too and is compared with the same peers.").
+		ExistingFileVar(&o.SecondBin)
+	cmd.Flag("profile-dir", "Directory for CPU profiles of the nodes. They follow the measurement, and take as long, up to 90s.").
+		StringVar(&o.Profiles)
 	w := addServerFlags(cmd)
 	return func(ctx context.Context, out io.Writer) (err error) {
 		if o.Shapes, err = selected(); err != nil {

@@ -25,13 +25,16 @@ type ShapeOptions struct {
 	Parallel int // The number of shapes that may run at once.
 	WarmUp   time.Duration
 	Duration time.Duration
+	// SecondBin is the path of another deucalion binary. If set, its cluster runs at the same time.
+	SecondBin string
 
 	volumes bool // Whether each server gets a bench.Volume.
 }
 
 // Shapes runs each shape on three nodes and, at the same time, on a stock Prometheus or on three
-// nodes of the baseline. It prints each run, and then tables of medians. A failed run is omitted
-// from the tables and returned as an error, but does not stop the other runs.
+// nodes of the baseline. VictoriaMetrics and a second cluster join them if they are configured. It
+// prints each run, and then tables of medians. A failed run is omitted from the tables and returned
+// as an error, but does not stop the other runs.
 func Shapes(ctx context.Context, o ShapeOptions) (err error) {
 	switch {
 	case len(o.Shapes) == 0:

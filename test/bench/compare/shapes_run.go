@@ -21,8 +21,23 @@ import (
 	"github.com/deucaliondb/deucalion/test/testkit/freeport"
 )
 
-// usageInterval is the time between two readings of the memory usage.
-const usageInterval = 2 * time.Second
+const (
+	// usageInterval is the time between two readings of the memory usage.
+	usageInterval = 2 * time.Second
+	// maxProfileTime keeps the request for a CPU profile within the timeout of the client.
+	maxProfileTime = 90 * time.Second
+)
+
+// Positions in the sides of a run. The last two are optional.
+const (
+	referenceSide = iota // Prometheus or the baseline.
+	ourSide
+	secondSide
+	victoriaSide
+	sideCount
+)
+
+var sideLabels = [sideCount]string{"reference", "deucalion", "second", "victoria"}
 
 // shapeRun is one run of a shape.
 type shapeRun struct {
@@ -30,16 +45,16 @@ type shapeRun struct {
 	shape shapes.Shape
 	dir   string
 	nodes int      // Of each cluster. 0 means three.
-	flags []string // For the servers of both sides.
+	flags []string // For the servers of all sides but VictoriaMetrics.
 
-	sides    [2]side // Prometheus or the baseline, and the build under test.
+	sides    [sideCount]side
 	began    time.Time
 	cleanups []func() error
 }
 
-// side is a stock Prometheus or a cluster.
+// side is a single server or a cluster. It has no servers if it does not take part in the run.
 type side struct {
-	cluster  *local.Cluster   // Nil for Prometheus.
+	cluster  *local.Cluster   // Nil for a single server.
 	servers  []*meteredServer // The leader is the first.
 	receiver *shapes.Receiver
 	work     work
@@ -59,8 +74,17 @@ func (r *shapeRun) start(ctx context.Context) error {
 		return err
 	}
 	r.cleanups = append(r.cleanups, site.Close)
-	for i, bin := range []string{r.opts.Baseline, r.opts.Bin} {
+	bins := []string{referenceSide: r.opts.Baseline, ourSide: r.opts.Bin}
+	if r.opts.SecondBin != "" {
+		bins = append(bins, r.opts.SecondBin)
+	}
+	for i, bin := range bins {
 		if err := r.prepare(&r.sides[i], site, fmt.Sprint("side-", i), bin); err != nil {
+			return err
+		}
+	}
+	if r.opts.Victoria != "" && r.shape.Victoria {
+		if err := r.prepareVictoria(&r.sides[victoriaSide], site); err != nil {
 			return err
 		}
 	}
@@ -107,6 +131,23 @@ func (r *shapeRun) prepare(s *side, site *shapes.Site, name, bin string) error {
 	return r.addServers(s, s.cluster.Nodes...)
 }
 
+func (r *shapeRun) prepareVictoria(s *side, site *shapes.Site) error {
+	config, receiver, err := site.Configure("victoria")
+	if err != nil {
+		return err
+	}
+	s.receiver = receiver
+	// With its defaults, it would reject the sections for rules and responses of over 16 MiB, and
+	// hide the newest samples from the check.
+	server, stop, err := newVictoria(r.opts.Victoria, filepath.Join(r.dir, "victoria"), "-promscrape.config="+config,
+		"-promscrape.config.strictParse=false", "-promscrape.maxScrapeSize=1GiB", "-search.latencyOffset=0s")
+	if err != nil {
+		return err
+	}
+	r.cleanups = append(r.cleanups, func() error { stop(); return nil })
+	return r.addServers(s, server)
+}
+
 func (r *shapeRun) addServers(to *side, servers ...*local.Server) (err error) {
 	for _, server := range servers {
 		s := &meteredServer{Server: server}
@@ -132,8 +173,11 @@ func (r *shapeRun) close() (err error) {
 	return err
 }
 
-func (r *shapeRun) servers() []*meteredServer {
-	return slices.Concat(r.sides[0].servers, r.sides[1].servers)
+func (r *shapeRun) servers() (all []*meteredServer) {
+	for _, s := range r.sides {
+		all = append(all, s.servers...)
+	}
+	return all
 }
 
 // measure records the cost of each server, and runs the senders of the shape meanwhile.
@@ -141,11 +185,19 @@ func (r *shapeRun) measure(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	if r.shape.Fleet.Senders > 0 {
 		for _, s := range r.sides {
+			if len(s.servers) == 0 {
+				continue
+			}
 			servers := slices.Clone(s.servers) // measureServers reorders them.
 			all.Go(func() error { return r.push(ctx, servers) })
 		}
 	}
-	all.Go(func() error { return r.measureServers(ctx) })
+	all.Go(func() error {
+		if err := r.measureServers(ctx); err != nil || r.opts.Profiles == "" {
+			return err
+		}
+		return r.profileNodes(ctx)
+	})
 	return all.Wait()
 }
 
@@ -155,6 +207,9 @@ func (r *shapeRun) measureServers(ctx context.Context) error {
 		return err
 	}
 	for _, s := range r.sides {
+		if s.cluster == nil {
+			continue
+		}
 		leader, err := s.leader(ctx)
 		if err != nil {
 			return err
@@ -167,6 +222,30 @@ func (r *shapeRun) measureServers(ctx context.Context) error {
 		all.Go(func() error { return s.measure(ctx, r.opts.Duration) })
 	}
 	return all.Wait()
+}
+
+// profileTime returns the duration of the CPU profiles, or 0 if there are none.
+func (o ShapeOptions) profileTime() time.Duration {
+	if o.Profiles == "" {
+		return 0
+	}
+	return min(o.Duration, maxProfileTime)
+}
+
+// profileNodes saves a CPU profile of each node. It follows the measurement, because profiling
+// costs CPU time and memory that the peers would not spend.
+func (r *shapeRun) profileNodes(ctx context.Context) error {
+	nodes := map[string]*local.Server{}
+	for i, s := range r.sides {
+		if s.cluster == nil {
+			continue
+		}
+		for k, role := range []string{"leader", "follower-1", "follower-2"} {
+			nodes[sideLabels[i]+"-"+role] = s.servers[k].Server
+		}
+	}
+	wait := profiles(ctx, filepath.Join(r.opts.Profiles, r.shape.Name), r.opts.profileTime(), nodes)
+	return wait()
 }
 
 // leader returns the position of the current leader in s.servers.
@@ -220,12 +299,14 @@ func (s *meteredServer) writes() (written, flushes float64, err error) {
 }
 
 func (r *shapeRun) result() shapeResult {
-	var sides [2]sideResult
+	var sides [sideCount]sideResult
 	for i, s := range r.sides {
 		sides[i].work = s.work
 		for _, server := range s.servers {
 			sides[i].costs = append(sides[i].costs, server.cost)
 		}
 	}
-	return shapeResult{title: r.shape.Title, other: sides[0], ours: sides[1]}
+	return shapeResult{
+		title: r.shape.Title, other: sides[referenceSide], ours: sides[ourSide], second: sides[secondSide], victoria: sides[victoriaSide],
+	}
 }

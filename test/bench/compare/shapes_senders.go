@@ -11,14 +11,14 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench/shapes"
 )
 
-// push runs the senders of the shape against the servers of one side, during the warm-up and the
-// measurement. It returns an error if a measured write has failed.
+// push runs the senders of the shape against the servers of one side, during the warm-up, the
+// measurement and the profiles. It returns an error if a measured write has failed.
 func (r *shapeRun) push(ctx context.Context, servers []*meteredServer) error {
 	var urls []string
 	for _, s := range servers {
 		urls = append(urls, "http://"+s.Addr+"/api/v1/write")
 	}
-	report := r.shape.Fleet.Run(ctx, urls, r.opts.WarmUp, r.opts.Duration)
+	report := r.shape.Fleet.Run(ctx, urls, r.opts.WarmUp, r.opts.Duration+r.opts.profileTime())
 	for _, s := range servers {
 		s.cost[writeMillis] = report.P50.Seconds() * 1000
 	}

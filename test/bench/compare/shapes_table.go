@@ -51,8 +51,9 @@ func (s sideResult) total(q quantity) (sum float64) {
 
 // shapeResult is the result of one run.
 type shapeResult struct {
-	title       string
-	other, ours sideResult
+	title            string
+	other, ours      sideResult
+	second, victoria sideResult // Empty if they did not run.
 }
 
 func (r shapeResult) reference(q quantity) float64 { return r.other.total(q) }
@@ -64,6 +65,14 @@ func (r shapeResult) follower(q quantity) float64 {
 }
 
 func (r shapeResult) ratio(q quantity) float64 { return r.ours.total(q) / r.other.total(q) }
+
+func (r shapeResult) victoriaRatio(q quantity) float64 { return r.ours.total(q) / r.victoria.total(q) }
+
+// ofSecond returns the result with the second cluster in place of the first.
+func (r shapeResult) ofSecond() shapeResult {
+	r.ours = r.second
+	return r
+}
 
 func (o ShapeOptions) referenceName() string {
 	if o.Baseline != "" {
@@ -81,6 +90,12 @@ func (r shapeResult) print(o ShapeOptions) {
 	ours, other := r.ours.work, r.other.work
 	fmt.Fprintf(o.Out, "Deucalion/%s: %.0f/%.0f scrapes, %.0f/%.0f rule results, %.0f/%.0f samples sent\n",
 		o.referenceName(), ours.scrapes, other.scrapes, ours.recorded, other.recorded, ours.sent, other.sent)
+	for i, s := range []sideResult{referenceSide: r.other, ourSide: r.ours, secondSide: r.second, victoriaSide: r.victoria} {
+		if len(s.costs) > 0 {
+			fmt.Fprintf(o.Out, "%-10s %5s %% of a core, %5s MiB, %.0f samples scraped, %.0f found by the probe\n",
+				sideLabels[i], figure(s.total(cpuPercent)), figure(s.total(residentMiB)), s.work.scraped, s.work.probed)
+		}
+	}
 }
 
 // figure formats x with about three digits, or as a dash if it is not known.
@@ -108,7 +123,7 @@ func (c shapeColumn) cell(runs []shapeResult) string {
 		return "-"
 	}
 	xs := values(runs, func(r shapeResult) float64 { return c.value(r, c.quantity) })
-	if c.withRange && len(xs) > 1 {
+	if c.withRange && len(xs) > 1 && !math.IsInf(median(xs), 0) {
 		return fmt.Sprintf("%s (%s to %s)", figure(median(xs)), figure(slices.Min(xs)), figure(slices.Max(xs)))
 	}
 	return figure(median(xs))
@@ -138,6 +153,24 @@ func printShapeTables(o ShapeOptions, results []shapeResult) {
 		{"Leader's disk flushes/s", shapeResult.leader, flushesPerSecond, false},
 	})
 	printSenderTable(o, byTitle)
+	if o.Victoria != "" || o.SecondBin != "" {
+		printPeerTable(o, o.Bin, results)
+	}
+	if o.SecondBin != "" {
+		printPeerTable(o, o.SecondBin, values(results, shapeResult.ofSecond))
+	}
+}
+
+// printPeerTable prints the ratios of the cluster of bin to both peers.
+func printPeerTable(o ShapeOptions, bin string, results []shapeResult) {
+	fmt.Fprintf(o.Out, "\nThe sum of three nodes of %s, divided by each peer:\n", bin)
+	_, byTitle := group(results, func(r shapeResult) string { return r.title })
+	printShapeTable(o, byTitle, []shapeColumn{
+		{"CPU to " + o.referenceName(), shapeResult.ratio, cpuPercent, true},
+		{"Memory to " + o.referenceName(), shapeResult.ratio, residentMiB, true},
+		{"CPU to VictoriaMetrics", shapeResult.victoriaRatio, cpuPercent, true},
+		{"Memory to VictoriaMetrics", shapeResult.victoriaRatio, residentMiB, true},
+	})
 }
 
 func printShapeTable(o ShapeOptions, byTitle map[string][]shapeResult, columns []shapeColumn) {

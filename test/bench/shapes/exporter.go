@@ -15,9 +15,10 @@ import (
 type exporterKind int
 
 const (
-	hostExporter exporterKind = iota // Two short labels, like node_exporter.
-	teamExporter                     // A third label, and responses with a Content-Length.
-	podExporter                      // Long labels, like kube-state-metrics.
+	hostExporter     exporterKind = iota // Two short labels, like node_exporter.
+	teamExporter                         // A third label, and responses with a Content-Length.
+	podExporter                          // Long labels, like kube-state-metrics.
+	recordedExporter                     // Responses of real exporters, which a replay serves.
 )
 
 const (

@@ -30,6 +30,10 @@ type Shape struct {
 	RemoteWrite bool
 	// Recorded has selectors whose samples show that the rule groups were evaluated.
 	Recorded []string
+	// Probe selects series whose stored samples are counted, if it is not empty.
+	Probe string
+	// Victoria is true if VictoriaMetrics can run beside the other servers. It evaluates no rules.
+	Victoria bool
 	// Fleet has the senders that write to the servers, if there are any.
 	Fleet bench.Fleet
 
@@ -38,6 +42,7 @@ type Shape struct {
 	dropped   int // Per job: further targets, which relabeling drops.
 	series    int // Per target.
 	exporter  exporterKind
+	variant   variant       // Of a recordedExporter.
 	churn     time.Duration // How often a target of the first job is replaced. 0 means never.
 	sharedDir bool          // Whether all discovery files are in one directory.
 	groups    []ruleGroup
@@ -49,6 +54,21 @@ type Shape struct {
 // Targets returns the number of targets that are scraped.
 func (s Shape) Targets() int { return s.jobs * s.targets }
 
+// Samples returns the number of samples that one scrape of all targets yields. It returns 0 if
+// targets are replaced, because the number of scrapes then depends on each server's schedule.
+func (s Shape) Samples() (n int) {
+	switch {
+	case s.churn > 0:
+		return 0
+	case s.exporter != recordedExporter:
+		return s.Targets() * s.series
+	}
+	for target := range s.targets {
+		n += s.variant.series(target)
+	}
+	return n
+}
+
 func (s Shape) clockSpeed() time.Duration { return time.Duration(max(1, s.speed)) }
 
 // All returns the standard shapes. scale multiplies the number that is characteristic of each.
@@ -59,6 +79,7 @@ func All(scale float64) []Shape {
 	}
 	small := plain("small", "%s series and 30 rules", 1, n(10))
 	small.groups, small.Recorded = objectiveGroups(5), []string{lastObjectiveRecord}
+	small.Victoria = true
 	forward := plain("forward", "%s series sent to `remote_write`", 3, n(100))
 	forward.RemoteWrite = true
 	jobs := Shape{
@@ -74,9 +95,12 @@ func All(scale float64) []Shape {
 		small,
 		plain("plain", "%s series, no rules", 4, n(200)),
 		plain("million", "%s series, no rules", 19, n(1000)),
-		{Name: "targets", Title: withNumbers("%s targets of 20 series", n(3000)), Weight: 14, jobs: 1, targets: n(3000), series: 20},
 		{
-			Name: "giant", Title: withNumbers("One target of %s series", n(150_000)), Weight: 4,
+			Name: "targets", Title: withNumbers("%s targets of 20 series", n(3000)), Weight: 14, Victoria: true,
+			jobs: 1, targets: n(3000), series: 20,
+		},
+		{
+			Name: "giant", Title: withNumbers("One target of %s series", n(150_000)), Weight: 4, Victoria: true,
 			jobs: 1, targets: 1, series: n(150_000), exporter: podExporter,
 		},
 		jobs,
@@ -94,10 +118,28 @@ func All(scale float64) []Shape {
 		pushed("agents", 3, n(480), 300, 0),
 		pushed("devices", 1, n(480), 20, 0),
 		pushed("late", 6, n(4), 12_500, n(2)),
+		replayed("exporters", "", n(200), unchanged),
+		replayed("exporters-large", "", n(1000), unchanged),
+		replayed("changing", ", lines that change", n(200), changingLines),
+		replayed("reordered", ", lines that change their order", n(200), changingOrder),
+		replayed("timestamps", ", timestamps", n(200), timestamps),
+		replayed("openmetrics", ", OpenMetrics", n(200), openMetrics),
+		replayed("exemplars", ", OpenMetrics with exemplars", n(200), exemplars),
+		replayed("protobuf", ", protobuf with native histograms", n(200), nativeHistograms),
 	}
 }
 
 func idle() Shape { return Shape{Name: "idle", Title: "No targets or rules"} }
+
+// replayed returns a shape whose targets serve the recorded responses of real exporters.
+func replayed(name, detail string, targets int, v variant) Shape {
+	s := Shape{
+		Name: name, Weight: targets / 50, Victoria: v != nativeHistograms, Probe: `{instance=~"host-[0-4][.].+"}`,
+		jobs: 1, targets: targets, exporter: recordedExporter, variant: v,
+	}
+	s.Title = withNumbers("%s exporters with %s series", targets, s.Samples()) + detail
+	return s
+}
 
 // pushed returns a shape with senders of the given number of series. late of them replay a backlog.
 func pushed(name string, weight, senders, series, late int) Shape {

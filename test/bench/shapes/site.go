@@ -36,12 +36,19 @@ type Site struct {
 
 // Open writes the files of the shape to dir, and serves its endpoints on loopback until Close.
 func (s Shape) Open(dir string) (*Site, error) {
+	var targets http.Handler = newExporter(s)
+	var err error
+	if s.exporter == recordedExporter {
+		if targets, err = newReplay(s); err != nil {
+			return nil, err
+		}
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	site := &Site{shape: s, dir: dir, mux: http.NewServeMux(), stopChurn: cancel}
-	site.mux.Handle("/metrics/", newExporter(s))
+	site.mux.Handle("/metrics/{target}", targets)
 	site.mux.HandleFunc("/api/v2/alerts", func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
 	site.server = httptest.NewServer(site.mux)
-	err := site.writeJSON(site.ruleFile(), map[string]any{"groups": s.groups})
+	err = site.writeJSON(site.ruleFile(), map[string]any{"groups": s.groups})
 	for job := 0; job < s.jobs && err == nil; job++ {
 		err = site.writeTargets(job, 0)
 	}
@@ -78,6 +85,12 @@ func (s *Site) Configure(name string) (string, *Receiver, error) {
 	for job := range s.shape.jobs {
 		fmt.Fprintf(&b, "- job_name: app%d\n  file_sd_configs: [{files: [%q]}]\n", job, s.targetFile(job))
 		b.WriteString("  relabel_configs: [{action: keep, source_labels: [__meta_scrape], regex: 'true'}]\n")
+		if s.shape.variant == timestamps { // Unlike Prometheus, VictoriaMetrics ignores them by default.
+			b.WriteString("  honor_timestamps: true\n")
+		}
+		if s.shape.variant == nativeHistograms {
+			b.WriteString("  scrape_native_histograms: true\n")
+		}
 	}
 	receiver := &Receiver{}
 	if s.shape.RemoteWrite {
@@ -132,6 +145,10 @@ func (s *Site) writeTargets(job, replaced int) error {
 		}
 		labels := map[string]string{
 			"instance": fmt.Sprint("host-", id), "__metrics_path__": fmt.Sprint("/metrics/", id), "__meta_scrape": fmt.Sprint(id >= 0),
+		}
+		if s.shape.exporter == recordedExporter {
+			labels["instance"] = fmt.Sprintf("host-%d.example.org:9100", id)
+			labels["rack"] = fmt.Sprint("r", id%12)
 		}
 		if s.shape.podLabels {
 			labels["namespace"], labels["container"] = fmt.Sprint("team-", id%40), "main"
