@@ -101,7 +101,8 @@ func (a *attempt) collect(ctx context.Context, tx *transaction) (report ingest.R
 		return report, err
 	}
 	defer func() {
-		if reason := recover(); reason != nil {
+		reason := recover()
+		if reason != nil {
 			report, err = ingest.Report{}, a.handlePanic(reason)
 		}
 	}()

@@ -108,7 +108,8 @@ func (tx *transaction) countIfNew(ls labels.Labels) {
 	if tx.samples%weight != 0 {
 		return
 	}
-	if _, stored := tx.queue.memory.storedLabels(ls); !stored {
+	_, stored := tx.queue.memory.storedLabels(ls)
+	if !stored {
 		tx.newSeries += weight
 	}
 }
