@@ -46,17 +46,27 @@ func (c comment) applyTo(m metadata.Metadata) metadata.Metadata {
 	return m
 }
 
-// after returns the family that h describes last, with its metadata. As in Prometheus, a field that h
-// lacks keeps its earlier value.
-func (f families) after(h *header) (family string, m metadata.Metadata) {
-	family = h.comments[len(h.comments)-1].family
-	m = f[family]
-	for _, c := range h.comments {
-		if c.family == family {
-			m = c.applyTo(m)
+// applyComments makes the last family of h the current one. As in Prometheus, a field that h lacks keeps
+// its value from an earlier header, which may be one of the same response.
+func (p *pass) applyComments(h *header) {
+	for i, c := range h.comments {
+		if i == 0 || c.family != p.family {
+			m, isChanged := p.changed[c.family]
+			if !isChanged {
+				m = p.before.families[c.family]
+			}
+			p.family, p.metadata = c.family, m
 		}
+		next := c.applyTo(p.metadata)
+		if next == p.metadata {
+			continue
+		}
+		if p.changed == nil {
+			p.changed = families{}
+		}
+		p.metadata = next
+		p.changed[c.family] = next
 	}
-	return family, m
 }
 
 // familiesOf returns the metadata after a response with the given lines, and records in c.absent the

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/model/textparse"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
@@ -35,9 +36,11 @@ type sampler struct {
 	exemplars []exemplar.Exemplar
 	builder   *labels.Builder // Nil until the first new series.
 
-	described       *header // The last header that has metadata, or nil.
-	needsMetadata   bool    // Whether the next sample may be the first of that family.
-	repeatsMetadata bool    // Whether the lines that match the layout get their metadata too.
+	family          string            // The last one that has comments, or empty.
+	metadata        metadata.Metadata // Of family.
+	needsMetadata   bool              // Whether the next sample may be the first of family.
+	changed         families          // The metadata that the response has changed so far. May be nil.
+	repeatsMetadata bool              // Whether the lines that match the layout get their metadata too.
 
 	counts   Counts
 	limited  int // The samples that count toward sample_limit.
@@ -49,7 +52,8 @@ func (p *pass) enter(h *header) {
 	p.typeLine = cmp.Or(h.typeLine, p.typeLine)
 	p.unitLine = cmp.Or(h.unitLine, p.unitLine)
 	if len(h.comments) > 0 {
-		p.described, p.needsMetadata = h, true
+		p.applyComments(h)
+		p.needsMetadata = true
 	}
 }
 
@@ -202,11 +206,8 @@ func (p *pass) synthesize(key string) (o *origin, withheld bool, err error) {
 		return nil, false, nil
 	}
 	s.Options.RejectOutOfOrder = true
-	if o == nil && p.described != nil {
-		family, m := p.before.families.after(p.described)
-		if isCumulative(s.Labels.Get(model.MetricNameLabel), family, m.Type) {
-			o = &origin{}
-		}
+	if o == nil && isCumulative(s.Labels.Get(model.MetricNameLabel), p.family, p.metadata.Type) {
+		o = &origin{}
 	}
 	if o == nil {
 		return nil, false, nil
@@ -239,9 +240,8 @@ func (p *pass) readExemplars(parser textparse.Parser) {
 // describe adds the metadata of the current family to p.sample, unless the family has ended.
 func (p *pass) describe() {
 	s := &p.sample
-	family, m := p.before.families.after(p.described)
-	if belongsTo(s.Labels.Get(model.MetricNameLabel), family, m.Type) {
-		s.Options.MetricFamilyName, s.Options.Metadata = family, m
+	if belongsTo(s.Labels.Get(model.MetricNameLabel), p.family, p.metadata.Type) {
+		s.Options.MetricFamilyName, s.Options.Metadata = p.family, p.metadata
 	} else {
 		p.needsMetadata = false
 	}
