@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/textparse"
 )
@@ -89,8 +90,12 @@ func (p *pass) setFormat(contentType string) error {
 // overwrite the text before the position, which has room because they are a part of it.
 func (p *pass) resumeParser() (textparse.Parser, error) {
 	start, repeated := p.position, 0
+	// The OpenMetrics parser takes NUL bytes after a comment for a part of it. Anywhere else at the start of
+	// a line, a NUL ends the parsing.
+	isEnd := strings.HasPrefix(asString(p.body[start:]), "\x00")
 	for _, line := range []string{p.typeLine, p.unitLine} {
-		if line != "" {
+		line = strings.TrimLeft(line, "\x00")
+		if line != "" && !isEnd {
 			start -= len(line)
 			repeated++
 			copy(p.body[start:], line)
