@@ -73,6 +73,10 @@ var regressions = map[string][]uint64{
 		3, // An optional reservation left no memory for the series that info selects.
 		6, // The test expected a fixed order from a single step that precedes the end.
 	},
+	"TestScrapesMatchPrometheus": {
+		14,         // A NUL byte after a series became a part of the TYPE line that the parser got again.
+		47, 56, 68, // The second comments of a family in a response lost the fields of the first ones.
+	},
 	"TestTwinMarkers": {
 		// The model ended a series whose marker had the time of its last sample.
 		667977446, 667977451, 667977475,
