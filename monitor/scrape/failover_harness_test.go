@@ -129,9 +129,7 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 	return c
 }
 
-// removeLatency makes the targets respond immediately. It must precede a reload or a shutdown: the
-// scrape manager then waits for scrapes while it holds a mutex, and simulated time stands still
-// while a goroutine waits for a mutex.
+// removeLatency makes the targets respond immediately. It returns when the slow responses have ended.
 func (c *failoverCluster) removeLatency() { time.Sleep(time.Duration(c.latency.Swap(0))) }
 
 func (c *failoverCluster) configure(yaml string) {

@@ -220,6 +220,9 @@ type appendLog struct {
 	to          storage.AppendableV2
 	out         *transcript
 	synthesizes bool // Whether st-synthesis is on.
+	// described holds the metadata that each target has committed. Only its first commit is compared,
+	// because Prometheus repeats it for each sample, and we only as often as its expiry needs.
+	described sync.Map
 }
 
 func (l *appendLog) AppenderV2(ctx context.Context) storage.AppenderV2 { return l.begin(ctx) }
@@ -235,7 +238,7 @@ type loggedAppender struct {
 	failed   bool
 	samples  []string
 	markers  map[string]bool // Prometheus appends them in the order of a map.
-	metadata map[string]bool // Prometheus repeats it for each sample, but it is stored by family.
+	metadata map[string]bool
 }
 
 func (a *loggedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
@@ -268,6 +271,10 @@ func (a *loggedAppender) Commit() error {
 		clear(a.markers)
 	}
 	if a.address != "" {
+		maps.DeleteFunc(a.metadata, func(line string, _ bool) bool {
+			_, isRepeated := a.log.described.LoadOrStore(a.address+line, true)
+			return isRepeated
+		})
 		a.log.out.add(a.address, slices.Concat(a.samples, slices.Sorted(maps.Keys(a.markers)), slices.Sorted(maps.Keys(a.metadata)))...)
 	}
 	return a.AppenderV2.Commit()

@@ -126,11 +126,7 @@ func (c *Cache) Append(app Appender, r Response, at time.Time, s *Settings, logg
 	p.app, p.settings, p.logger = app, s, logger
 	p.at = at.UnixMilli()
 	p.latest = time.Now().Add(maxAhead).UnixMilli()
-	// Metadata expires unless it is repeated. It may also be lost, as long as the series are not stored.
-	p.repeatsMetadata = c.unstored > 0 || at.Sub(c.repeatedAt).Abs() >= metadataInterval
-	if p.repeatsMetadata {
-		c.repeatedAt = at
-	}
+	p.repeatsMetadata = c.takeMetadataTurn(at)
 	err := p.conclude(p.read(r))
 	if err == nil {
 		err = c.appendMarkers(app, p.at)

@@ -99,6 +99,19 @@ func (c *Cache) familiesOf(lines []line, before families, evict bool) families {
 	return next
 }
 
+// takeMetadataTurn reports whether the scrape at the given time must append all metadata. Stored metadata
+// expires unless it is repeated. It may also have been lost, as long as some series are not stored.
+func (c *Cache) takeMetadataTurn(at time.Time) bool {
+	if c.unstored == 0 && at.Sub(c.repeatedAt).Abs() < metadataInterval {
+		return false
+	}
+	c.repeatedAt = at
+	return true
+}
+
+// repeatMetadata makes the next scrape append all metadata, because this one may not have stored it.
+func (c *Cache) repeatMetadata() { c.repeatedAt = time.Time{} }
+
 // isExpired reports whether a family that was last exposed in the given scrape is no longer listed.
 func (c *Cache) isExpired(last uint64) bool { return c.scrapes-last > metadataScrapes }
 

@@ -134,7 +134,10 @@ func (c *Cache) end(succeeded bool) {
 	evict := succeeded || entries > 2*c.healthy+minEntriesToEvict
 	if succeeded {
 		c.healthy = entries
-	} else if evict {
+	} else {
+		c.repeatMetadata()
+	}
+	if evict && !succeeded {
 		c.all.metrics.forcedEvictions.Inc()
 	}
 
@@ -192,6 +195,7 @@ func (p *pass) rebuild(evict bool) {
 	if p.before.hasHeadersOf(lines) && !p.hasExpiredFamily() {
 		p.setLayout(p.before.withLines(lines), all)
 	} else {
+		p.repeatMetadata()
 		p.setLayout(newLayout(lines, p.familiesOf(lines, p.before.families, evict)), all)
 	}
 }

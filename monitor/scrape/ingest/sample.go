@@ -156,6 +156,9 @@ func (p *pass) appendTo(x *series, key string, hasTime bool, parser textparse.Pa
 		return false, err
 	}
 	p.counts.Kept++
+	if !accepted && p.needsMetadata {
+		p.repeatMetadata()
+	}
 	if !accepted && !withheld {
 		return false, nil
 	}
