@@ -56,6 +56,8 @@ type attempt struct {
 // run returns once the scrape is committed or waits in the commit queue.
 func (a *attempt) run() {
 	s, l := a.scraper, a.loop
+	l.cache.mu.Lock()
+	defer l.cache.mu.Unlock()
 	if !a.awaitLog() {
 		s.schedule.finish(a, protocol.ScrapeDropped)
 		return

@@ -108,6 +108,8 @@ func (s *Scraper) retire(l, next *loop) {
 	if next != nil && next.cache == l.cache {
 		return
 	}
+	l.cache.mu.Lock()
+	defer l.cache.mu.Unlock()
 	l.cache.release()
 	continued := next != nil && next.Target == l.Target
 	isPresent := func() bool { return s.inventory.Load().targets[l.id].present() }
@@ -129,6 +131,8 @@ func (s *Scraper) retire(l, next *loop) {
 
 // endSeries commits stale markers for all series of a retired loop.
 func (s *Scraper) endSeries(l *loop, at time.Time) {
+	l.cache.mu.Lock()
+	defer l.cache.mu.Unlock()
 	tx := s.begin(l, appender.Params{}, s.clockShift(at))
 	err := l.cache.MarkStale(tx, at)
 	if err == nil {

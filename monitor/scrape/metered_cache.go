@@ -4,6 +4,7 @@
 package scrape
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/internal/memory"
@@ -31,12 +32,16 @@ func (t *cacheTotals) hasPlenty(extra int64) bool {
 
 // meteredCache keeps the scrape cache of one target within the memory policy. Dropped series are
 // cached only while there is plenty of memory. Stored series must be cached, because they need stale
-// markers. Not safe for concurrent use.
+// markers.
 type meteredCache struct {
+	// mu is held during each use. Two goroutines can have the same loop for a moment, if it takes over the
+	// key of a removed target that differs only in its interval or timeout.
+	mu sync.Mutex
 	*ingest.Cache
 	totals          *cacheTotals
 	counted         bool  // Whether it is one of totals.caches.
 	needed, dropped int64 // This cache's part of the totals.
+	metadata        int64 // The part of needed for the metadata of earlier scrapes.
 	skipsDropped    bool
 
 	// The sizes of the last scrape, which predict those of the next.
@@ -88,7 +93,7 @@ func (c *meteredCache) reportGrowth() bool {
 		c.skipDropped(!c.totals.hasPlenty(size.Dropped - c.dropped))
 		c.setTotals(c.needed, size.Dropped)
 	}
-	needed := size.Series + size.Metadata
+	needed := size.Series + c.metadata // New metadata counts for the scrape, because its end may drop it.
 	if needed <= c.needed+meterStepBytes {
 		return false
 	}
@@ -103,12 +108,14 @@ func (c *meteredCache) finishScrape(rejected bool) {
 		c.Reset()
 	}
 	size := c.Size()
+	c.metadata = size.Metadata
 	c.setTotals(size.Series+size.Metadata, size.Dropped)
 
 	unused := c.LengthMetadata() > size.Kept+unusedMetadataEntries && !c.totals.hasPlenty(size.Metadata)
 	excessive := size.Metadata > size.Series && c.exceedsShare()
 	if unused || excessive {
 		c.ForgetMetadata()
+		c.metadata = 0
 		c.setTotals(size.Series, size.Dropped)
 	}
 }

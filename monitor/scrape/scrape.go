@@ -169,7 +169,7 @@ func (a *attempt) markStale(tx *transaction) *transaction {
 		_ = tx.rollback() // It fails only if it is repeated.
 		tx = a.begin(appender.Params{})
 	}
-	if tx.samples > 0 {
+	if tx.samples > 0 || a.meter.uncached > 0 { // New metadata would make the transaction partial.
 		restart()
 	}
 	if err := a.loop.cache.MarkStale(tx, a.at); err != nil {

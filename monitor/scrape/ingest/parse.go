@@ -237,7 +237,7 @@ func (p *pass) takePending(end, i int) (h *header, err error) {
 	default:
 		h = pending.clone()
 		p.size.Metadata += h.bytes()
-		err = p.app.Uncached(int64(len(h.comments)) * familyBytes)
+		err = p.app.Uncached(h.bytes() + int64(len(h.comments))*familyBytes)
 	}
 	*pending = header{comments: pending.comments[:0]}
 	p.copies = p.copies[:0]
