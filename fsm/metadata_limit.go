@@ -78,7 +78,7 @@ func (l *metadataLimiter) reserve(generation uint64, size int64, source string, 
 // metadata that does not fit in memory, which does not affect any samples. Metadata does not retain
 // family.
 func (b *Batch) Metadata(family string, m metadata.Metadata) {
-	// A scrape repeats the metadata for each series of the family.
+	// A sender may repeat the metadata for each series of the family.
 	if string(b.lastFamily) == family && b.lastMetadata == m {
 		return
 	}

@@ -188,7 +188,7 @@ func (a *localAppender) storeFailure(r report, samples iter.Seq2[labels.Labels, 
 }
 
 // expectsIsland reports whether the cluster has stalled, and island mode is not overdue. It limits the
-// wait of a scrape, because a reload may have to wait for that scrape.
+// wait of a scrape, which holds its memory meanwhile.
 func (i *Island) expectsIsland() bool {
 	stall, timeout := time.Since(i.opts.Cluster.Roster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
 	overdue := min(i.opts.After, time.Minute) + trigger.ElectionTimeouts*timeout + trigger.MinAfter
@@ -245,6 +245,9 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if !a.fromRule && !appender.IsReportMetric(o.MetricFamilyName) {
+		if err := appender.CheckSize(ls); err != nil { // A reference vouches for its labels.
+			return 0, err
+		}
 		rules := a.island.opts.FSM.DenyRules()
 		rule := rules.MatchSeries(ls)
 		if rule >= 0 {

@@ -37,6 +37,7 @@ func (a *attempt) stopTracking() {
 // is unwound.
 func (a *attempt) handlePanic(reason any) error {
 	a.scraper.panics.Inc()
+	a.loop.cache.Reset() // It may be inconsistent. The appender finds the stale markers itself.
 	err, last := explainPanic(reason, a.meter.response()), a.loop.Target.LastError()
 	if last == nil || last.Error() != err.Error() { // Do not log the same error repeatedly.
 		a.scraper.logger.Error("Scrape panicked", "target", a.loop.Target, "err", err, "stack", string(debug.Stack()))

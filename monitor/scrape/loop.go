@@ -23,8 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/scrape/ingest"
 )
 
-// loop is a target with the settings of its job. A reload replaces it. Only the goroutine of the target
-// may use the mutable fields.
+// loop is a target with the settings of its job. A reload replaces it. cache.mu protects the mutable
+// fields.
 type loop struct {
 	Target *scrape.Target
 	loopTiming
@@ -113,8 +113,10 @@ func (s *Scraper) retire(l, next *loop) {
 	l.cache.release()
 	continued := next != nil && next.Target == l.Target
 	isPresent := func() bool { return s.inventory.Load().targets[l.id].present() }
-	if l.lastStart.IsZero() && l.cache.Lines() == 0 || !continued && isPresent() && s.leaderEndsTargets() {
-		return // The target has only moved, so its cache can be freed at once.
+	hasNoSeries := l.lastStart.IsZero() && l.cache.Lines() == 0
+	hasOnlyMoved := !continued && isPresent() && s.leaderEndsTargets()
+	if hasNoSeries || hasOnlyMoved {
+		return // The cache can be freed at once.
 	}
 	s.running.Go(func() {
 		timeutil.Sleep(l.pool.ctx, time.Until(l.due(time.Now()).Add(l.Interval)))
@@ -123,7 +125,8 @@ func (s *Scraper) retire(l, next *loop) {
 		timeutil.Sleep(l.pool.ctx, l.Interval+l.Interval/10)
 		// The markers are needed only without a leader that writes them (ended.go), and if the target is
 		// gone, or a reload has passed it to a new loop.
-		if l.pool.ctx.Err() == nil && !s.leaderEndsTargets() && (continued || !isPresent()) {
+		hasEnded := continued || !isPresent()
+		if hasEnded && !s.leaderEndsTargets() && l.pool.ctx.Err() == nil {
 			s.endSeries(l, missed)
 		}
 	})

@@ -98,6 +98,7 @@ func (a *attempt) partialParams() appender.Params {
 func (a *attempt) collect(ctx context.Context, tx *transaction) (report ingest.Report, err error) {
 	l := a.loop
 	if err := a.scraper.targetLimit.check(l.id.job); err != nil {
+		l.logFailure(err)
 		return report, err
 	}
 	defer func() {

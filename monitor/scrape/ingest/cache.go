@@ -117,7 +117,8 @@ type Counts struct {
 }
 
 // Append appends the samples of a response, and stale markers for the series that it lacks. at is the
-// default timestamp. After an error or a panic, the caller must discard what has been appended.
+// default timestamp. After an error, the caller must discard what has been appended. After a panic, it
+// must also call Reset.
 func (c *Cache) Append(app Appender, r Response, at time.Time, s *Settings, logger *slog.Logger) (Counts, error) {
 	if len(r.Body) == 0 { // As in Prometheus, the series stay in the cache.
 		return Counts{}, c.MarkStale(app, at)

@@ -22,7 +22,10 @@ import (
 // Prometheus. These tests check the work that it saves.
 
 // counter counts the samples of a scrape.
-type counter struct{ samples, parsed, described int }
+type counter struct {
+	samples, parsed, described int
+	charged                    int64
+}
 
 func (c *counter) Append(x *Sample) (storage.SeriesRef, error) {
 	c.samples++
@@ -38,7 +41,10 @@ func (c *counter) Append(x *Sample) (storage.SeriesRef, error) {
 	return storage.SeriesRef(x.Labels.Hash() | 1), nil
 }
 
-func (*counter) Uncached(int64) error { return nil }
+func (c *counter) Uncached(bytes int64) error {
+	c.charged += bytes
+	return nil
+}
 
 type testTarget struct {
 	t        testing.TB
@@ -113,6 +119,33 @@ func TestTargetsShareTheirLayout(t *testing.T) {
 	similar.scrape(strings.Replace(exposition(3, ""), "sd9", "other", 1))
 	require.Same(t, a.cache.layout.Load(), b.cache.layout.Load())
 	require.Same(t, a.cache.layout.Load().lines[0].header, similar.cache.layout.Load().lines[0].header)
+}
+
+// The parser would get the long line again for each of the unusual ones.
+func TestLongTypeLineIsReadOnce(t *testing.T) {
+	body := "# TYPE " + strings.Repeat("x", 2*maxResumeBytes) + " gauge\n"
+	for i := range 100 {
+		body += fmt.Sprintf("a%d  1\nb%[1]d 1\nc%[1]d 1\n", i)
+	}
+	target := newTestTarget(t, newCaches())
+	target.scrape(body)
+	require.Equal(t, 300, target.scrape(body).parsed)
+}
+
+func TestRepeatedLinesAreCharged(t *testing.T) {
+	for _, line := range []string{"\na 1\n", "# HELP a x\n"} {
+		target := newTestTarget(t, newCaches())
+		target.scrape(line)
+		require.GreaterOrEqual(t, target.scrape(strings.Repeat(line, 10_000)).charged, int64(9000*commentBytes), line)
+	}
+}
+
+func TestAbsentFamiliesCountAsMemory(t *testing.T) {
+	target, help := newTestTarget(t, newCaches()), strings.Repeat("x", 100_000)
+	for i := range metadataScrapes {
+		target.scrape(fmt.Sprintf("# HELP m%d %s\n", i, help))
+	}
+	require.Greater(t, target.cache.Size().Metadata, int64(metadataScrapes*len(help)))
 }
 
 func BenchmarkUnchangedResponse(b *testing.B) {

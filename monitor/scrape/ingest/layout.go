@@ -45,13 +45,17 @@ const (
 var emptyLayout = &layout{}
 
 func newLayout(lines []line, f families) *layout {
-	l := &layout{lines: lines, families: f, metadataBytes: int64(len(f)) * familyBytes}
-	for _, m := range f {
+	l := &layout{lines: lines, families: f}
+	var names, headers int64
+	for name, m := range f {
+		names += int64(len(name))
 		l.metadataText += len(m.Type) + len(m.Help) + len(m.Unit)
 	}
 	for _, line := range lines {
-		l.metadataBytes += line.header.bytes()
+		headers += line.header.bytes()
 	}
+	// The families share their strings with the headers, unless those have disappeared.
+	l.metadataBytes = int64(len(f))*familyBytes + max(headers, names+int64(l.metadataText))
 	return l
 }
 
@@ -86,6 +90,7 @@ func (h *header) bytes() int64 {
 	}
 	bytes := headerBytes + len(h.text) + len(h.comments)*commentBytes
 	if h.text == "" { // Otherwise nearly all strings are parts of the text.
+		bytes += len(h.typeLine) + len(h.unitLine)
 		for _, c := range h.comments {
 			bytes += len(c.family) + len(c.value)
 		}

@@ -80,7 +80,7 @@ func (c *Cache) familiesOf(lines []line, before families, evict bool) families {
 		for _, comment := range l.header.comments {
 			m, repeated := next[comment.family]
 			if !repeated {
-				m = before[comment.family]
+				m = cloneMetadata(before[comment.family])
 			}
 			next[comment.family] = comment.applyTo(m)
 		}
@@ -91,12 +91,18 @@ func (c *Cache) familiesOf(lines []line, before families, evict bool) families {
 		_, present := next[family]
 		last := cmp.Or(c.absent[family], c.lastParsed)
 		if !present && !(evict && c.isExpired(last)) {
-			next[family] = m
+			family = strings.Clone(family)
+			next[family] = cloneMetadata(m)
 			absent[family] = last
 		}
 	}
 	c.absent = absent
 	return next
+}
+
+// cloneMetadata returns a copy of m that does not keep the text of a header alive.
+func cloneMetadata(m metadata.Metadata) metadata.Metadata {
+	return metadata.Metadata{Type: model.MetricType(strings.Clone(string(m.Type))), Help: strings.Clone(m.Help), Unit: strings.Clone(m.Unit)}
 }
 
 // takeMetadataTurn reports whether the scrape at the given time must append all metadata. Stored metadata

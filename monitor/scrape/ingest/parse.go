@@ -16,8 +16,11 @@ import (
 const (
 	// maxHeaderText is the length up to which the text of a header is kept.
 	maxHeaderText = 16 << 10
-	// maxHeaderComments is the number of comments from which the next family starts a new header.
+	// maxHeaderComments is the number of comments after which a new header starts.
 	maxHeaderComments = 64
+	// maxResumeBytes limits what each new parser must read first, so that a response with a huge TYPE line
+	// cannot take quadratic time.
+	maxResumeBytes = 1 << 10
 )
 
 // reader is the part of a pass that moves through the body.
@@ -94,7 +97,6 @@ func (p *pass) resumeParser() (textparse.Parser, error) {
 	// a line, a NUL ends the parsing.
 	isEnd := strings.HasPrefix(asString(p.body[start:]), "\x00")
 	for _, line := range []string{p.typeLine, p.unitLine} {
-		line = strings.TrimLeft(line, "\x00")
 		if line != "" && !isEnd {
 			start -= len(line)
 			repeated++
@@ -139,7 +141,8 @@ func (p *pass) parseLines() (done bool, _ error) {
 		}
 		// After an unusual end of a line, the parser may yet find an error in it.
 		_, length := p.matchNext()
-		if length > 0 && isUsualRest(rest, p.format) {
+		resumeBytes := len(p.typeLine) + len(p.unitLine) + len(p.contentType)
+		if length > 0 && resumeBytes <= maxResumeBytes && isUsualRest(rest, p.format) {
 			return false, nil
 		}
 	}
@@ -183,7 +186,7 @@ func (p *pass) parseComment(parser textparse.Parser, kind textparse.Entry) error
 	c.family = asString(family)
 
 	h := &p.pending
-	if len(h.comments) >= maxHeaderComments && h.comments[len(h.comments)-1].family != c.family {
+	if len(h.comments) >= maxHeaderComments {
 		if err := p.recordPending(); err != nil {
 			return err
 		}
@@ -197,11 +200,12 @@ func (p *pass) parseComment(parser textparse.Parser, kind textparse.Entry) error
 	h.comments = append(h.comments, c)
 	start := p.position
 	p.skipLine(family)
+	line := strings.TrimLeft(asString(p.body[start:p.position]), " \t\n\x00") // The parser has skipped these.
 	switch kind {
 	case textparse.EntryType:
-		h.typeLine = asString(p.body[start:p.position])
+		h.typeLine = line
 	case textparse.EntryUnit:
-		h.unitLine = asString(p.body[start:p.position])
+		h.unitLine = line
 	}
 	return nil
 }
@@ -215,9 +219,8 @@ func (r *reader) copyOf(s string) string {
 // recordPending records the pending header as a line without a series.
 func (p *pass) recordPending() error {
 	h, err := p.takePending(p.pendingStart, none)
-	p.record(h, none)
 	p.pendingStart = p.position
-	return err
+	return cmp.Or(err, p.recordHeader(h))
 }
 
 // takePending returns the pending header, whose text ends at the given position, and makes it the

@@ -104,11 +104,17 @@ func (p *pass) insert(key string, x series) int {
 	return i
 }
 
-// record notes the next line of the response. It must be called at most once for each series.
-func (p *pass) record(h *header, i int) {
-	if h == nil && i == none {
-		return
+// recordHeader notes a line of the response whose series, if any, gets no line in the layout. h may be nil.
+func (p *pass) recordHeader(h *header) error {
+	if h == nil {
+		return nil
 	}
+	p.record(h, none)
+	return p.app.Uncached(newLineBytes)
+}
+
+// record notes the next line of the response. No series may be recorded twice.
+func (p *pass) record(h *header, i int) {
 	isPredicted := p.next < len(p.lines) && p.lines[p.next].header == h
 	if i == none && isPredicted && p.lines[p.next].key == "" {
 		i = p.next
@@ -142,8 +148,10 @@ func (c *Cache) end(succeeded bool) {
 	}
 
 	isSame := p.unchanged == len(p.lines) && len(p.visits) == 0 && len(p.newKeys) == 0
-	hasExcess := c.skipDropped && c.size.Dropped > 0 || evict && c.hasExpiredFamily()
-	isStable := (isSame || !p.hasBody && !evict) && !hasExcess
+	keepsAllLines := !p.hasBody && !evict
+	forgetsDropped := c.skipDropped && c.size.Dropped > 0
+	forgetsFamily := evict && c.hasExpiredFamily()
+	isStable := (isSame || keepsAllLines) && !forgetsDropped && !forgetsFamily
 	if !isStable {
 		p.rebuild(evict)
 	}

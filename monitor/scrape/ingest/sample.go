@@ -62,13 +62,13 @@ func (p *pass) enter(h *header) {
 func (p *pass) addCached(h *header, i int, hasTime bool, parser textparse.Parser) error {
 	p.counts.Scraped++
 	x := &p.series[i]
-	if x.seen {
-		p.record(h, none)
-	} else {
-		p.record(h, i)
-	}
 	isRepeated := x.seen
 	x.seen = true
+	if !isRepeated {
+		p.record(h, i)
+	} else if err := p.recordHeader(h); err != nil {
+		return err
+	}
 	if x.labels.IsEmpty() {
 		return nil
 	}
@@ -83,12 +83,20 @@ func (p *pass) addCached(h *header, i int, hasTime bool, parser textparse.Parser
 	return err
 }
 
-// addNew is like addCached for a series that is not in the cache. Unless relabeling drops the series,
-// it is cached only if its sample is accepted, so that sample_limit also limits the cache.
+// addNew is like addCached for a series that is not in the cache.
 func (p *pass) addNew(h *header, key string, hasTime bool, parser textparse.Parser) error {
 	p.counts.Scraped++
-	i := none
-	defer func() { p.record(h, i) }()
+	i, err := p.appendNew(key, hasTime, parser)
+	if i == none {
+		return cmp.Or(err, p.recordHeader(h), p.app.Uncached(0))
+	}
+	p.record(h, i)
+	return p.app.Uncached(newLineBytes)
+}
+
+// appendNew returns the index of the new series, or none. Unless relabeling drops the series, it is cached
+// only if its sample is accepted, so that sample_limit also limits the cache.
+func (p *pass) appendNew(key string, hasTime bool, parser textparse.Parser) (int, error) {
 	if p.builder == nil {
 		p.builder = labels.NewBuilder(labels.EmptyLabels())
 	}
@@ -96,31 +104,29 @@ func (p *pass) addNew(h *header, key string, hasTime bool, parser textparse.Pars
 	parser.Labels(&exposed)
 	x := series{labels: p.settings.relabel(p.builder, exposed), seen: true}
 
-	if x.labels.IsEmpty() {
-		if p.skipDropped {
-			p.size.Skipped += int64(lineBytes + len(key))
-			return p.app.Uncached(0)
-		}
-		i = p.insert(key, x)
-		return p.app.Uncached(newLineBytes)
+	switch {
+	case x.labels.IsEmpty() && p.skipDropped:
+		p.size.Skipped += int64(lineBytes + len(key))
+		return none, nil
+	case x.labels.IsEmpty():
+		return p.insert(key, x), nil
 	}
 	if err := p.settings.validate(x.labels); err != nil {
-		return err
+		return none, err
 	}
 	if err := p.settings.checkLabelLimits(x.labels); err != nil {
 		p.all.metrics.labelLimits.Inc()
-		return err
+		return none, err
 	}
 
 	accepted, err := p.appendTo(&x, key, hasTime && p.settings.job.HonorTimestamps, parser)
-	if err != nil || !accepted {
-		return cmp.Or(err, p.app.Uncached(0))
+	if !accepted {
+		return none, err
 	}
-	i = p.insert(key, x)
 	if p.rejected.sampleLimit == nil && p.rejected.bucketLimit == nil {
 		p.counts.Added++
 	}
-	return p.app.Uncached(newLineBytes)
+	return p.insert(key, x), nil
 }
 
 // appendTo completes p.sample and appends it to x. It returns an error if the scrape must fail at once.
