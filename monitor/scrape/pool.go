@@ -116,7 +116,6 @@ func hasSameSeries(a, b *config.ScrapeConfig) bool {
 	other.ScrapeInterval = a.ScrapeInterval
 	other.ScrapeTimeout = a.ScrapeTimeout
 	other.SampleLimit = a.SampleLimit
-	other.TargetLimit = a.TargetLimit // Unlike in Prometheus, where new caches are much cheaper.
 	other.HTTPClientConfig = a.HTTPClientConfig
 	return reflect.DeepEqual(a, &other)
 }
