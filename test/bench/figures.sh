@@ -44,12 +44,9 @@ measure_all() {
   trap 'exit 130' INT
   describe_setup
   # These workloads mostly wait, so they can share the machine.
-  measure "Scraping and remote write" shapes "$stock" "$victoria" --repeat=1 --parallel=6 --warm-up=75s --duration=3m \
-    --shape=idle --shape=small --shape=plain --shape=targets --shape=agents --shape=devices
-  measure "Real exporters" shapes "$stock" "$victoria" --repeat=1 --warm-up=75s --duration=2m \
-    --shape=exporters --shape=exporters-large
-  # A million series take longer to settle.
-  measure "A million series" shapes "$stock" --repeat=1 --warm-up=150s --duration=1m --shape=million
+  measure "Scraping and remote write" shapes "$stock" "$victoria" --repeat=1 --parallel=9 \
+    --warm-up=75s --duration=2m --shape=idle --shape=small --shape=plain --shape=targets --shape=giant \
+    --shape=agents --shape=devices --shape=exporters --shape=exporters-large
   measure "Dashboard queries" dashboards "$stock" "$victoria" --repeat=3
   measure "Every kind of read" reads "$stock" "$victoria"
   measure "Every kind of write" writes "$stock" "$victoria" --range=10m
