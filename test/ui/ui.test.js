@@ -42,7 +42,8 @@ test('every page loads, fits the viewport and is accessible', async () => {
 
 test('a query on another node can be found, canceled and ranked', async () => {
   const markup = '<img src=x onerror=alert(1)>';
-  const text = `endless{note="${markup}"}\n  or max_over_time(quantile_over_time(0.5, vector(time())[1d:1s])[2d:1s])`;
+  // This takes minutes, because a deviation, unlike a quantile, is computed anew for each window.
+  const text = `endless{note="${markup}"}\n  or max_over_time(stddev_over_time(vector(time())[1d:1s])[2d:1s])`;
   const other = cluster.nodes.find((n) => n !== follower);
   const headers = { 'X-Grafana-User': markup, 'X-Dashboard-Uid': '=1+1', 'X-Deucalion-Consistency': 'local' };
   const send = (query) => fetch(`${other.url}/api/v1/query`, { method: 'POST', headers, body: new URLSearchParams({ query }) });
