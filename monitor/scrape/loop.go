@@ -68,7 +68,7 @@ func targetHash(t *scrape.Target) uint64 {
 	return h.Sum64() | 1
 }
 
-// targetIdentity tells the targets of a job apart. Unlike targetHash, it includes the internal labels,
+// targetIdentity identifies a target within a job. Unlike targetHash, it includes the internal labels,
 // such as the interval.
 func targetIdentity(ls labels.Labels, u *url.URL) uint64 {
 	return fnvHash(fmt.Sprintf("%016d%s", ls.Hash(), u))

@@ -238,7 +238,7 @@ func (p *pass) readExemplars(parser textparse.Parser) {
 			slices.SortFunc(s.Options.Exemplars, exemplar.Compare)
 			return
 		case e.HasTs:
-		case s.isHistogram(): // Without timestamps, its exemplars could not be told from the earlier ones.
+		case s.isHistogram(): // Without timestamps, its exemplars would look like the earlier ones.
 			p.exemplars = p.exemplars[:last]
 		default:
 			e.Ts = s.T

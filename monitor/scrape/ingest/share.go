@@ -59,7 +59,7 @@ func (l *layout) hashKeys() (hash uint64) {
 	return hash
 }
 
-// hashFamilies tells programs without metadata apart by their first series.
+// hashFamilies distinguishes programs without metadata by their first series.
 func (l *layout) hashFamilies() (hash uint64) {
 	for family := range l.families {
 		hash += maphash.String(hashSeed, family)
